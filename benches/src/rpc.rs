@@ -1,9 +1,9 @@
 //! Calls over loopback TCP: the contenders, and how they are measured.
 //!
 //! ```text
-//!   Setup            servers, and so many connections to them            floor, pingpong, node, peers
+//!   Setup            servers, and so many connections to them     floor, pingpong, node, peers
 //!     Caller         one caller's call: an echo of so many bytes, whose answer is checked
-//!   Contender        a setup that runs, type forgotten                    contender
+//!   Contender        a setup that runs, type forgotten             contender
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   plan, report     rounds of all of them in turns; medians, ratios, aims
 //!   tables           what of it is shown on the page of benchmarks

@@ -19,11 +19,13 @@
 //! # Lines with `--json`
 //!
 //! Each is one object. The first is `listening`, with the port that was bound, the id and the epoch
-//! of this run. `at_ms` is in milliseconds since the process started.
+//! of this run. `at_ms` is in milliseconds since the process started. Each object takes one line;
+//! the second is wrapped here.
 //!
 //! ```json
 //! {"at_ms":2,"event":"listening","addr":"127.0.0.1:8001","id":1,"epoch":1785000000000}
-//! {"at_ms":9,"event":"joined","id":2,"epoch":1785000000007,"incarnation":0,"addr":"127.0.0.1:8002","data_center":"eu-west"}
+//! {"at_ms":9,"event":"joined","id":2,"epoch":1785000000007,"incarnation":0,
+//!  "addr":"127.0.0.1:8002","data_center":"eu-west"}
 //! ```
 //!
 //! | `event` | further fields |
@@ -202,7 +204,10 @@ async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), S
     }
     let (node, watch) = builder.start_watched_on(runtime).await.map_err(|error| match error {
         StartError::NoAddress(addr) => {
-            format!("cannot listen on {addr}: others would not know where this node is; name one address of this machine")
+            format!(
+                "cannot listen on {addr}: others would not know where this node is; \
+                 name one address of this machine"
+            )
         }
         error => error.to_string(),
     })?;

@@ -14,10 +14,12 @@
 //!                      chinwag::Node
 //!
 //!   hedged.rs -------- hedged: calls that do not wait for the slowest replica
-//!   leader_hint.rs --- leader_hint: an extension of one's own, walked through in docs/extensions.md
-//!   kv.rs ------------ kv: an agent with a replicated store; kv::story: three of them, through kill -9 of one and of all
+//!   leader_hint.rs --- leader_hint: an extension of one's own, explained in docs/extensions.md
+//!   kv.rs ------------ kv: an agent with a replicated store
+//!                      kv::story: three of them, through kill -9 of one and of all
 //!   shards.rs -------- shards: a cache spread over its nodes; web: its metrics over HTTP
-//!   soak.rs ---------- soak: nodes that come and go under load in one process, and what is left of them
+//!   soak.rs ---------- soak: nodes that come and go under load in one process,
+//!                      and what is left of them
 //! ```
 //!
 //! [`crash`] is a process for a test: it writes to a file until it is killed. `custom_driver.rs`

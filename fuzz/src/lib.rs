@@ -2,7 +2,7 @@
 //! test -p chinwag-fuzz` replays what is kept, seeds and past crashes, without a fuzzer.
 //!
 //! ```text
-//!   datagram            anything on both planes of a node; a twin that is spared what fails a check
+//!   datagram            anything on both planes of a node; a twin gets only what passes the checks
 //!   membership_ops      claims, verbs, timers, against a model written from the protocol's text
 //!   claims              claims alone against that model, in `tests/claims.rs` and not a target
 //!   connection_bytes    a peer that may say anything, to one connection
@@ -10,13 +10,15 @@
 //!   schedule            a fuzzer's bytes as everything that the simulator leaves to chance
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
 //!   tls_stream          both ends of an encrypted stream, and an attacker between them
-//!   store_merge         one history of writes and purges, in any order, on replicas of the store and on a naive model
+//!   store_merge         one history of writes and purges, in any order, on replicas of the store
+//!                       and on a naive model
 //!   store_lies          honest replicas of the store, and one whose every word is drawn
 //!   view                any bytes as an archive
 //!   hlc                 both clocks against one in wide integers
 //!   wire_roundtrip      any bytes as a payload, against a second codec
 //!
-//!   input               numbers out of bytes       packet, forge, stream     payloads and frames by hand
+//!   input               numbers out of bytes
+//!   packet, forge, stream    payloads and frames by hand
 //! ```
 #![doc = include_str!("../../docs/fuzzing.md")]
 

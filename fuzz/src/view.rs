@@ -57,7 +57,10 @@ enum Kind {
 
 /// A tree: the type that is nested as deeply as its bytes say.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-#[rkyv(serialize_bounds(__S: rkyv::ser::Writer + rkyv::ser::Allocator, __S::Error: rkyv::rancor::Source))]
+#[rkyv(serialize_bounds(
+    __S: rkyv::ser::Writer + rkyv::ser::Allocator,
+    __S::Error: rkyv::rancor::Source
+))]
 #[rkyv(bytecheck(bounds(__C: rkyv::validation::ArchiveContext, __C::Error: rkyv::rancor::Source)))]
 struct Tree {
     label: u32,
@@ -67,7 +70,10 @@ struct Tree {
 
 /// A chain of boxes: a depth bomb when long.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-#[rkyv(serialize_bounds(__S: rkyv::ser::Writer + rkyv::ser::Allocator, __S::Error: rkyv::rancor::Source))]
+#[rkyv(serialize_bounds(
+    __S: rkyv::ser::Writer + rkyv::ser::Allocator,
+    __S::Error: rkyv::rancor::Source
+))]
 #[rkyv(bytecheck(bounds(__C: rkyv::validation::ArchiveContext, __C::Error: rkyv::rancor::Source)))]
 struct Chain {
     #[rkyv(omit_bounds)]

@@ -173,7 +173,11 @@ impl Row {
     /// The row as one JSON object; shares are of `swim`.
     pub fn report(&self, name: &str, swim: &Self) -> Value {
         let share = |count: u64, of: u64| (of > 0).then(|| round(100.0 * real(count) / real(of)));
-        let times = |times: &[u64]| json!({ "p50": at(times, 50).map(round), "p99": at(times, 99).map(round) });
+        let times = |times: &[u64]| {
+            json!({
+                "p50": at(times, 50).map(round), "p99": at(times, 99).map(round)
+            })
+        };
         json!({
             "config": name,
             "runs": self.runs,

@@ -359,7 +359,8 @@ impl Outcome {
             "false_deaths": self.false_deaths,
             "flaps": self.flaps,
             "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
-            "bytes_per_node_s": per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
+            "bytes_per_node_s":
+                per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
             "events_told": Value::Object(told.collect()),
             "calls": self.calls.as_ref().map(Calls::report),
             "faults": self.struck,

@@ -65,7 +65,9 @@ fn two_processes_run_one_seed_alike_and_leave_what_happened() {
 fn a_plan_from_a_file_is_explored_and_strikes() {
     let folder = Folder::new("plan");
     let plan = folder.file("plan.json");
-    let text = r#"{ "faults": [ { "at": "5s", "for": "3s", "fault": { "cut": { "from": [0], "to": [1, 2] } } } ] }"#;
+    let text = r#"{ "faults": [
+        { "at": "5s", "for": "3s", "fault": { "cut": { "from": [0], "to": [1, 2] } } }
+    ] }"#;
     std::fs::write(&plan, text).expect("written");
     let args =
         ["explore", "--seeds", "0..5", "--nodes", "3", "--for", "10s", "--json", "--faults", &plan];

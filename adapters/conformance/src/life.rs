@@ -25,7 +25,8 @@ async fn a_node_takes_the_port_of_another(host: &dyn Host) -> io::Result<()> {
     let taken = Node::builder(3, addr).cluster("test").start_on(host.runtime()).await;
     let taken = taken.expect_err("in use");
     assert!(
-        matches!(&taken, StartError::Bind { addr: at, error } if *at == addr && error.kind() == ErrorKind::AddrInUse),
+        matches!(&taken, StartError::Bind { addr: at, error }
+            if *at == addr && error.kind() == ErrorKind::AddrInUse),
         "{taken}"
     );
     nodes[1].0.shutdown().await;

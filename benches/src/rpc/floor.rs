@@ -2,8 +2,9 @@
 //! nothing more. chinwag's figures are ratios to it.
 //!
 //! ```text
-//!   caller -> channel -> writer task -> [u32 length][u32 id][body].. -> reader task -> channel -> writer task
-//!   caller <- oneshot <- reader task <- [u32 length][u32 id][body].. <-------------------------------+
+//!   caller -> channel -> writer task -> [u32 length][u32 id][body].. -> reader task
+//!                                                                           | channel
+//!   caller <- oneshot <- reader task <- [u32 length][u32 id][body].. <- writer task
 //! ```
 //!
 //! A writer takes whatever has been queued and writes it at once with vectored writes. Before that

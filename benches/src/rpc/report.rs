@@ -231,7 +231,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "Medians of {} round(s), in turns. (x) is the ratio to the floor, the median of each round's. MB/s: 10^6 payload bytes each way.\n\
+            "Medians of {} round(s), in turns. (x) is the ratio to the floor, the median of \
+             each round's. MB/s: 10^6 payload bytes each way.\n\
              cpu: user and system time of both sides. One connection: one server. Four: four \
              servers, or four connections to one (floor).",
             self.rounds

@@ -53,10 +53,11 @@ pub enum Side {
 /// are the user's, the rest are getters. A driver does, for ever:
 ///
 /// ```text
-/// read into receiver.buffer()  -> handle_received(now, &mut receiver, len)   (end or error of the stream: handle_closed(now))
-/// poll_event() until None      -> dispatch, wake callers        (after each handle_*; Closed is the last event)
-/// poll_transmit(now, &mut out) -> write out.slices()            (after each call; until it returns 0)
-/// wait for readable, writable, a verb, or poll_timeout()        -> handle_timeout(now)
+/// read into receiver.buffer()  -> handle_received(now, &mut receiver, len)
+/// end or error of the stream   -> handle_closed(now)
+/// poll_event() until None      -> dispatch, wake callers  (after each handle_*; Closed is last)
+/// poll_transmit(now, &mut out) -> write out.slices()      (after each call; until it returns 0)
+/// wait for readable, writable, a verb, or poll_timeout()  -> handle_timeout(now)
 /// ```
 ///
 /// A driver that was held up reads before it calls `handle_timeout`, so that its own pause is not

@@ -1,4 +1,5 @@
-//! [`Content`]: the body of a message on its way out, with what is attached to it (`docs/protocol.md` §5.3.5).
+//! [`Content`]: the body of a message on its way out, with what is attached to it
+//! (`docs/protocol.md` §5.3.5).
 
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -1,4 +1,5 @@
-//! [`Inflow`] and [`Outflow`]: one window as its receiver and as its sender keep it (`docs/protocol.md` §5.12).
+//! [`Inflow`] and [`Outflow`]: one window as its receiver and as its sender keep it
+//! (`docs/protocol.md` §5.12).
 //!
 //! Both count bytes since the connection, or the stream, began. The receiver grants what was
 //! released plus the window. A chunk begins when its whole charge fits; an answer while anything is

@@ -1,7 +1,8 @@
-//! [`Flows`]: messages that must not hold up small ones: chunks and long bodies (`docs/protocol.md` §5.10).
+//! [`Flows`]: messages that must not hold up small ones: chunks and long bodies
+//! (`docs/protocol.md` §5.10).
 //!
 //! ```text
-//!   messages --> flow of their call --> ring: turns ------------> outbox, when the next write is composed
+//!   messages --> flow of their call --> ring: turns --> outbox, when the next write is composed
 //!                                        |  ^   ^
 //!                      no credit: parked -  |   - no lane: queued
 //! ```

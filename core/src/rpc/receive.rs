@@ -1,4 +1,5 @@
-//! [`Receiver`]: where the stream's bytes land, and frames out of them (`docs/protocol.md` §5.2, §5.7.3).
+//! [`Receiver`]: where the stream's bytes land, and frames out of them
+//! (`docs/protocol.md` §5.2, §5.7.3).
 //!
 //! ```text
 //!   stream --> slab --> small bodies, copied into the arena

@@ -1,4 +1,5 @@
-//! [`Transmit`]: bytes on their way out, in order: encoded frames in one buffer, and long bodies spliced in where they lie.
+//! [`Transmit`]: bytes on their way out, in order: encoded frames in one buffer, and long bodies
+//! spliced in where they lie.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

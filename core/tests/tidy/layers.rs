@@ -248,7 +248,10 @@ fn is_cfg_test(tokens: &[TokenTree]) -> bool {
 
 /// Tokens up to the end of the item: its block in braces, or its semicolon.
 fn item_len(tokens: &[TokenTree]) -> usize {
-    let is_block = |token: &TokenTree| matches!(token, TokenTree::Group(group) if group.delimiter() == Delimiter::Brace);
+    let is_block = |token: &TokenTree| match token {
+        TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
+        _ => false,
+    };
     let ends = |token: &TokenTree| is_block(token) || is_punct(token, ';');
     tokens.iter().position(ends).map_or(tokens.len(), |at| at + 1)
 }

@@ -1,4 +1,4 @@
-//! The repository keeps to its own rules: sizes and widths as ratchets (`docs/architecture.md`), no
+//! The repository keeps to its own rules: limits on sizes and widths (`docs/architecture.md`), no
 //! unfinished code, no ignored test, `unsafe` in one audited file (and one attribute of the
 //! fuzzer's programs), no citation of a rule that `docs/protocol.md` does not have, `.ci/run` runs
 //! the README's commands, the workflows call scripts that exist, and each crate for users is a
@@ -39,8 +39,6 @@ const DRIVER_CIRCLES_MAX: usize = 6;
 const DRIVER_CHAIN_MAX: usize = 13;
 /// What is over a limit, and by how much it may stay so. It only ever shrinks.
 const ALLOWANCES: &str = "core/tests/tidy/allowances.txt";
-/// The lines that are too wide, as a number for each file. It only ever shrinks, too.
-const WIDTHS: &str = "core/tests/tidy/widths.txt";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("core lies in the repository")
@@ -313,21 +311,16 @@ fn crates_for_users_are_packages_by_themselves() {
 
 #[test]
 fn lines_are_narrow() {
-    let allowances =
-        Allowances::parse(&read(&root().join(WIDTHS))).expect("the list is well-formed");
     let mut files = Vec::new();
     walk(root(), &mut files, &[".rs", ".md"]);
     files.sort();
-    let files: Vec<_> = files
-        .into_iter()
-        .map(|path| {
-            let name = path.strip_prefix(root()).unwrap_or(&path).to_string_lossy().into_owned();
-            let wide = widths::wide_lines(&name, &read(&path));
-            (name, wide)
-        })
-        .filter(|(name, wide)| !wide.is_empty() || allowances.names(name))
-        .collect();
-    assert_none(&widths::complaints(&allowances, &files));
+    let mut complaints = Vec::new();
+    for path in files {
+        let name = path.strip_prefix(root()).unwrap_or(&path).to_string_lossy();
+        let wide = widths::wide_lines(&name, &read(&path));
+        complaints.extend(wide.iter().map(|line| format!("{name}:{line}: too wide: wrap it")));
+    }
+    assert_none(&complaints);
 }
 
 #[test]

@@ -91,14 +91,16 @@ fn number(text: &str) -> Option<String> {
 
 #[test]
 fn rules_are_read_in_every_form() {
-    let text = "## 3. The clock\n**§3.10 Layout.** as §3.4 says\n§3.2 x\n## 5. RPC\n### 5.4 Calls\n1. A call\n12. ends\n1.5 times. x\n# End\n3. no";
+    let text = "## 3. The clock\n**§3.10 Layout.** as §3.4 says\n§3.2 x\n## 5. RPC\n\
+        ### 5.4 Calls\n1. A call\n12. ends\n1.5 times. x\n# End\n3. no";
     let expected = ["3", "3.10", "3.2", "5", "5.4", "5.4.1", "5.4.12"].map(String::from);
     assert_eq!(rules(text), expected.into());
 }
 
 #[test]
 fn citations_are_the_protocols_own() {
-    let text = "// (`docs/protocol.md` §4.2, §4.5.1)\n/// SWIM §4.3; `docs/protocol.md` §4.3.\n// Lifeguard §IV-A, §5 and \"**§3. x";
+    let text = "// (`docs/protocol.md` §4.2, §4.5.1)\n/// SWIM §4.3; `docs/protocol.md` §4.3.\n\
+        // Lifeguard §IV-A, §5 and \"**§3. x";
     let expected = [(1, "4.2"), (1, "4.5.1"), (2, "4.3"), (3, "5"), (3, "3")];
     assert_eq!(citations(text), expected.map(|(line, rule)| (line, rule.to_string())));
 }

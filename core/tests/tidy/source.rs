@@ -65,7 +65,9 @@ impl Source {
         match word {
             "fn" => self.measure_function(token, rest),
             "unsafe" => self.unsafes.push(format!("{}:{}: unsafe", self.name, line(token))),
-            "todo" | "unimplemented" if matches!(rest.first(), Some(TokenTree::Punct(p)) if p.as_char() == '!') =>
+            "todo" | "unimplemented"
+                if matches!(rest.first(), Some(TokenTree::Punct(p))
+                    if p.as_char() == '!') =>
             {
                 self.complain_unfinished(token, word);
             }
@@ -140,7 +142,8 @@ fn item_len(tokens: &[TokenTree]) -> usize {
 
 #[test]
 fn lines_of_tests_do_not_count() {
-    let text = "fn a() {\n}\n#[cfg(test)]\nmod tests {\n  fn b() {\n  }\n}\n#[cfg(test)]\nmod more;\nstruct S;\n";
+    let text = "fn a() {\n}\n#[cfg(test)]\nmod tests {\n  fn b() {\n  }\n}\n#[cfg(test)]\n\
+        mod more;\nstruct S;\n";
     let source = Source::parse("x.rs", text);
     assert_eq!(source.lines, 10 - 5 - 2);
     assert_eq!(source.functions, [("x.rs::a".into(), 2), ("x.rs::b".into(), 2)]);
@@ -153,7 +156,8 @@ fn lines_of_tests_do_not_count() {
 
 #[test]
 fn functions_are_found_wherever_they_stand() {
-    let text = "trait T { fn no_body(&self); fn body(&self) -> [u8; 2]\n  where Self: Sized,\n  { let f: fn(u8) = |_| {}; \"}\"; [0;\n 2] } }
+    let text = "trait T { fn no_body(&self); fn body(&self) -> [u8; 2]\n  where Self: Sized,\n  \
+        { let f: fn(u8) = |_| {}; \"}\"; [0;\n 2] } }
         impl S { fn new<'a>() { mod m { fn inner() {\n\n} } } } fn inner() {}";
     let lines: Vec<_> = Source::parse("x", text).functions;
     let expected = [("x::body", 4), ("x::new", 3), ("x::inner", 3)];
@@ -162,8 +166,10 @@ fn functions_are_found_wherever_they_stand() {
 
 #[test]
 fn the_unfinished_the_ignored_and_the_unsafe_are_seen() {
-    let text = "#[test]\n#[ignore]\nfn a() { assert!(todo!()) }\n#[ignore = \"slow\"]\nfn b() { unimplemented!() }
-        #[cfg_attr(miri, ignore)] fn c() { unsafe {} } // todo!() unsafe\nconst S: &str = \"#[ignore] todo!() unsafe\";
+    let text = "#[test]\n#[ignore]\nfn a() { assert!(todo!()) }\n#[ignore = \"slow\"]\n\
+        fn b() { unimplemented!() }
+        #[cfg_attr(miri, ignore)] fn c() { unsafe {} } // todo!() unsafe\n\
+        const S: &str = \"#[ignore] todo!() unsafe\";
         fn ignore(todo: u8) { let ignore = todo; }";
     let source = Source::parse("x", text);
     let unfinished =

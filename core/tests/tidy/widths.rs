@@ -1,8 +1,6 @@
 //! Lines have at most 100 columns: rustfmt does not break comments, long strings or what stands in
 //! macros, and nothing else looks at Markdown.
 
-use crate::ratchet::Allowances;
-
 /// Columns of a line at most.
 pub(crate) const COLUMNS_MAX: usize = 100;
 /// Columns of code in the pages of a crate's documentation: as many as docs.rs shows in a window of
@@ -54,19 +52,6 @@ fn documentation(line: &str) -> Option<&str> {
     line.strip_prefix("//!").or_else(|| line.strip_prefix("///"))
 }
 
-/// What is wrong with the wide lines of each file, given how many it may have.
-pub(crate) fn complaints(allowances: &Allowances, files: &[(String, Vec<usize>)]) -> Vec<String> {
-    let sizes: Vec<_> = files.iter().map(|(name, wide)| (name.clone(), wide.len(), 0)).collect();
-    let mut complaints = allowances.complaints(&sizes);
-    for complaint in &mut complaints {
-        let of = files.iter().find(|(name, _)| complaint.starts_with(&format!("{name}: ")));
-        if let Some((_, wide)) = of {
-            *complaint = format!("{complaint} (lines of over {COLUMNS_MAX} columns: {wide:?})");
-        }
-    }
-    complaints
-}
-
 #[test]
 fn wide_lines_are_found_where_they_can_be_broken() {
     let wide = "ä ".repeat(51);
@@ -79,22 +64,4 @@ fn wide_lines_are_found_where_they_can_be_broken() {
     assert_eq!(wide_lines("a.md", &prose), [1, 9]);
     assert_eq!(wide_lines("docs/benchmarks.md", &prose), [0; 0]);
     assert_eq!(wide_lines("sim/docs/a.md", &prose), [1, 7, 9], "code is cut off on docs.rs");
-}
-
-#[test]
-fn wide_lines_only_become_fewer() {
-    let allowances = Allowances::parse("a.rs 2\n").expect("well-formed");
-    let found = |a: &[usize], b: &[usize]| {
-        complaints(&allowances, &[("a.rs".into(), a.to_vec()), ("b.md".into(), b.to_vec())])
-    };
-    assert_eq!(found(&[1, 2], &[]), [""; 0]);
-    for (a, b, word) in [
-        (&[1, 2, 3][..], &[][..], "[1, 2, 3]"),
-        (&[1], &[], "lower"),
-        (&[], &[], "take its allowance out"),
-        (&[1, 2], &[7], "b.md"),
-    ] {
-        let complaints = found(a, b);
-        assert!(complaints.len() == 1 && complaints[0].contains(word), "{complaints:?}");
-    }
 }

@@ -159,7 +159,10 @@ async fn answer(node: &Node, command: &Command) -> Value {
         },
         Command::Now => {
             let now = node.clock().now();
-            json!({ "reply": "now", "stamp": now.to_string(), "micros": now.micros(), "counter": now.counter() })
+            json!({
+                "reply": "now", "stamp": now.to_string(),
+                "micros": now.micros(), "counter": now.counter()
+            })
         }
         Command::Stats => stats(node),
         Command::Keys(command) => keys::answer(node, command),
@@ -179,7 +182,10 @@ pub(crate) fn failure(command: &str, reason: impl fmt::Display) -> Value {
 fn members(node: &Node) -> Value {
     let view = node.members();
     let members: Vec<_> = view.members().iter().map(member).collect();
-    json!({ "reply": "members", "version": view.version(), "local": member(view.local()), "members": members })
+    json!({
+        "reply": "members", "version": view.version(),
+        "local": member(view.local()), "members": members
+    })
 }
 
 fn member(member: &Member) -> Value {
@@ -254,15 +260,15 @@ fn stats(node: &Node) -> Value {
     let stats = node.stats();
     let name = Map::from_iter([("reply".to_owned(), "stats".into())]);
     let mut answer = fields!(name, stats,
-        connections dialed dials_failed accepted connections_refused accepts_failed calls_out calls_in
-        handlers_spawned gossip_shed datagrams_unsent);
+        connections dialed dials_failed accepted connections_refused accepts_failed calls_out
+        calls_in handlers_spawned gossip_shed datagrams_unsent);
     answer["membership"] = fields!(Map::new(), stats.membership,
-        datagrams_out datagram_bytes_out datagrams_in datagram_bytes_in streams_out stream_bytes_out streams_in
-        stream_bytes_in malformed foreign_version foreign_cluster misdirected unknown_kind updates_applied
-        updates_stale updates_refused stamps_refused probes probes_failed acks_unmatched refutations pauses syncs
-        syncs_equal syncs_failed syncs_busy outbox_shed events_shed broadcasts_shed broadcasts_seen
-        broadcasts_stale relays_refused tombstones_forgotten probes_heard
-        pings_repeated);
+        datagrams_out datagram_bytes_out datagrams_in datagram_bytes_in streams_out stream_bytes_out
+        streams_in stream_bytes_in malformed foreign_version foreign_cluster misdirected
+        unknown_kind updates_applied updates_stale updates_refused stamps_refused probes
+        probes_failed acks_unmatched refutations pauses syncs syncs_equal syncs_failed syncs_busy
+        outbox_shed events_shed broadcasts_shed broadcasts_seen broadcasts_stale relays_refused
+        tombstones_forgotten probes_heard pings_repeated);
     answer
 }
 

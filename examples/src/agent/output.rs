@@ -160,15 +160,21 @@ mod tests {
 
     #[test]
     fn an_event_in_words_starts_with_its_time_and_name() {
-        let event = json!({ "at_ms": 1_042, "event": "joined", "id": 2, "addr": "127.0.0.1:1", "data_center": "eu" });
+        let event = json!({
+            "at_ms": 1_042, "event": "joined", "id": 2, "addr": "127.0.0.1:1", "data_center": "eu"
+        });
         assert_eq!(in_words(&event), "    1.042 s  joined  id=2  addr=127.0.0.1:1  data_center=eu");
     }
 
     #[test]
     fn what_an_answer_lists_follows_in_lines_of_their_own() {
         let member = json!({ "id": 2, "metadata": { "dc": "eu", "role": "db" } });
-        let answer = json!({ "reply": "members", "version": 3, "members": [member, { "id": 3 }], "ids": [1, 2] });
-        let expected = "  members  version=3  ids=[1,2]\n    members:  id=2  metadata={dc=eu role=db}\n    members:  id=3";
+        let answer = json!({
+            "reply": "members", "version": 3, "members": [member, { "id": 3 }], "ids": [1, 2]
+        });
+        let expected = "  members  version=3  ids=[1,2]\n    \
+                        members:  id=2  metadata={dc=eu role=db}\n    \
+                        members:  id=3";
         assert_eq!(in_words(&answer), expected);
     }
 }

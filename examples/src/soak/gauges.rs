@@ -28,7 +28,8 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) const HEADER: &str = "      s  started  dropped  left    calls  failed | tasks  descriptors  threads  memory KiB";
+    pub(super) const HEADER: &str = "      s  started  dropped  left    calls  failed | \
+                                     tasks  descriptors  threads  memory KiB";
 
     /// Takes in what the system knows of this process.
     pub(super) fn with_system(self) -> io::Result<Self> {

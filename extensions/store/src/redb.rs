@@ -1,7 +1,8 @@
 //! [`RedbStorage`]: documents in one file.
 //!
 //! ```text
-//!   merge, purge, save_mark --- jobs ---> writer thread: what waits becomes one transaction; then every answer
+//!   merge, purge, save_mark --- jobs ---> writer thread: what waits becomes one transaction,
+//!                                         then every job is answered
 //!   get, scan, keyspaces, load_mark ----> the pool of `blocking`: a read transaction each
 //!                                              |
 //!                                        redb::Database, one file

@@ -1,6 +1,7 @@
 //! [`Ledger`]: what one side has asked, sent and heard, and whether that can be.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use bytes::Bytes;
 use chinwag_core::rpc::{
@@ -190,20 +191,8 @@ impl Ledger {
                 depth,
                 ..
             } => {
-                let number = number_of(&body);
                 let beside = (method_id, headers.encoded_len(), attachments.len(), deadline, depth);
-                self.note(format!(
-                    "heard request {number} {id:?} {} {shape:?} {beside:?}",
-                    body.len()
-                ));
-                assert!(
-                    self.ran.insert(number, None).is_none(),
-                    "§5.4.2: a handler runs once for a call"
-                );
-                assert!(
-                    self.inbound.insert(id, (number, shape)).is_none(),
-                    "§5.4: an id is given out once"
-                );
+                self.hear_request(id, &body, shape, beside);
                 self.keep(body, attachments);
             }
             Event::OneWay { body, attachments, .. } => {
@@ -255,6 +244,16 @@ impl Ledger {
             Event::Connected(peer) => self.note(format!("heard hello {peer:?}")),
             Event::GoAway => self.note("heard go-away".into()),
         }
+    }
+
+    fn hear_request(&mut self, id: InboundId, body: &Bytes, shape: Shape, beside: impl Debug) {
+        let number = number_of(body);
+        self.note(format!("heard request {number} {id:?} {} {shape:?} {beside:?}", body.len()));
+        assert!(self.ran.insert(number, None).is_none(), "§5.4.2: a handler runs once for a call");
+        assert!(
+            self.inbound.insert(id, (number, shape)).is_none(),
+            "§5.4: an id is given out once"
+        );
     }
 
     fn hear_response(

@@ -6,7 +6,8 @@ const SECOND: u64 = 1_000_000_000;
 fn a_plan_is_read_as_people_write_it() {
     let json = r#"{ "faults": [
         { "at": "10s", "for": "1.5s", "fault": { "cut": { "from": [1, 0], "to": [2, 3, 4] } } },
-        { "at": "0s", "fault": { "link": { "to": [3], "quality": { "loss": 0.05, "delay": "20ms" } } } },
+        { "at": "0s",
+          "fault": { "link": { "to": [3], "quality": { "loss": 0.05, "delay": "20ms" } } } },
         { "at": "20s", "for": "5s", "fault": { "crash": { "node": 3 } } },
         { "at": "3s", "for": "10s", "fault": { "full_pause": 2 } }
     ] }"#;

@@ -239,7 +239,8 @@ mod tests {
             "\n",
             r#"{"t":2.0,"kind":"end","fault":3}"#,
             "\n",
-            r#"{"t":3.0,"node":1,"kind":"view","peer":0,"state":"suspect","epoch":5,"incarnation":1}"#,
+            r#"{"t":3.0,"node":1,"kind":"view","peer":0,"state":"suspect","#,
+            r#""epoch":5,"incarnation":1}"#,
             "\n",
         );
         assert_eq!(String::from_utf8(out).expect("JSON is text"), expected);

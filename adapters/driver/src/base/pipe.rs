@@ -1,4 +1,5 @@
-//! [`Pipe`]: the chunks of one direction of a stream, between whoever brings them and whoever takes them.
+//! [`Pipe`]: the chunks of one direction of a stream, between whoever brings them and whoever takes
+//! them.
 //!
 //! The chunks of a call over a connection are brought by the connection, which never has to wait:
 //! the peer sends no more than it was granted, and is granted more when a chunk is taken. Those of

@@ -1,7 +1,7 @@
 //! The seam between chinwag and whatever runs it: [`Runtime`] and the sockets it gives out.
 //!
 //! ```text
-//!   node task, connection tasks, callers          (this crate: no clock, thread, socket or randomness of its own)
+//!   node task, connection tasks, callers     (this crate: no clock, thread, socket or randomness)
 //!        |  now  seed  spawn  timer  bind_udp  listen  connect  lookup
 //!   dyn Runtime      tokio | smol | async-std | the simulator
 //! ```

@@ -1,4 +1,5 @@
-//! [`Balanced`]: calls to whichever member a selector chooses, and to another one when that did not work.
+//! [`Balanced`]: calls to whichever member a selector chooses, and to another one when that did not
+//! work.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -130,7 +131,10 @@ impl<S: Service> Balanced<S> {
             if attempts >= self.attempts || !is_worth_another(&last, <M as Message>::IDEMPOTENT) {
                 break;
             }
-            tracing::debug!(target: "chinwag::call", %member, status = %last, "the call is tried on another member");
+            tracing::debug!(
+                target: "chinwag::call",
+                %member, status = %last, "the call is tried on another member"
+            );
         }
         Err(last)
     }

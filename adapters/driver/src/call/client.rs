@@ -76,7 +76,10 @@ impl<S: Service> Client<S> {
     /// # struct Hello;
     /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
     /// # struct Greeter;
-    /// # impl Service for Greeter { const NAME: &'static str = "greeter"; fn methods(_: &mut Methods<Self>) {} }
+    /// # impl Service for Greeter {
+    /// #     const NAME: &'static str = "greeter";
+    /// #     fn methods(_: &mut Methods<Self>) {}
+    /// # }
     /// # impl Handler<Hello> for Greeter {
     /// #     async fn handle(&self, _: &Context, _: View<Hello>) -> Result<(), Status> { Ok(()) }
     /// # }
@@ -116,12 +119,14 @@ impl<S: Service> Client<S> {
     /// whether there is one shows in the chunks or in the reply.
     ///
     /// ```
-    /// # use chinwag::{Client, Message, Methods, Never, Raw, Service, Status, StreamHandler, Streaming};
+    /// # use chinwag::{Client, Message, Methods, Never, Raw};
+    /// # use chinwag::{Service, Status, StreamHandler, Streaming};
     /// # #[derive(rkyv::Archive, rkyv::Serialize)]
     /// # struct Upload { name: String }
     /// # impl Message for Upload { type Reply = u64; const NAME: &'static str = "upload"; }
     /// # impl Streaming for Upload { type In = Raw; type Out = Never; }
-    /// # async fn example<Files: StreamHandler<Upload>>(files: Client<Files>) -> Result<(), Status> {
+    /// # async fn example<Files: StreamHandler<Upload>>(files: Client<Files>)
+    /// # -> Result<(), Status> {
     /// let mut upload = files.open(&Upload { name: "a".into() }).await?;
     /// for chunk in [vec![1; 1_000], vec![2; 1_000]] {
     ///     upload.send(&chunk.into()).await?;          // waits while the other end has no room

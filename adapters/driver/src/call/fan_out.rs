@@ -21,12 +21,16 @@ use crate::serve::service::{Handler, Service};
 /// [`Node::fan_out`](crate::Node::fan_out).
 ///
 /// ```
-/// # use chinwag::{Consistency, Context, FanOutError, Handler, Message, Methods, Node, Service, Status, View};
+/// # use chinwag::{Consistency, Context, FanOutError, Handler, Message, Methods, Node};
+/// # use chinwag::{Service, Status, View};
 /// # #[derive(rkyv::Archive, rkyv::Serialize)]
 /// # struct Read { key: u64 }
 /// # impl Message for Read { type Reply = u64; const NAME: &'static str = "read"; }
 /// # struct Store;
-/// # impl Service for Store { const NAME: &'static str = "store"; fn methods(_: &mut Methods<Self>) {} }
+/// # impl Service for Store {
+/// #     const NAME: &'static str = "store";
+/// #     fn methods(_: &mut Methods<Self>) {}
+/// # }
 /// # impl Handler<Read> for Store {
 /// #     async fn handle(&self, _: &Context, _: View<Read>) -> Result<u64, Status> { Ok(0) }
 /// # }

@@ -1,4 +1,5 @@
-//! [`Target`]: how a call is made, its types forgotten. [`Client`](crate::Client) is the face of it.
+//! [`Target`]: how a call is made, its types forgotten. [`Client`](crate::Client) is the face of
+//! it.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;

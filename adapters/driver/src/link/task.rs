@@ -263,7 +263,11 @@ impl LinkTask {
 
     fn connected(&mut self, now: Now, mut hello: PeerHello) {
         hello.addr = self.remote.filter(|_| hello.is_guest).unwrap_or(hello.addr);
-        tracing::debug!(target: "chinwag::link", link = self.link.key, peer = %hello.id, epoch = %hello.epoch, addr = %hello.addr, "connected");
+        tracing::debug!(
+            target: "chinwag::link",
+            link = self.link.key, peer = %hello.id, epoch = %hello.epoch, addr = %hello.addr,
+            "connected"
+        );
         // docs/protocol.md §5.14.3
         if matches!(&self.io, Io::Open(stream) if !stream.may_be(hello.id)) {
             let why =
@@ -337,7 +341,10 @@ impl LinkTask {
             is_idle
         };
         if is_idle {
-            tracing::debug!(target: "chinwag::link", link = self.link.key, "closing, because it is idle");
+            tracing::debug!(
+                target: "chinwag::link",
+                link = self.link.key, "closing, because it is idle"
+            );
             self.link.retire();
         }
         true
@@ -435,7 +442,10 @@ impl LinkTask {
         match &self.ended {
             Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) => {
                 let addr = self.remote.map(|addr| addr.to_string()).unwrap_or_default();
-                tracing::warn!(target: "chinwag::link", link, "cannot talk to the node at {addr}: {reason}");
+                tracing::warn!(
+                    target: "chinwag::link",
+                    link, "cannot talk to the node at {addr}: {reason}"
+                );
             }
             // Of a foreign cluster membership says so, once.
             Some(reason) => {

@@ -277,7 +277,10 @@ impl NodeTask {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(())) => {}
                 Poll::Ready(Err(error)) => {
-                    tracing::trace!(target: "chinwag::node", %to, %error, "a datagram was not sent");
+                    tracing::trace!(
+                        target: "chinwag::node",
+                        %to, %error, "a datagram was not sent"
+                    );
                     self.shared.links.counters.datagrams_unsent.add(1);
                 }
             }

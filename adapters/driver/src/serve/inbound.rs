@@ -278,7 +278,10 @@ impl InboundCalls {
                 if let Some(meter) = method_id.and_then(|id| self.known.meter(id)) {
                     meter.failed(status.code);
                 }
-                tracing::debug!(target: "chinwag::call", link = self.link.key, %status, "a one-way message failed");
+                tracing::debug!(
+                    target: "chinwag::call",
+                    link = self.link.key, %status, "a one-way message failed"
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! [`Registry`]: the services of a node, which can come and go while it runs; and what a connection keeps of it at hand.
+//! [`Registry`]: the services of a node, which can come and go while it runs; and what a connection
+//! keeps of it at hand.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -70,7 +70,10 @@ pub trait Service: Sized + Send + Sync + 'static {
 /// # struct Hello;
 /// # impl Message for Hello { type Reply = (); const NAME: &'static str = "hello"; }
 /// # struct Greeter;
-/// # impl Service for Greeter { const NAME: &'static str = "greeter"; fn methods(_: &mut Methods<Self>) {} }
+/// # impl Service for Greeter {
+/// #     const NAME: &'static str = "greeter";
+/// #     fn methods(_: &mut Methods<Self>) {}
+/// # }
 /// async fn greet(greeter: Client<Greeter>) {
 ///     greeter.call(&Hello).await; // `Greeter` is no `Handler<Hello>`
 /// }

@@ -184,7 +184,10 @@ impl Future for HandlerTask {
             None => {
                 if let Err(status) = &response.result {
                     meter.failed(status.code);
-                    tracing::debug!(target: "chinwag::call", link = self.link.key, %status, "a one-way message failed");
+                    tracing::debug!(
+                        target: "chinwag::call",
+                        link = self.link.key, %status, "a one-way message failed"
+                    );
                 }
             }
         }

@@ -32,7 +32,8 @@ use crate::stats::trace::{self, TraceContext, TraceIds};
 /// struct Send(Token);
 /// impl Interceptor for Send {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-///         call.headers_mut().push("token", self.0.0).map_err(|error| Status::new(Code::TooLarge, error.to_string()))
+///         let pushed = call.headers_mut().push("token", self.0.0);
+///         pushed.map_err(|error| Status::new(Code::TooLarge, error.to_string()))
 ///     }
 /// }
 ///
@@ -276,7 +277,10 @@ impl Drop for Entered {
             let at = self.runtime.now().mono;
             // This may be a handler's panic on its way: one more would end the process.
             if catch_unwind(AssertUnwindSafe(|| self.finish(Err(&status), at))).is_err() {
-                tracing::error!(target: "chinwag::call", "an interceptor panicked while its call was dropped");
+                tracing::error!(
+                    target: "chinwag::call",
+                    "an interceptor panicked while its call was dropped"
+                );
             }
         }
     }

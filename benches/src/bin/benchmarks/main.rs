@@ -2,7 +2,9 @@
 //! it.
 //!
 //! ```text
-//!   FROM/core.json ... sim.json  -- Tables -->  page: Markdown     plot: a picture per table     host: what it ran on
+//!   FROM/core.json ... sim.json  -- Tables -->  page: Markdown
+//!                                             plot: a picture per table
+//!                                             host: what it ran on
 //! ```
 
 mod host;

@@ -20,9 +20,11 @@ benches/run --quick    a few minutes, shorter measurements
 ";
 
 const LEGEND: &str = "
-Contenders of one table take turns in rounds. A number is the median of its rounds; the number in brackets is the ratio to the row in bold, the median of the rounds' \
-ratios; a dash was not measured. Plots show medians, with a line from the first to the ninth decile of the rounds. Below each table is said which project is ahead of chinwag in \
-which column, however little. Instructions are the figures to compare across runs; nanoseconds say what they are on this machine.
+Contenders of one table take turns in rounds. A number is the median of its rounds; the number in \
+brackets is the ratio to the row in bold, the median of the rounds' ratios; a dash was not \
+measured. Plots show medians, with a line from the first to the ninth decile of the rounds. Below \
+each table is said which project is ahead of chinwag in which column, however little. Instructions \
+are the figures to compare across runs; nanoseconds say what they are on this machine.
 ";
 
 /// A page that is being written.
@@ -36,7 +38,8 @@ impl Page {
         if load > LOAD_MAX {
             let _ = write!(
                 text,
-                "\n> **Busy machine.** Its load was {load:.2} before the run began, so other work took part of the time: the ratios say something, the rest little.\n"
+                "\n> **Busy machine.** Its load was {load:.2} before the run began, so other work \
+                 took part of the time: the ratios say something, the rest little.\n"
             );
         }
         if is_quick {

@@ -186,7 +186,8 @@ fn a_long_message_to_a_suspect_keeps_to_the_datagram() {
             );
             let own = machine.local();
             is_answered |= messages(&buf).iter().any(|message| {
-                matches!(message, Message::Update(update) if update.id == own.id && update.incarnation == own.incarnation)
+                matches!(message, Message::Update(update)
+                    if update.id == own.id && update.incarnation == own.incarnation)
             });
         }
         assert!(is_answered, "{len}: the accuser hears the refutation");

@@ -424,9 +424,10 @@ fn user_payloads_have_limits() {
     let huge = Bytes::from(vec![1; MESSAGE_LEN_MAX]);
     net.with(0, |machine, _| machine.send_to(id(2), huge.clone()).unwrap());
     net.run_for(millis(50));
-    let got = net.hosts[2].events.iter().any(
-        |(_, event)| matches!(event, Event::Message { from, payload } if *from == id(0) && *payload == huge),
-    );
+    let got = net.hosts[2].events.iter().any(|(_, event)| {
+        matches!(event, Event::Message { from, payload }
+            if *from == id(0) && *payload == huge)
+    });
     assert!(got, "a long message goes by stream");
     let forge = Forge::of(&net, 1);
     let target = run(&net, 0);

@@ -37,9 +37,15 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
             pair.pump();
             let at_b = events(&mut pair.b);
             let is_new = |stream: &StreamRef| *stream != theirs;
-            let chunks = at_b.iter().filter(|event| matches!(event, Event::Chunk { stream, body, .. } if is_new(stream) && body == &b"next"[..]));
+            let chunks = at_b.iter().filter(|event| {
+                matches!(event, Event::Chunk { stream, body, .. }
+                    if is_new(stream) && body == &b"next"[..])
+            });
             assert_eq!(chunks.count(), 1, "{round}: {at_b:?}");
-            let stray = at_b.iter().any(|event| matches!(event, Event::Chunk { stream, body, .. } if is_new(stream) && body != &b"next"[..]));
+            let stray = at_b.iter().any(|event| {
+                matches!(event, Event::Chunk { stream, body, .. }
+                    if is_new(stream) && body != &b"next"[..])
+            });
             assert!(!stray, "{round}: {at_b:?}");
             let new = inbound_ids(&at_b);
             for event in at_b {

@@ -39,7 +39,10 @@ struct Unit;
 
 /// A chain of boxes: a depth bomb when long.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-#[rkyv(serialize_bounds(__S: rkyv::ser::Writer + rkyv::ser::Allocator, __S::Error: rkyv::rancor::Source))]
+#[rkyv(serialize_bounds(
+    __S: rkyv::ser::Writer + rkyv::ser::Allocator,
+    __S::Error: rkyv::rancor::Source
+))]
 #[rkyv(bytecheck(bounds(__C: rkyv::validation::ArchiveContext, __C::Error: rkyv::rancor::Source)))]
 struct Chain {
     #[rkyv(omit_bounds)]
