@@ -19,7 +19,8 @@ use crate::replica::{Failure, Replica};
 use crate::roster::Heard;
 use crate::service::StoreService;
 use crate::wire::{
-    self, ArchivedCompared, ArchivedTaken, Compare, Fetch, Invalid, Replicate, Roots, Taken,
+    self, ArchivedCompared, ArchivedFetched, ArchivedTaken, Compare, Fetch, Invalid, Replicate,
+    Roots, Taken,
 };
 
 /// Why an exchange ended that has used up its time.
@@ -102,15 +103,15 @@ impl Exchange {
     async fn roots(&self) -> Result<(Heard, BTreeMap<String, u64>), Status> {
         let roster = self.replica.roster().told(self.replica.node()?.now().wall);
         let reply = self.client.call(&Roots { roster }).await?;
-        let theirs = self.replica.listen(self.peer, &reply.roster).await?;
         if reply.roots.len() > crate::limits::KEYSPACES_MAX {
-            return Err(not_allowed("the number of its keyspaces"));
+            return Err(self.replica.refuse("the number of its keyspaces"));
         }
         let mut roots = BTreeMap::new();
         for root in reply.roots.iter() {
-            roots.insert(wire::keyspace(&root.0)?.to_owned(), root.1.to_native());
+            let name = self.replica.checked(wire::keyspace(&root.0))?;
+            roots.insert(name.to_owned(), root.1.to_native());
         }
-        Ok((theirs, roots))
+        Ok((self.replica.listen(self.peer, &reply.roster).await?, roots))
     }
 
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
@@ -137,14 +138,14 @@ impl Exchange {
             let reply =
                 self.client.call(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
             if reply.len() != ranges.len() {
-                return Err(not_allowed("the number of answers"));
+                return Err(self.replica.refuse("the number of answers"));
             }
             for (range, compared) in ranges.into_iter().zip(reply.iter()) {
                 match compared {
                     ArchivedCompared::Children(sums) => {
                         // Sixteen and no more, or the walk would not end.
                         if sums.len() != CHILDREN || range.children().count() != CHILDREN {
-                            return Err(not_allowed("the number of sums"));
+                            return Err(self.replica.refuse("the number of sums"));
                         }
                         for (child, sum) in range.children().zip(sums.iter()) {
                             self.look(name, child, sum.to_native(), &mut stack, &mut differences)
@@ -154,7 +155,7 @@ impl Exchange {
                     ArchivedCompared::Listed(list) => {
                         let is_one = range.depth == DEPTH_MAX;
                         if list.len() > if is_one { BATCH_MAX } else { LISTED_MAX } {
-                            return Err(not_allowed("the number of entries"));
+                            return Err(self.replica.refuse("the number of entries"));
                         }
                         let listed = |it: &rkyv::Archived<(u64, u64, u64)>| Listed {
                             hash: it.0.to_native(),
@@ -208,7 +209,7 @@ impl Exchange {
         let mut by_hash = BTreeMap::<u64, Vec<Version>>::new();
         for Listed { hash, version } in theirs {
             if hash < range.start || hash > range.end() {
-                return Err(not_allowed("a hash of another range"));
+                return Err(self.replica.refuse("a hash of another range"));
             }
             by_hash.entry(hash).or_default().push(version);
         }
@@ -298,8 +299,9 @@ impl Exchange {
                 .call(&Fetch { keyspace: name.to_owned(), ranges: asked, after: from })
                 .await?;
             let bounds = self.replica.bounds()?;
-            let documents = self.checked(wire::documents(&reply.documents, &bounds))?;
-            let origin = self.checked(reply.origin.check_answer(ticket))?;
+            let documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
+            let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
+            let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
             let count = documents.len();
             let is_newer = |(key, document): &(Key, Document)| {
                 let held = self.replica.index(name, |index| index.version(key));
@@ -312,23 +314,7 @@ impl Exchange {
                 Taken::Kept { .. } => self.replica.counters.fetched.add(count),
                 _ => return Err(not_allowed("to take in what it gave")),
             }
-            let Some(more) = reply.more.as_ref() else { return Ok(()) };
-            let at = more.0.to_native() as usize;
-            let next = more.1.as_ref().map(|key| wire::key(key)).transpose()?;
-            let Some(range) = ranges.get(at) else {
-                return Err(not_allowed("to go on beyond the end"));
-            };
-            // Each answer goes on from the one before, or the fetch would not end.
-            let place = next.as_ref().map(|key| (hash_of(key), key));
-            let is_on = match (&place, &after) {
-                (None, _) => at > 0,
-                (Some((hash, _)), _) if *hash < range.start || *hash > range.end() => false,
-                (Some(place), Some(after)) if at == 0 => *place > (hash_of(after), after),
-                (Some(_), _) => true,
-            };
-            if !is_on {
-                return Err(not_allowed("an answer that does not go on"));
-            }
+            let Some((at, next)) = more else { return Ok(()) };
             (ranges, after) = (&ranges[at..], next);
         }
         Ok(())
@@ -372,14 +358,26 @@ impl Exchange {
         }
         Ok(())
     }
+}
 
-    /// What was allowed in an answer, or the refusal of it, counted (docs/store.md §6.1).
-    fn checked<T>(&self, checked: Result<T, Invalid>) -> Result<T, Status> {
-        checked.map_err(|invalid| {
-            self.replica.counters.refused.add(1);
-            invalid.into()
-        })
-    }
+/// Returns where a fetch of `ranges` goes on: the index of a range, and the last key that was given
+/// of it. That has to be past `after`, or the fetch would not end.
+fn rest_of(
+    reply: &ArchivedFetched,
+    ranges: &[Range],
+    after: Option<&Key>,
+) -> Result<Option<(usize, Option<Key>)>, Invalid> {
+    let Some(more) = reply.more.as_ref() else { return Ok(None) };
+    let at = more.0.to_native() as usize;
+    let next = more.1.as_ref().map(|key| wire::key(key)).transpose()?;
+    let range = ranges.get(at).ok_or(Invalid("to go on beyond the end"))?;
+    let goes_on = match (next.as_ref().map(|key| (hash_of(key), key)), after) {
+        (None, _) => at > 0,
+        (Some((hash, _)), _) if hash < range.start || hash > range.end() => false,
+        (Some(place), Some(after)) if at == 0 => place > (hash_of(after), after),
+        (Some(_), _) => true,
+    };
+    if goes_on { Ok(Some((at, next))) } else { Err(Invalid("an answer that does not go on")) }
 }
 
 fn not_allowed(what: &str) -> Status {

@@ -339,6 +339,13 @@ impl Exchanger {
     }
 }
 
+/// The task ends with its node. The storage is free then, also if the user still holds a handle.
+impl Drop for Exchanger {
+    fn drop(&mut self) {
+        self.shared.replica.release();
+    }
+}
+
 /// An exchange under way, until it has ended, by a panic, too.
 struct UnderWay {
     peer: NodeId,

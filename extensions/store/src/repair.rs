@@ -9,7 +9,7 @@ use crate::any_storage::StorageError;
 use crate::claims::later;
 use crate::document::{Document, Entry, Version};
 use crate::key::Key;
-use crate::limits::{BATCH_MAX, CLOCK_APART_MAX, STAMP_AHEAD_MAX};
+use crate::limits::{BATCH_MAX, STAMP_AHEAD_MAX};
 use crate::replica::OpenError;
 use crate::roster::{self, Roster};
 use crate::storage::Storage;
@@ -40,7 +40,7 @@ pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, 
     let mark = storage.load_mark(roster::MARK).await.map_err(StorageError::new).map_err(failed)?;
     if let Some(mark) = mark {
         let mut roster = Roster::from_mark(mark).ok_or(OpenError::Mark)?;
-        if roster.put_right(later(wall, CLOCK_APART_MAX)) {
+        if roster.put_right(wall) {
             let saved = storage.save_mark(roster::MARK, roster.to_mark()).await;
             saved.map_err(StorageError::new).map_err(failed)?;
             repaired.roster = true;

@@ -26,7 +26,7 @@ use crate::roster::{self, Roster};
 use crate::shelf::Shelf;
 use crate::stats::Counters;
 use crate::votes::Votes;
-use crate::wire::{Doc, Origin, OriginClaim, Ticket, Turn};
+use crate::wire::{Doc, Invalid, Origin, OriginClaim, Ticket, Turn};
 
 use gate::Gate;
 pub(crate) use hearing::Expected;
@@ -150,10 +150,28 @@ impl Replica {
     /// Gives up the storage, wakes whoever waits by `wake`, and returns when everything that was
     /// under way has given it up, too.
     pub(crate) async fn close(&self, wake: impl FnOnce()) {
-        let storage = lock(&self.storage).take();
-        drop(storage);
+        self.release();
         wake();
         let _dropped = self.is_dropped.recv().await;
+    }
+
+    /// Gives up the storage. It is dropped when nothing is under way on it any more.
+    pub(crate) fn release(&self) {
+        // Its drop is user code, and runs after the lock is released.
+        let storage = lock(&self.storage).take();
+        drop(storage);
+    }
+
+    /// Counts a message of a peer that is not allowed, and returns the error that names the field
+    /// (docs/store.md §6.1).
+    pub(crate) fn refuse(&self, field: &'static str) -> Status {
+        self.counters.refused.add(1);
+        Invalid(field).into()
+    }
+
+    /// Returns what was allowed in a message of a peer, or refuses the message.
+    pub(crate) fn checked<T>(&self, checked: Result<T, Invalid>) -> Result<T, Status> {
+        checked.map_err(|Invalid(field)| self.refuse(field))
     }
 
     /// What a message says of this replica. Taken before what is in the message is read, or its

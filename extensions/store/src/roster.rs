@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
-use crate::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim};
-use crate::limits::{GENERATION_MAX, GENERATION_STEP_MAX, ROSTER_MAX};
+use crate::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, later};
+use crate::limits::{CLOCK_APART_MAX, GENERATION_MAX, GENERATION_STEP_MAX, ROSTER_MAX};
 use crate::wire::Invalid;
 
 /// What a replica remembers besides its documents. Durable: it is saved before anything relies on
@@ -45,7 +45,7 @@ pub(crate) struct Absence {
 }
 
 impl Absence {
-    fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         self.generation = self.generation.max(other.generation);
         self.horizon = self.horizon.max(other.horizon);
     }
@@ -256,21 +256,22 @@ impl Roster {
         true
     }
 
-    /// Takes out times past `latest` and generations past [`GENERATION_MAX`], and says whether
-    /// there were any (docs/store.md §7).
-    pub(crate) fn put_right(&mut self, latest: Timestamp) -> bool {
+    /// Takes out times that are too far ahead of `wall`, and generations that no further one can
+    /// follow. Returns whether there were any (docs/store.md §7).
+    pub(crate) fn put_right(&mut self, wall: WallTime) -> bool {
+        let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();
         let standings = self.members.values_mut().map(|standing| &mut standing.absence);
         for absence in standings.chain([&mut self.rest, &mut self.own]) {
-            if absence.generation > GENERATION_MAX || absence.horizon > latest {
+            if absence.generation >= GENERATION_MAX || absence.horizon > latest {
                 *absence = Absence::default();
             }
         }
-        if self.cleansed > GENERATION_MAX {
+        if self.cleansed >= GENERATION_MAX {
             self.cleansed = 0;
         }
         if self.floor > latest {
-            self.floor = latest;
+            self.floor = Timestamp::at(wall);
         }
         *self != before
     }

@@ -35,14 +35,6 @@ impl Service for StoreService {
 }
 
 impl StoreService {
-    /// What was allowed in a message, or the refusal of it, counted (docs/store.md §6.1).
-    fn checked<T>(&self, checked: Result<T, Invalid>) -> Result<T, Status> {
-        checked.map_err(|invalid| {
-            self.replica.counters.refused.add(1);
-            invalid.into()
-        })
-    }
-
     /// Refuses callers that are no replicas by what this node's membership holds (docs/store.md
     /// §6.1).
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
@@ -65,9 +57,9 @@ fn storage_failed(error: StorageError) -> Status {
 impl Handler<Replicate> for StoreService {
     async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<Taken, Status> {
         let bounds = self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&given.keyspace))?;
-        let documents = self.checked(wire::documents(&given.documents, &bounds))?;
-        let origin = self.checked(given.origin.check(cx.caller().epoch))?;
+        let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
+        let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
+        let origin = self.replica.checked(given.origin.check(cx.caller().epoch))?;
         Ok(self.replica.take(cx.caller().id, origin, keyspace, documents).await?)
     }
 }
@@ -75,8 +67,8 @@ impl Handler<Replicate> for StoreService {
 impl Handler<Read> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<Found, Status> {
         let bounds = self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
-        let questions = self.checked(wire::questions(&asked.keys, &bounds))?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
         self.replica.must_meet(cx.caller().id).await?;
         let origin = self.replica.origin(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
@@ -112,8 +104,8 @@ impl Handler<Roots> for StoreService {
 impl Handler<Compare> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
         self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
-        let ranges = self.checked(wire::ranges(&asked.ranges, COMPARE_MAX))?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let ranges = self.replica.checked(wire::ranges(&asked.ranges, COMPARE_MAX))?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         Ok(ranges.into_iter().map(|range| self.replica.contents(keyspace, range).into()).collect())
     }
@@ -122,10 +114,10 @@ impl Handler<Compare> for StoreService {
 impl Handler<Fetch> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
         self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
-        let ranges = self.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
-        let after = self.checked(after.transpose())?;
+        let after = self.replica.checked(after.transpose())?;
         self.replica.must_meet(cx.caller().id).await?;
         let origin = self.replica.origin(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
@@ -167,17 +159,22 @@ impl StoreService {
 impl Handler<Confirm> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Confirm>) -> Result<Confirmed, Status> {
         let bounds = self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
-        let tombstones = self.checked(wire::entries(&asked.tombstones, &bounds))?;
-        let without = self.checked(wire::without(&asked.without, &bounds))?;
-        let origin = self.checked(asked.origin.check(cx.caller().epoch))?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
+        let without = self.replica.checked(wire::without(&asked.without, &bounds))?;
+        let origin = self.replica.checked(asked.origin.check(cx.caller().epoch))?;
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken =
             self.replica.take(cx.caller().id, origin, keyspace, documents.collect()).await?;
-        // A floor in the future would take the writes of this node there.
-        let is_old = horizon <= self.replica.purged_before()?;
+        // A floor in the future would take the writes of this node there. A recent horizon would
+        // make the absent node drop recent writes when it comes back.
+        let (old, roster) = (self.replica.purged_before()?, self.replica.roster());
+        let is_old = horizon <= old
+            && without
+                .iter()
+                .all(|(node, it)| it.horizon <= old.max(roster.absence(*node).horizon));
         let is_held =
             matches!(taken, Taken::Kept { .. }) && is_old && self.accept(&without, horizon).await?;
         let stale = if let Taken::Stale { ticket } = taken { Some(ticket) } else { None };
@@ -211,14 +208,14 @@ impl StoreService {
 impl Handler<Purge> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Purge>) -> Result<(), Status> {
         let bounds = self.admit(cx)?;
-        let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
-        let tombstones = self.checked(wire::entries(&asked.tombstones, &bounds))?;
-        let turns = self.checked(wire::turns(&asked.turns))?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
+        let turns = self.replica.checked(wire::turns(&asked.turns))?;
         let roster = self.replica.roster();
         // One that has confirmed may have spoken to the janitor alone.
         let is_known = |node| self.replica.is_live(node) || roster.members.contains_key(&node);
         if !turns.iter().all(|(node, _)| is_known(*node)) {
-            return self.checked(Err(Invalid("a node of a turn")));
+            return Err(self.replica.refuse("a node of a turn"));
         }
         let before = self.replica.purged_before()?;
         if tombstones.iter().any(|(_, version)| version.stamp > before) {

@@ -43,6 +43,7 @@ impl Votes {
     pub(crate) fn retain(&mut self, peers: &[NodeId]) {
         self.by_peer.retain(|peer, _| peers.contains(peer));
         self.clocks.retain(|peer, _| peers.contains(peer));
+        self.before.retain(|node, _| peers.contains(node));
         let said: BTreeSet<NodeId> = self.by_peer.keys().copied().collect();
         for node in peers {
             self.before.entry(*node).or_insert_with(|| said.clone());
@@ -136,16 +137,15 @@ impl Votes {
         floors.get(needed.max(1) - 1).copied().unwrap_or_default()
     }
 
-    /// Returns whether the clocks of more than half of the replicas that have said anything are
-    /// further than [`CLOCK_APART_MAX`] from `wall`.
-    pub(crate) fn contradict(&self, now: Instant, wall: WallTime) -> bool {
-        let max = nanos(CLOCK_APART_MAX);
-        let is_far = |(at, read): &&(Instant, WallTime)| {
-            let since = nanos(now.since(*at));
-            let theirs = read.as_nanos().saturating_add(since);
-            theirs.abs_diff(wall.as_nanos()) > max
-        };
-        self.clocks.values().filter(is_far).count() * 2 > self.clocks.len()
+    /// Returns the replicas whose clocks are further than [`CLOCK_APART_MAX`] from `wall`, if they
+    /// are more than half of those that have said anything.
+    pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {
+        let far = self.clocks.iter().filter(|(_, (at, read))| {
+            let theirs = read.as_nanos().saturating_add(nanos(now.since(*at)));
+            theirs.abs_diff(wall.as_nanos()) > nanos(CLOCK_APART_MAX)
+        });
+        let far: Vec<NodeId> = far.map(|(peer, _)| *peer).collect();
+        if far.len() * 2 > self.clocks.len() { far } else { Vec::new() }
     }
 }
 
@@ -246,14 +246,26 @@ mod tests {
         let at = Instant::from_nanos(0);
         let apart = nanos(CLOCK_APART_MAX);
         let now = 10 * apart;
-        assert!(!votes.contradict(at, WallTime::from_nanos(now)), "nobody is asked");
+        assert!(votes.contradicting(at, WallTime::from_nanos(now)).is_empty(), "nobody is asked");
         for (peer, wall) in [(1, now), (2, now + apart), (3, u64::MAX), (4, 0)] {
             votes.hear_clock(NodeId::new(peer), at, WallTime::from_nanos(wall));
         }
-        assert!(!votes.contradict(at, WallTime::from_nanos(now)), "two of four are no majority");
-        assert!(votes.contradict(at, WallTime::from_nanos(now - apart / 2)), "three of four");
-        assert!(votes.contradict(at, WallTime::from_nanos(now * 2)), "a clock in the future");
+        assert!(
+            votes.contradicting(at, WallTime::from_nanos(now)).is_empty(),
+            "two of four are no majority"
+        );
+        assert!(
+            !votes.contradicting(at, WallTime::from_nanos(now - apart / 2)).is_empty(),
+            "three of four"
+        );
+        assert!(
+            !votes.contradicting(at, WallTime::from_nanos(now * 2)).is_empty(),
+            "a clock in the future"
+        );
         let later = Instant::from_nanos(apart);
-        assert!(!votes.contradict(later, WallTime::from_nanos(now + apart)), "clocks go on");
+        assert!(
+            votes.contradicting(later, WallTime::from_nanos(now + apart)).is_empty(),
+            "clocks go on"
+        );
     }
 }

@@ -119,6 +119,8 @@ fn a_peer_that_answers_nonsense_is_given_up() {
             assert!(error.message.contains("not allowed"), "{lie:?}: {error}");
             assert!(world.now() - begun < secs(5), "{lie:?}");
             assert_eq!(store.stats().documents, 100, "{lie:?}");
+            let is_invalid = !error.message.contains("moves nothing");
+            assert_eq!(store.stats().refused, u64::from(is_invalid), "{lie:?}: {error}");
         });
     }
 }

@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::peers;
 use crate::replica::Failure;
 use crate::service::StoreService;
-use crate::wire::{self, Invalid, Named, Origin, Read, Taken};
+use crate::wire::{self, Named, Origin, Read, Taken};
 
 impl Keyspace {
     pub(super) async fn read(
@@ -73,11 +73,11 @@ impl Keyspace {
             let found = peers::call(replica, &client, &question).await?;
             let answered = found.answered.to_native() as usize;
             if answered == 0 {
-                return Err(refused("it answered nothing"));
+                return Err(replica.refuse("an answer to no key"));
             }
-            let documents = self.checked(wire::documents(&found.newer, &replica.bounds()?))?;
+            let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
             is_newer |= !documents.is_empty();
-            let origin = self.checked(found.origin.check_answer(ticket))?;
+            let origin = replica.checked(found.origin.check_answer(ticket))?;
             self.take(peer, origin, documents).await?;
             let older =
                 found.older.iter().filter_map(|older| asked.get(at + older.to_native() as usize));
@@ -88,14 +88,6 @@ impl Keyspace {
         }
         self.shared.patience.note(node.now().mono.since(begun));
         Ok(is_newer)
-    }
-
-    /// What was allowed in an answer, or the refusal of it, counted (docs/store.md §6.1).
-    fn checked<T>(&self, checked: Result<T, Invalid>) -> Result<T, Status> {
-        checked.map_err(|invalid| {
-            self.shared.replica.counters.refused.add(1);
-            invalid.into()
-        })
     }
 
     async fn take(

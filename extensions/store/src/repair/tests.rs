@@ -31,7 +31,7 @@ async fn is_repaired(storage: &impl Storage) {
     let absence = |generation, horizon| Absence { generation, horizon };
     roster.note(NodeId::new(1), absence(1 << 40, Timestamp::MAX), NodeId::new(3));
     roster.note(NodeId::new(2), absence(4, sound), NodeId::new(3));
-    roster.note(NodeId::new(3), absence(GENERATION_MAX + 1, Timestamp::MAX), NodeId::new(3));
+    roster.note(NodeId::new(3), absence(GENERATION_MAX, sound), NodeId::new(3));
     roster.floor = Timestamp::MAX;
     storage.save_mark(roster::MARK, roster.to_mark()).await.expect("it works");
 
@@ -47,7 +47,7 @@ async fn is_repaired(storage: &impl Storage) {
     assert_eq!(values, [Some(&b"sound"[..]), Some(b"second"), Some(b"first"), None]);
     let mark = storage.load_mark(roster::MARK).await.expect("it works").expect("saved");
     let after = Roster::from_mark(mark).expect("whole");
-    assert!(after.is_cleansed() && after.floor <= later(wall(), CLOCK_APART_MAX));
+    assert!(after.is_cleansed() && after.floor == sound);
     assert_eq!(after.absence(NodeId::new(1)), Absence::default());
     assert_eq!(after.absence(NodeId::new(2)), absence(4, sound), "what can be stays");
 
@@ -58,6 +58,27 @@ async fn is_repaired(storage: &impl Storage) {
 #[test]
 fn a_poisoned_store_in_memory_is_put_right() {
     block_on(is_repaired(&MemoryStorage::new()));
+}
+
+/// docs/store.md §7: replicas on repaired storages take writes again, with stamps of the present.
+#[test]
+fn repaired_replicas_take_writes() {
+    chinwag_sim::check(0..2, |world| async move {
+        let boot = async |node: chinwag::Node| {
+            let storage = MemoryStorage::new();
+            let absurd = vec![(Key::from(1), document(Timestamp::MAX, Some("absurd")))];
+            storage.merge("k", absurd).await.expect("it works");
+            let roster = Roster { floor: Timestamp::MAX, ..Roster::default() };
+            storage.save_mark(roster::MARK, roster.to_mark()).await.expect("it works");
+            repair(&storage, node.now().wall).await?;
+            node.add_extension(crate::StoreExtension::new(storage).replicas(3)).await
+        };
+        let (nodes, stores) = world.cluster_of(3, boot).await;
+        let keyspace = stores.get(0).expect("it runs").keyspace("k").expect("a name");
+        let written = keyspace.put(1, "sound", crate::Consistency::All).await.expect("repaired");
+        assert_eq!((written.replicas.len(), written.superseded), (3, 0));
+        assert!(written.version.stamp < later(nodes[0].now().wall, chinwag_sim::secs(1)));
+    });
 }
 
 #[cfg(feature = "redb")]

@@ -12,7 +12,7 @@ use crate::any_storage::StorageError;
 use crate::claims::Bounds;
 use crate::config::Config;
 use crate::error::WriteError;
-use crate::limits::CLOCK_LAST;
+use crate::limits::{CLOCK_LAST, GENERATION_MAX};
 use crate::peers;
 use crate::roster::{ArchivedTold, Heard, Roster};
 use crate::wire::Ticket;
@@ -49,8 +49,7 @@ impl Replica {
         let now = self.node()?.now();
         // In any case: a replica with a wrong clock may refuse all else, and learns why.
         lock(&self.votes).hear_clock(peer, now.mono, told.wall.for_vote());
-        let heard = told.check(&Bounds::at(now.wall));
-        let heard = heard.inspect_err(|_| self.counters.refused.add(1))?;
+        let heard = self.checked(told.check(&Bounds::at(now.wall)))?;
         self.must_meet(peer).await?;
         self.hear(peer, heard.clone()).await?;
         Ok(heard)
@@ -62,7 +61,8 @@ impl Replica {
         let peers = self.peers();
         self.update_away(now)?;
         let named: Vec<NodeId> = heard.members.keys().copied().collect();
-        let cleansed = heard.cleansed;
+        // Whatever the peer says, half of all generations are left for purges without it.
+        let cleansed = heard.cleansed.min(GENERATION_MAX / 2);
         let votes = {
             let mut votes = lock(&self.votes);
             votes.retain(&peers);
@@ -108,11 +108,14 @@ impl Replica {
                 } else if peers.contains(&node)
                     && let Some(cleansed) = votes.cleansed(node)
                 {
-                    // Who was away for a purge, too, does not know what it was without.
-                    let knows =
+                    // A purge without the node has failed if most have not noted it. One of them
+                    // must have been asked: a replica that was away, too, has noted nothing anyway.
+                    let was_asked =
                         |peer| votes.cleansed(peer) >= Some(roster.absence(peer).generation);
-                    if let Some(at_most) = votes.at_most(node, needed, knows) {
-                        // A purge without it that has failed: most have not noted it.
+                    if let Some(mut at_most) = votes.at_most(node, needed, |_| true)
+                        && let Some(of_witness) = votes.at_most(node, 1, was_asked)
+                    {
+                        at_most.merge(of_witness);
                         roster.take_back(node, at_most, cleansed);
                     }
                 }
@@ -224,7 +227,14 @@ impl Replica {
     /// replicas (docs/store.md §2.5).
     pub(crate) fn is_clock_wrong(&self) -> Result<bool, Failure> {
         let now = self.node()?.now();
-        let is_wrong = now.wall > CLOCK_LAST || lock(&self.votes).contradict(now.mono, now.wall);
+        let witnesses = lock(&self.votes).contradicting(now.mono, now.wall);
+        let is_wrong = now.wall > CLOCK_LAST
+            || match witnesses[..] {
+                [] => false,
+                // Either clock may be the wrong one. The operator decides by stopping a replica.
+                [only] => self.is_live(only),
+                _ => true,
+            };
         if is_wrong != self.is_clock_told.swap(is_wrong, Relaxed) && is_wrong {
             let local = self.me;
             tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
@@ -310,6 +320,49 @@ mod tests {
             assert!(replica.is_live(third) && !replica.roster().has_met(third), "one of three");
             replica.hear(nodes[2].id(), heard()).await.expect("it works");
             assert!(replica.roster().has_met(third), "two of three");
+        });
+    }
+
+    /// docs/store.md §5.8: replicas that were away for a purge cannot take it back, however many
+    /// they are.
+    #[test]
+    fn a_purge_is_taken_back_only_if_one_that_was_asked_has_not_noted_it() {
+        check(0..1, |world| async move {
+            let (store, nodes) = store_and_others(&world, 4).await;
+            let replica = &store.shared.replica;
+            let [witness, away @ ..] = [1, 2, 3, 4].map(|at| nodes[at].id());
+            for node in away {
+                assert!(replica.meet(node).await.expect("it works"));
+            }
+            let horizon = Timestamp::from_raw(9);
+            let purge = replica.roster().proposed(&away, horizon);
+            let noted = replica.amend(|roster| roster.accept(&purge, horizon, |_| true));
+            assert!(noted.await.expect("it works"));
+            for (of_witness, generation) in [(purge, 1), (Vec::new(), 0)] {
+                let heard = Heard { members: of_witness.into_iter().collect(), ..Heard::default() };
+                replica.hear(witness, heard).await.expect("it works");
+                world.run_for(secs(2)).await;
+                for node in away {
+                    replica.hear(node, Heard::default()).await.expect("it works");
+                }
+                assert_eq!(replica.roster().absence(away[0]).generation, generation);
+            }
+        });
+    }
+
+    /// docs/store.md §5.8: the next purge without a node has a generation that it is not cleansed
+    /// of, and the node cannot use up the generations.
+    #[test]
+    fn what_a_node_is_cleansed_of_leaves_room_for_purges() {
+        check(0..1, |world| async move {
+            let (store, nodes) = store_and_others(&world, 2).await;
+            let (replica, peer) = (&store.shared.replica, nodes[1].id());
+            assert!(replica.meet(peer).await.expect("it works"));
+            for (cleansed, noted) in [(0, 0), (7, 7), (GENERATION_MAX, GENERATION_MAX / 2)] {
+                replica.hear(peer, Heard { cleansed, ..Heard::default() }).await.expect("it works");
+                assert_eq!(replica.roster().absence(peer).generation, noted);
+                world.run_for(secs(2)).await;
+            }
         });
     }
 

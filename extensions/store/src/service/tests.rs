@@ -464,3 +464,42 @@ fn a_key_is_superseded_once() {
         assert_eq!((written.replicas.len(), written.superseded), (3, 1));
     });
 }
+
+/// docs/store.md §5.5: a liar cannot make a replica that restarts drop its recent writes.
+#[test]
+fn the_horizon_of_an_absence_is_as_old_as_what_is_purged() {
+    check(0..1, |world| async move {
+        let (stores, stranger) = stores_and_stranger(&world, 3, true).await;
+        world.run_for(secs(3)).await;
+        world.now_goes_wrong().leave(2);
+        world.run_for(secs(3)).await;
+        let replica = &stores[0].shared.replica;
+        let soon = crate::claims::later(replica.node().expect("it runs").now().wall, secs(3_600));
+        for (horizon, is_held) in [(soon, false), (Timestamp::from_raw(6), true)] {
+            let confirm = Confirm {
+                origin: stranger.origin(1, Ticket::default()),
+                keyspace: "k".into(),
+                tombstones: vec![named(b"old", 6)],
+                without: vec![(3, Absence { generation: 1, horizon }.into())],
+            };
+            assert_eq!(stranger.call(&confirm).await.expect("an answer").is_held, is_held);
+            assert_eq!(replica.roster().absence(3.into()).horizon == horizon, is_held);
+        }
+    });
+}
+
+/// docs/store.md §2.5: of two replicas whose clocks are far apart, the one that is left writes.
+#[test]
+fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
+    check(0..1, |world| async move {
+        let (stores, _) = stores_and_stranger(&world, 2, false).await;
+        let keyspace = stores[0].keyspace("k").expect("a name");
+        world.now_goes_wrong().clock(1, chinwag_sim::step(secs(86_400)));
+        world.run_for(secs(5)).await;
+        let refused = keyspace.put(1, "x", Consistency::None).await;
+        assert!(matches!(refused, Err(WriteError::Clock)), "{refused:?}");
+        world.now_goes_wrong().leave(1);
+        world.run_for(secs(5)).await;
+        keyspace.put(1, "x", Consistency::None).await.expect("nobody contradicts its clock");
+    });
+}

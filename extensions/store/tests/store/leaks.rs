@@ -107,10 +107,11 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
         let lock = lock_of(&nodes[1]);
         assert!(lock.exists());
         world.run_for(millis(u64::from(world.choose(20)))).await;
-        drop(stores.take(1));
+        let kept = stores.take(1).expect("it runs").keyspace("k").expect("a name");
         world.shut_down(1).await;
         assert!(!lock.exists(), "the storage of node {} is still open", id(1));
         assert!(lock_of(&nodes[0]).exists());
+        assert!(matches!(kept.get(1, Consistency::None).await, Err(ReadError::Closed)));
         // All of it may be opened again at once.
         drop(Lock::take(&lock));
         world.run_for(secs(10)).await;
@@ -163,4 +164,25 @@ fn a_store_is_closed_and_opened_again() {
         }
         keyspace.put(3, "after", Consistency::All).await.expect("all are there");
     });
+}
+
+/// The same with a real file and real sockets, while the program still holds the store.
+#[cfg(feature = "redb")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_free_when_shutdown_returns() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut stores = Vec::new();
+    for run in 0..3_u64 {
+        let storage = chinwag_store::RedbStorage::open(folder.path().join("store.redb")).await;
+        let extension = StoreExtension::new(storage.expect("the file is free"));
+        let builder = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into());
+        let node = builder.start().await.expect("it starts");
+        let store = node.add_extension(extension).await.expect("it opens");
+        let keyspace = store.keyspace("k").expect("a name");
+        keyspace.put(run, "x", Consistency::None).await.expect("local");
+        assert_eq!(store.stats().documents, run + 1);
+        stores.push(store);
+        node.leave().await.expect("it is alone");
+        node.shutdown().await;
+    }
 }

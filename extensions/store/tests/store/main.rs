@@ -4,6 +4,7 @@
 mod catch_up;
 mod cluster;
 mod datacake;
+mod failing;
 mod growing;
 mod leaks;
 mod levels;

@@ -1,14 +1,14 @@
 //! What a store does, story by story.
 
 use crate::cluster::{Disk, Disks, Stores, contents, equal_within, id, quick};
+use crate::failing::{DiskFault, Failing};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use chinwag::{Bytes, Consistency};
+use chinwag::Consistency;
 use chinwag_sim::{check, millis, secs};
-use chinwag_store::{Document, Entry, IsKept, Key, Storage, Version};
+use chinwag_store::IsKept;
 
 use Consistency::{All, None as Local, One, Quorum};
 
@@ -236,33 +236,52 @@ fn nobody_is_forgotten_while_most_restart() {
     });
 }
 
-/// docs/store.md §5.8: a purge without a replica that restarts fails, because the janitor's clock
-/// is ahead, and another one does not confirm. What the janitor alone has noted keeps nobody out.
+/// docs/store.md §5.5: a cluster that has shrunk to one replica purges again after a while.
+#[test]
+fn replicas_that_have_left_hold_back_purges_for_an_hour() {
+    check(0..1, |world| async move {
+        let disks = Disks::default();
+        let open = move |node: &chinwag::Node| Disk::new(disks.of(node.id()), node);
+        let store = Stores::start(&world, 3, open, quick).await.at(0).expect("started");
+        store.keyspace("k").expect("a name").delete(1, All).await.expect("all are there");
+        (1..3).for_each(|host| world.now_goes_wrong().leave(host));
+        for (time, purged) in [(3_500, 0), (200, 1)] {
+            world.run_for(secs(time)).await;
+            assert_eq!(store.stats().purged, purged);
+        }
+    });
+}
+
+/// docs/store.md §5.8: a purge without replicas that restart fails, because only replicas whose
+/// clocks are ahead confirm it. What these have noted keeps nobody out, however many they are.
 #[test]
 fn a_purge_that_fails_keeps_nobody_out() {
-    check(0..10, |world| async move {
-        let disks = Disks::default();
-        let opened = disks.clone();
-        let stores = Stores::start(
-            &world,
-            5,
-            move |node| Disk::new(opened.of(node.id()), node),
-            |extension| quick(extension).purge_after(secs(20)),
-        )
-        .await;
-        let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
-        keyspace.put(1, "deleted", All).await.expect("all are there");
-        keyspace.delete(1, All).await.expect("all are there");
-        world.now_goes_wrong().clock(0, chinwag_sim::step(secs(25)));
-        world.now_goes_wrong().lasting(secs(4)).leave(2);
-        world.run_for(secs(4)).await;
-        let stats = stores.at(0).expect("started").stats();
-        assert!(stats.purges_failed > 0 && stats.purged == 0, "{stats:?}");
-        world.run_for(secs(4)).await;
-        let back = stores.at(2).expect("again").keyspace("k").expect("a name");
-        back.put(2, "later", All).await.expect("nobody refuses it");
-        equal_within(&world, &disks, &[0, 1, 2, 3, 4], secs(10)).await;
-    });
+    for (count, ahead, away) in [(5, 1, 1), (6, 2, 2), (7, 2, 3), (7, 3, 2), (9, 3, 4)] {
+        check(0..2, |world| async move {
+            let disks = Disks::default();
+            let opened = disks.clone();
+            let open = move |node: &chinwag::Node| Disk::new(opened.of(node.id()), node);
+            let configure = |extension| quick(extension).purge_after(secs(200));
+            let all: Vec<usize> = (0..count as usize).collect();
+            let stores = Stores::start(&world, all.len(), open, configure).await;
+            let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
+            keyspace.put(1, "deleted", All).await.expect("all are there");
+            keyspace.delete(1, All).await.expect("all are there");
+            for host in 0..ahead {
+                world.now_goes_wrong().clock(host, chinwag_sim::step(secs(205)));
+            }
+            for host in count - away..count {
+                world.now_goes_wrong().lasting(secs(4)).leave(host);
+            }
+            world.run_for(secs(4)).await;
+            let stats = stores.at(0).expect("started").stats();
+            assert!(stats.purges_failed > 0 && stats.purged == 0, "{stats:?}");
+            world.run_for(secs(40)).await;
+            let back = stores.at(all.len() - 1).expect("again").keyspace("k").expect("a name");
+            back.put(2, "later", All).await.expect("nobody refuses it");
+            equal_within(&world, &disks, &all, secs(10)).await;
+        });
+    }
 }
 
 /// A clock that is set back over a restart hides no write.
@@ -287,103 +306,32 @@ fn a_clock_that_was_set_back_loses_no_write() {
     });
 }
 
-/// A disk that fails while it is told to: before or after it has done what it was asked, or by a
-/// panic.
-#[derive(Clone)]
-struct Failing {
-    below: chinwag_store::MemoryStorage,
-    fails: Arc<AtomicU8>,
-}
-
-const BEFORE: u8 = 1;
-const AFTER: u8 = 2;
-const PANICS: u8 = 3;
-
-impl Failing {
-    async fn around<T>(
-        &self,
-        work: impl Future<Output = Result<T, Infallible>>,
-    ) -> Result<T, std::io::Error> {
-        let fails = self.fails.load(Relaxed);
-        if fails == BEFORE {
-            return Err(std::io::Error::other("before"));
-        }
-        assert!(fails != PANICS, "a defect of the storage");
-        let Ok(done) = work.await;
-        if fails == AFTER { Err(std::io::Error::other("after")) } else { Ok(done) }
-    }
-}
-
-impl Storage for Failing {
-    type Error = std::io::Error;
-
-    async fn keyspaces(&self) -> Result<Vec<String>, Self::Error> {
-        self.around(self.below.keyspaces()).await
-    }
-
-    async fn scan(
-        &self,
-        keyspace: &str,
-        after: Option<&Key>,
-        max: usize,
-    ) -> Result<Vec<Entry>, Self::Error> {
-        self.around(self.below.scan(keyspace, after, max)).await
-    }
-
-    async fn get(
-        &self,
-        keyspace: &str,
-        keys: &[Key],
-    ) -> Result<Vec<Option<Document>>, Self::Error> {
-        self.around(self.below.get(keyspace, keys)).await
-    }
-
-    async fn merge(
-        &self,
-        keyspace: &str,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Self::Error> {
-        self.around(self.below.merge(keyspace, documents)).await
-    }
-
-    async fn purge(&self, keyspace: &str, entries: &[(Key, Version)]) -> Result<(), Self::Error> {
-        self.around(self.below.purge(keyspace, entries)).await
-    }
-
-    async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, Self::Error> {
-        self.around(self.below.load_mark(name)).await
-    }
-
-    async fn save_mark(&self, name: &str, mark: Bytes) -> Result<(), Self::Error> {
-        self.around(self.below.save_mark(name, mark)).await
-    }
-}
-
 /// After an error it is not known what the disk has done: the store says so, and looks before it
 /// goes on (docs/store.md §1.3).
 #[test]
 fn a_disk_that_fails_is_believed_nothing() {
-    for fault in [BEFORE, AFTER, PANICS] {
+    for fault in DiskFault::ALL {
         check(0..3, |world| async move {
-            let fails = Arc::new(AtomicU8::new(0));
+            let fails = Arc::new(AtomicBool::new(false));
             let disks = Disks::default();
-            let (opened, told) = (disks.clone(), fails.clone());
-            let open = move |node: &chinwag::Node| Failing {
-                below: opened.of(node.id()),
-                fails: if node.id() == id(0) { told.clone() } else { Arc::default() },
+            let (opened, switch) = (disks.clone(), fails.clone());
+            let open = move |node: &chinwag::Node| {
+                let fails = if node.id() == id(0) { switch.clone() } else { Arc::default() };
+                let fault = Box::new(move || fails.load(Relaxed).then_some(fault));
+                Failing { below: Disk::new(opened.of(node.id()), node), fault }
             };
             let stores = Stores::start(&world, 3, open, quick).await;
             let store = stores.at(0).expect("started");
             let keyspace = store.keyspace("k").expect("a name");
             keyspace.put(1, "first", All).await.expect("all are there");
-            fails.store(fault, Relaxed);
+            fails.store(true, Relaxed);
             let failed = keyspace.put(1, "second", All).await.expect_err("the disk fails");
             assert_eq!(failed.is_kept(), IsKept::Maybe, "{failed}");
             let other = stores.at(1).expect("started").keyspace("k").expect("a name");
             let refused = other.put(2, "x", All).await.expect_err("one has not kept it");
             assert_eq!(refused.is_kept(), IsKept::Yes, "{refused}");
             assert!(refused.to_string().contains("2 of 3 replicas answered"), "{refused}");
-            fails.store(0, Relaxed);
+            fails.store(false, Relaxed);
             let third = keyspace.put(1, "third", All).await.expect("the disk is well");
             assert!(!third.is_superseded());
             let held = equal_within(&world, &disks, &[0, 1, 2], secs(20)).await;

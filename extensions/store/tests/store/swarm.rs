@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
 
 use crate::cluster::{Disk, Disks, Stores, alike_within, quick};
+use crate::failing::{DiskFault, Failing};
 use crate::oracle::{Past, Told};
 
 const MACHINES: usize = 5;
@@ -294,4 +296,24 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let (purged, forgotten, dropped) = all.into_inner().expect("whole");
     println!("purged {purged}, refused as forgotten {forgotten}, dropped {dropped}");
     assert!(purged > 0, "no purge has come about");
+}
+
+/// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.
+fn now_and_then(below: Disk) -> Failing {
+    let node = below.node.clone();
+    let (start, seed) = node.upgrade().map(|it| (it.now().mono, it.seed())).expect("it starts");
+    let fault = move || {
+        let second = node.upgrade()?.now().mono.since(start).as_secs();
+        let drawn = Rng::new(seed ^ second).index(4 * DiskFault::ALL.len());
+        DiskFault::ALL.get(drawn).copied().filter(|_| (10..30).contains(&second))
+    };
+    Failing { below, fault: Box::new(fault) }
+}
+
+/// docs/store.md §1.3.
+#[test]
+fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {
+    check(0..6, |world| async move {
+        users_write_and_things_go_wrong(&world, Scene::new(swarm, now_and_then)).await;
+    });
 }
