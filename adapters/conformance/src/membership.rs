@@ -249,6 +249,10 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     let node = &nodes[0].0;
     node.shutdown().await;
     assert_eq!(node.broadcast(b"all"), Err(BroadcastError::HasLeft));
+    assert_eq!(node.add_seed("db:7000"), Err(chinwag::AddSeedError::HasLeft));
+    assert_eq!(node.evict(2), Err(chinwag::EvictError::HasLeft));
+    let moved = node.set_advertised(node.advertised_addr()).await;
+    assert_eq!(moved, Err(chinwag::AdvertiseError::HasLeft));
     assert_eq!(node.send(2, b"one"), Err(SendError::HasLeft));
     assert_eq!(node.set_metadata_entry("key", "value"), Err(MetadataError::HasLeft));
     assert_eq!(node.remove_metadata_entry("key"), Err(MetadataError::HasLeft));

@@ -156,7 +156,7 @@ pub use base::life::LeaveReport;
 pub use base::runtime::{Ambient, Runtime};
 #[cfg(feature = "secure")]
 pub use base::secure::{CertificateFault, Certificates, Secret, SecretError};
-pub use base::seeds::{SeedError, SeedProvider};
+pub use base::seeds::{AddSeedError, SeedError, SeedProvider};
 pub use base::watch::{Members, WaitError, Watch};
 pub use call::balanced::Balanced;
 pub use call::client::{Client, Reply, Request};

@@ -10,8 +10,11 @@ use bytes::Bytes;
 use crate::id::{Epoch, NodeId};
 use crate::membership::state::context::Context;
 use crate::membership::state::outbox::{Body, Intent, Outbox, Plane};
+use crate::membership::state::rumors::Broadcast;
 use crate::membership::state::speaker::Speaker;
-use crate::membership::{ADDRESSES_ASKED_MAX, Event, MESSAGES_KEPT_MAX, Membership};
+use crate::membership::{
+    ADDRESSES_ASKED_MAX, BROADCASTS_KEPT_MAX, Event, MESSAGES_KEPT_MAX, Membership,
+};
 use crate::time::{Instant, Now};
 use crate::wire::datagram::{PING_LEN, Run};
 
@@ -25,6 +28,7 @@ struct Question {
     ends: Instant,
     /// Its messages for the user.
     messages: Vec<Bytes>,
+    broadcasts: Vec<Broadcast>,
     /// It accused the local node.
     is_accuser: bool,
 }
@@ -61,8 +65,8 @@ impl Addresses {
         if is_known || self.open.len() >= ADDRESSES_ASKED_MAX {
             return;
         }
-        let messages = Vec::new();
-        self.open.push(Question { seq, run, addr, ends, messages, is_accuser: false });
+        let (messages, broadcasts) = (Vec::new(), Vec::new());
+        self.open.push(Question { seq, run, addr, ends, messages, broadcasts, is_accuser: false });
         self.answer_len_max = 0;
         out.answer(speaker.reply, speaker.plane, Body::Ping { seq, target: run });
     }
@@ -90,6 +94,14 @@ impl Addresses {
         has_room
     }
 
+    /// Does the same with a broadcast.
+    pub(crate) fn keep_broadcast(&mut self, speaker: &Speaker, broadcast: Broadcast) -> bool {
+        let kept = self.question(speaker).map(|question| &mut question.broadcasts);
+        let Some(kept) = kept.filter(|kept| kept.len() < BROADCASTS_KEPT_MAX) else { return false };
+        kept.push(broadcast);
+        true
+    }
+
     /// The speaker accuses the local node, which answers once the address has.
     pub(crate) fn note_accuser(&mut self, speaker: &Speaker) {
         if let Some(question) = self.question(speaker) {
@@ -97,20 +109,20 @@ impl Addresses {
         }
     }
 
-    /// An ack from `addr`; answers whether it was to a question of [`Self::ask`]. What the member
-    /// has said from there counts from now on.
+    /// Takes an ack from `addr`. If it answers a question of [`Self::ask`], what the member has
+    /// said from there counts from now on, and the broadcasts among that are returned.
     pub(crate) fn acked(
         &mut self,
         cx: &mut Context<'_>,
         seq: u32,
         subject: Run,
         addr: SocketAddr,
-    ) -> bool {
+    ) -> Option<Vec<Broadcast>> {
         let is_it = |question: &Question| {
             question.seq == seq && question.run == subject && question.addr == addr
         };
-        let Some(at) = self.open.iter().position(is_it) else { return false };
-        let Question { messages, is_accuser, .. } = self.open.swap_remove(at);
+        let at = self.open.iter().position(is_it)?;
+        let Question { messages, broadcasts, is_accuser, .. } = self.open.swap_remove(at);
         for payload in messages {
             cx.out.tell(Event::Message { from: subject.id, payload });
         }
@@ -122,7 +134,7 @@ impl Addresses {
                 cx.out.send(Intent { tells_own: true, ..gossip });
             }
         }
-        true
+        Some(broadcasts)
     }
 
     /// The member is not remembered any more.

@@ -81,13 +81,36 @@ impl Membership {
         stamp: Timestamp,
         payload: &[u8],
     ) {
-        let is_held = self.claims.table().find_run(origin).is_some_and(|slot| slot != LOCAL);
-        if !is_held || number == 0 || payload.len() > BROADCAST_LEN_MAX {
-            self.out.stats.broadcasts_stale += 1;
-            return;
+        if number == 0 || payload.len() > BROADCAST_LEN_MAX {
+            return self.out.stats.broadcasts_stale += 1;
         }
-        let is_proven = speaker.is_proven && speaker.slot.is_some();
-        match self.broadcasts.admit(origin, number, is_proven) {
+        if speaker.is_proven && speaker.slot.is_some() {
+            return self.take_broadcast(now, origin, number, stamp, payload);
+        }
+        // A forged broadcast would use up the number of a true one.
+        self.ask_address(now, speaker);
+        let payload = Bytes::copy_from_slice(payload);
+        if !self
+            .addresses
+            .keep_broadcast(speaker, Broadcast { origin, seq: number, stamp, payload })
+        {
+            self.out.stats.broadcasts_stale += 1;
+        }
+    }
+
+    /// Emits a broadcast that came from the proven address of a member, and passes it on.
+    pub(super) fn take_broadcast(
+        &mut self,
+        now: Now,
+        origin: Run,
+        number: u32,
+        stamp: Timestamp,
+        payload: &[u8],
+    ) {
+        if self.claims.table().find_run(origin).is_none_or(|slot| slot == LOCAL) {
+            return self.out.stats.broadcasts_stale += 1;
+        }
+        match self.broadcasts.admit(origin, number) {
             Verdict::Seen => self.out.stats.broadcasts_seen += 1,
             Verdict::Unknown => self.out.stats.broadcasts_stale += 1,
             Verdict::New => {

@@ -49,6 +49,8 @@ pub(crate) struct Join {
     /// The wait after the next round that finds nobody.
     wait: Duration,
     is_lookup_wanted: bool,
+    /// Whether the user has asked for the next round, so that no round has failed before it.
+    is_early: bool,
     seeds: BTreeMap<SocketAddr, Seed>,
     /// Whether the last look-up gave the node's own address and no other one.
     is_own_seed: bool,
@@ -113,14 +115,14 @@ impl Join {
 
     /// Has all names looked up and every seed tried that is not in the view.
     fn begin_round(&mut self, cx: &mut Context<'_>) {
-        let config = cx.config;
+        let (config, is_early) = (cx.config, core::mem::take(&mut self.is_early));
         let wait = if cx.table.live_count() > 0 {
             // §4.8.1: about as many look-ups in a cluster of any size.
             self.wait = config.join_retry_min;
             let members = u32::try_from(cx.claims.cluster_size()).unwrap_or(u32::MAX);
             config.seed_interval.saturating_mul(members.max(LOOKUP_SHARERS)) / LOOKUP_SHARERS
         } else {
-            if self.round > 0 && !self.is_own_seed {
+            if !is_early && !self.is_own_seed {
                 self.tell_isolated(cx.out);
             }
             let wait = self.wait;
@@ -274,7 +276,8 @@ impl Membership {
     /// round at once.
     pub fn join(&mut self, now: Now) {
         if !self.has_left() {
-            self.join.due = Some(now.mono);
+            (self.join.due, self.join.is_early) = (Some(now.mono), true);
+            self.join.wait = self.config.join_retry_min;
         }
     }
 

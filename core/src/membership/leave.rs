@@ -5,6 +5,7 @@
 //! suspects it, and afterwards only the farewells of others.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 
@@ -18,7 +19,9 @@ use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::Speaker;
 use crate::membership::state::table::{LOCAL, Table};
 use crate::membership::sync::Sync;
-use crate::membership::{Certified, Event, Membership};
+use crate::membership::{
+    BROADCAST_LEN_MAX, BROADCASTS_MAX, Certified, Event, Membership, STREAM_LEN_MAX,
+};
 use crate::time::{Instant, Now};
 use crate::wire::datagram::{NACK_LEN, Run};
 
@@ -56,9 +59,9 @@ struct Farewell {
     refused: BTreeSet<NodeId>,
     /// Where the search for the next member to dial goes on.
     cursor: Slot,
-    /// Seeds that were asked for the table and may let the node in yet, each with the number of the
-    /// farewell to it.
-    seeds: SmallVec<[(u32, SocketAddr); 4]>,
+    /// Nodes whose acks are awaited in any case, each with the number of the farewell to it: seeds
+    /// that may let the node in yet, or members that take over its broadcasts.
+    awaited: SmallVec<[(u32, SocketAddr); 4]>,
     /// Whether the first round is over.
     is_repeated: bool,
     next_at: Instant,
@@ -68,6 +71,29 @@ struct Farewell {
 fn send_leave(to: Destination, plane: Plane, seq: u32, out: &mut Outbox) {
     let body = Body::Leave { seq };
     out.send(Intent { to, plane, body, peer: None, tells_own: true, carries_rumors: true });
+}
+
+/// Members that take over the broadcasts of a leaving node: one of them may be gone or leave, too.
+const HEIRS: usize = 2;
+
+/// Broadcasts in one payload of a hand-over. The factor leaves room for their headers.
+const BROADCASTS_PER_PAYLOAD: usize = STREAM_LEN_MAX / (2 * BROADCAST_LEN_MAX);
+
+/// Sends the broadcasts that have not been sent yet over connections, and returns to whom
+/// (`docs/protocol.md` §4.11.4).
+fn hand_over(cx: &mut Context<'_>) -> Vec<Destination> {
+    let unsent: Vec<_> = cx.claims.unsent_broadcasts().take(BROADCASTS_MAX).cloned().collect();
+    if unsent.is_empty() {
+        return Vec::new();
+    }
+    let heirs = cx.table.draw_live(cx.rng, HEIRS, LOCAL);
+    let heirs: Vec<_> = heirs.into_iter().map(|slot| cx.table.destination(slot)).collect();
+    for &to in &heirs {
+        for some in unsent.chunks(BROADCASTS_PER_PAYLOAD) {
+            cx.out.answer(to, Plane::Stream, Body::Broadcasts(some.to_vec()));
+        }
+    }
+    heirs
 }
 
 impl Farewell {
@@ -118,19 +144,20 @@ impl Leave {
     fn begin(&mut self, cx: &mut Context<'_>, sync: &mut Sync) {
         let (config, is_joined) = (cx.config, cx.table.live_count() > 0);
         let seq = cx.out.next_seq();
+        let awaited = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
         let part = |to: Destination| {
             let seq = cx.out.next_seq();
             send_leave(to, Plane::Stream, seq, cx.out);
             (seq, to.addr)
         };
-        let seeds = if is_joined { SmallVec::new() } else { sync.abandon().map(part).collect() };
+        let awaited = awaited.into_iter().map(part).collect();
         // Whoever takes as long to answer as one to be suspected is not waited for: what was asked
         // of it and the farewell go over one connection, so it gets both or neither.
         let wait = if is_joined { config.leave_timeout } else { config.probe_interval };
         self.running = Some(Farewell {
             seq,
             needed_max: if is_joined { config.leave_acks } else { 0 },
-            seeds,
+            awaited,
             next_at: cx.now,
             ends: cx.now + wait.min(config.leave_timeout),
             ..Farewell::default()
@@ -168,7 +195,7 @@ impl Leave {
     /// The host at `addr` refuses connections: a farewell to whoever was there is settled.
     pub(crate) fn refused(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
         let (Some(farewell), table) = (&mut self.running, cx.table) else { return };
-        farewell.seeds.retain(|&mut (_, seed)| seed != addr);
+        farewell.awaited.retain(|&mut (_, awaited)| awaited != addr);
         let is_there = |&id: &NodeId| table.find(id).is_some_and(|slot| table.addr(slot) == addr);
         if let Some(id) = farewell.dialled.iter().copied().find(is_there) {
             farewell.dialled.remove(&id);
@@ -187,12 +214,12 @@ impl Leave {
         subject: Run,
     ) -> bool {
         let Some(farewell) = &mut self.running else { return false };
-        let of_seed = farewell.seeds.iter().position(|&(number, _)| number == seq);
-        if subject != cx.table.run(LOCAL) || (farewell.seq != seq && of_seed.is_none()) {
+        let awaited = farewell.awaited.iter().position(|&(number, _)| number == seq);
+        if subject != cx.table.run(LOCAL) || (farewell.seq != seq && awaited.is_none()) {
             return false;
         }
-        if let Some(at) = of_seed {
-            farewell.seeds.swap_remove(at);
+        if let Some(at) = awaited {
+            farewell.awaited.swap_remove(at);
         } else if !farewell.acked.contains(&from) && farewell.acked.len() < farewell.needed_max {
             farewell.acked.push(from);
         }
@@ -204,7 +231,7 @@ impl Leave {
     #[inline]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let is_over = self.running.as_ref().is_some_and(|farewell| {
-            farewell.seeds.is_empty() && farewell.acked.len() >= farewell.needed(cx.table)
+            farewell.awaited.is_empty() && farewell.acked.len() >= farewell.needed(cx.table)
         });
         if is_over {
             self.end(cx);

@@ -62,7 +62,7 @@ pub struct Membership {
     pub(super) reconnect: Reconnect,
     pub(super) leave: Leave,
     /// Nodes of foreign clusters already reported, and the clusters' names where known.
-    pub(super) foreign: Vec<(SocketAddr, Option<Arc<str>>)>,
+    pub(super) foreign: Vec<(SocketAddr, Option<Arc<str>>, Instant)>,
 }
 
 /// What the local node says it speaks, and whether a refusal at its address says that it has ended.

@@ -304,9 +304,14 @@ impl Membership {
             if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
                 return self.resolve(now, at);
             }
+            if let Some(kept) = self.addresses.acked(&mut cx, seq, subject, speaker.reply.addr) {
+                for it in kept {
+                    self.take_broadcast(now, it.origin, it.seq, it.stamp, &it.payload);
+                }
+                return;
+            }
             if self.relays.acked(now.mono, seq, subject, cx.out)
                 || self.reconnect.acked(&mut cx, seq, subject.id, &mut self.sync)
-                || self.addresses.acked(&mut cx, seq, subject, speaker.reply.addr)
                 || self.fitness.acked(seq, subject.id)
                 // That something has come of it is all that counts (§4.15.2).
                 || self.watch.refusals.has_pinged(seq, subject)

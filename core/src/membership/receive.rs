@@ -15,7 +15,7 @@ use crate::membership::state::parts::{Parts, Theirs};
 use crate::membership::state::speaker::{Speaker, Via};
 use crate::membership::state::table::LOCAL;
 use crate::membership::{
-    Cause, Event, FOREIGN_MAX, HEARSAY_MAX, MESSAGE_LEN_MAX, Membership, StreamPeer,
+    CONFLICT_QUIET, Cause, Event, FOREIGN_MAX, HEARSAY_MAX, MESSAGE_LEN_MAX, Membership, StreamPeer,
 };
 use crate::time::Now;
 use crate::wire::Reader;
@@ -93,7 +93,7 @@ impl Membership {
             Err(HeaderError::ForeignVersion) => return self.out.stats.foreign_version += 1,
         };
         if header.fence != self.fence {
-            return self.hear_foreigner(reply.addr, None);
+            return self.hear_foreigner(now, reply.addr, None);
         }
         let is_own_run =
             header.sender == self.local_id() && header.epoch == self.claims.table().local().epoch;
@@ -355,20 +355,23 @@ impl Membership {
 
     /// The peer of a stream at `from` said in its hello that it is in another cluster, called
     /// `cluster`. The connection has ended over it; this reports it.
-    pub fn handle_foreign_hello(&mut self, from: SocketAddr, cluster: &str) {
-        self.hear_foreigner(from, Some(cluster));
+    pub fn handle_foreign_hello(&mut self, now: Now, from: SocketAddr, cluster: &str) {
+        self.hear_foreigner(now, from, Some(cluster));
     }
 
-    fn hear_foreigner(&mut self, from: SocketAddr, cluster: Option<&str>) {
+    fn hear_foreigner(&mut self, now: Now, from: SocketAddr, cluster: Option<&str>) {
         self.out.stats.foreign_cluster += 1;
         // A dialler's port is new every time, so streams are told apart by the name.
-        let is_known = self.foreign.iter().any(|(addr, name)| match cluster {
+        let is_known = self.foreign.iter().any(|(addr, name, _)| match cluster {
             Some(cluster) => name.as_deref() == Some(cluster),
             None => *addr == from,
         });
+        if self.foreign.len() == FOREIGN_MAX && !is_known {
+            self.foreign.retain(|(.., reported)| now.mono.since(*reported) < CONFLICT_QUIET);
+        }
         if self.foreign.len() < FOREIGN_MAX && !is_known {
             let cluster: Option<Arc<str>> = cluster.map(Arc::from);
-            self.foreign.push((from, cluster.clone()));
+            self.foreign.push((from, cluster.clone(), now.mono));
             self.out.tell(Event::ForeignCluster { from, cluster });
         }
     }

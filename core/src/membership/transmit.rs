@@ -98,6 +98,11 @@ impl Membership {
             Body::AckFor { seq, subject } => encode::ack_for(buf, *seq, *subject),
             Body::Nack { seq, subject } => encode::nack(buf, *seq, *subject),
             Body::Gossip => {}
+            Body::Broadcasts(all) => {
+                for it in all {
+                    encode::broadcast(buf, it.origin, it.seq, it.stamp, &it.payload);
+                }
+            }
             Body::Claim(id) => {
                 if let Some(slot) = self.claims.table().find(*id) {
                     self.claims.write_record(slot, now.mono, false, buf);

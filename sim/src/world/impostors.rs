@@ -53,11 +53,12 @@ impl World {
         let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
         let (from, own) = (is_foreign(payload.from), is_foreign(node));
         let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
         if from != own {
             let own = self.setup.config.cluster.as_str();
             let cluster = if from { Impostor::CLUSTER } else { own };
-            machine.handle_foreign_hello(payload.peer.addr, cluster);
+            machine.handle_foreign_hello(now, payload.peer.addr, cluster);
             return true;
         }
         let wanted = payload.transmit.to.id;

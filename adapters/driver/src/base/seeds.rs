@@ -60,6 +60,34 @@ impl fmt::Display for SeedError {
 
 impl std::error::Error for SeedError {}
 
+/// Why a running node did not take a seed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AddSeedError {
+    /// The seed is not `host:port`.
+    Malformed(SeedError),
+    /// The node has left the cluster, or has ended.
+    HasLeft,
+}
+
+impl fmt::Display for AddSeedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed(error) => error.fmt(f),
+            Self::HasLeft => f.write_str("this node has left the cluster or has ended"),
+        }
+    }
+}
+
+impl std::error::Error for AddSeedError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Malformed(error) => Some(error),
+            Self::HasLeft => None,
+        }
+    }
+}
+
 /// Where the addresses of a seed come from.
 #[derive(Clone)]
 pub(crate) enum Source {

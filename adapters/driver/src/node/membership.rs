@@ -14,7 +14,7 @@ use chinwag_core::membership::{
 };
 
 use crate::base::runtime::Alarm;
-use crate::base::seeds::{SeedError, SeedList, SeedProvider, Source};
+use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source};
 use crate::base::sync::lock;
 use crate::base::watch::{Members, WaitError, Watch};
 use crate::node::handle::Node;
@@ -84,10 +84,13 @@ impl Node {
     /// once.
     ///
     /// # Errors
-    /// [`SeedError`] if it is not `host:port`; nothing has changed then.
-    pub fn add_seed(&self, seed: impl Into<String>) -> Result<(), SeedError> {
+    /// See [`AddSeedError`]; nothing has changed then.
+    pub fn add_seed(&self, seed: impl Into<String>) -> Result<(), AddSeedError> {
+        if self.has_ended() || self.is_leaving() {
+            return Err(AddSeedError::HasLeft);
+        }
         let seed = seed.into();
-        let source = Source::of(&seed)?;
+        let source = Source::of(&seed).map_err(AddSeedError::Malformed)?;
         self.change_seeds(|seeds| seeds.add(seed, source));
         Ok(())
     }
@@ -116,7 +119,6 @@ impl Node {
         let shared = self.shared();
         // A provider is the user's: it is dropped while nothing is locked.
         let before = { change(&mut lock(&shared.node.seeds)) };
-        lock(&shared.machine).join(self.now());
         shared.node.inbox.post_new_seeds();
         before.is_some()
     }
@@ -194,9 +196,9 @@ impl Node {
     }
 
     /// Puts a member out of the cluster: every member declares its present run dead, and closes its
-    /// connections, whether it still answers or not. The run cannot come back; a process that is
-    /// started anew under the id can. The member itself reports
-    /// [`Event::Evicted`](crate::Event::Evicted).
+    /// connections, whether it still answers or not. The run cannot come back for as long as the
+    /// members remember it (`tombstone_lifetime`); a process that is started anew under the id
+    /// can. The member itself reports [`Event::Evicted`](crate::Event::Evicted).
     ///
     /// # Errors
     /// See [`EvictError`]; nothing has changed then.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +51,10 @@ pub(super) struct Seeds {
     failures: Vec<(SocketAddr, String)>,
     /// This node's own addresses: it may be among its seeds.
     own: [SocketAddr; 2],
+    /// Whether a round has begun since the list of seeds was last changed.
     has_begun: bool,
+    /// Whether the log has said that a seed cannot reach this node.
+    has_warned_of_address: bool,
     /// When the log says again that nobody was found, and how long after that it does so next.
     warn_at: Option<Instant>,
     distance: Duration,
@@ -65,6 +68,7 @@ impl Seeds {
             failures: Vec::new(),
             own,
             has_begun: false,
+            has_warned_of_address: false,
             warn_at: None,
             distance: SEED_WARNING_MIN,
         }
@@ -86,6 +90,7 @@ impl Seeds {
 
     /// Takes over the list that the user has changed. What is known of those that stay is kept.
     pub(super) fn set_list(&mut self, list: &SeedList) {
+        self.has_begun = false;
         let mut before = std::mem::take(&mut self.all);
         for (name, source) in list.iter() {
             let known = before.iter().position(|seed| seed.name == *name);
@@ -104,6 +109,26 @@ impl Seeds {
             self.all.push(seed);
         }
         self.forget_failures();
+    }
+
+    /// Warns once if a seed is on another host, while this node advertises `addr`, which means
+    /// something on its own host or link alone.
+    pub(super) fn warn_if_unreachable(&mut self, addr: SocketAddr, local: NodeId) {
+        let is_local = |addr: &SocketAddr| match addr.ip().to_canonical() {
+            IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local(),
+        };
+        if is_local(&addr)
+            && let Some(Seed { name, .. }) =
+                self.all.iter().find(|it| !it.addrs.iter().all(is_local))
+            && !std::mem::replace(&mut self.has_warned_of_address, true)
+        {
+            tracing::warn!(
+                target: "chinwag::node", %local,
+                "the node tells others to find it at {addr}, which the seed {name} cannot reach: \
+                 listen on an address of this host's network, or name one with `advertise`"
+            );
+        }
     }
 
     /// Begins those look-ups that are due, as many as may be under way at once.

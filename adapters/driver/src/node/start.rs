@@ -15,7 +15,6 @@ use crate::base::runtime::Runtime;
 use crate::base::secure;
 use crate::base::seeds::{SeedList, Source};
 use crate::base::state::{NodeParts, NodeState};
-use crate::base::sync::lock;
 use crate::node::builder::Builder;
 use crate::node::start_error::StartError;
 use crate::node::task::Sockets;
@@ -112,20 +111,7 @@ impl<R> Builder<R> {
     }
 }
 
-/// The first seed that is on another host, while this node tells others an address that means
-/// something on its own host alone.
-fn unreachable_from(addr: SocketAddr, seeds: &SeedList) -> Option<&str> {
-    let is_local = |ip: IpAddr| match ip.to_canonical() {
-        IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local(),
-    };
-    let is_remote =
-        |source: &Source| matches!(source, Source::Address(seed) if !is_local(seed.ip()));
-    let remote = || seeds.iter().find(|(_, source)| is_remote(source));
-    remote().filter(|_| is_local(addr.ip())).map(|(name, _)| name.as_str())
-}
-
-/// Says that the node starts, whether others can reach it, and whether what it sends can be read.
+/// Says that the node starts, and whether what it sends can be read.
 pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     let NodeState { id, bound, cluster, .. } = &*shared.node;
     let addr = shared.node.addr();
@@ -133,14 +119,6 @@ pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     tracing::info!(
         target: "chinwag::node", local = %id, %epoch, %bound, %addr, cluster, "node starts"
     );
-    let seed = unreachable_from(addr, &lock(&shared.node.seeds)).map(str::to_owned);
-    if let Some(seed) = seed {
-        tracing::warn!(
-            target: "chinwag::node", local = %id,
-            "the node tells others to find it at {addr}, which the seed {seed} cannot reach: \
-             listen on an address of this host's network, or name one with `advertise`"
-        );
-    }
     if shared.node.security.as_ref().is_some_and(|it| it.certified() == Certified::Partly) {
         tracing::warn!(
             target: "chinwag::security", local = %id,
@@ -212,26 +190,5 @@ pub(super) fn advertised(wanted: Option<SocketAddr>, bound: SocketAddr) -> Socke
         Some(addr) if addr.port() == 0 => SocketAddr::new(addr.ip(), bound.port()),
         Some(addr) => addr,
         None => bound,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_of_this_host_alone_does_not_suit_a_seed_elsewhere() {
-        let mut seeds = SeedList::default();
-        let addr = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        for seed in ["127.0.0.1:7000", "db:7000"] {
-            seeds.add(seed.into(), Source::of(seed).expect("a seed"));
-        }
-        assert_eq!(unreachable_from(addr("127.0.0.1:1"), &seeds), None);
-        let remote = "10.0.0.2:7000";
-        seeds.add(remote.into(), Source::of(remote).expect("a seed"));
-        for local in ["127.0.0.1:1", "[::1]:1", "[fe80::7]:1", "169.254.1.2:1"] {
-            assert_eq!(unreachable_from(addr(local), &seeds), Some(remote), "{local}");
-        }
-        assert_eq!(unreachable_from(addr("10.0.0.1:1"), &seeds), None);
     }
 }

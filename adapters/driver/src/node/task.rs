@@ -122,6 +122,7 @@ impl NodeTask {
         if has_moved {
             // For those who wait for a seed that was in the view before its name had an address.
             self.shared.board.publish(None, &[]);
+            self.seeds.warn_if_unreachable(self.shared.node.addr(), self.shared.node.id);
         }
         lock(&self.shared.machine).handle_seeds(now, &addrs);
         self.seeds.look_up(&self.shared.node, now.mono);
@@ -135,6 +136,7 @@ impl NodeTask {
         if has_new_seeds {
             let list = lock(&self.shared.node.seeds).clone();
             self.seeds.set_list(&list);
+            lock(&self.shared.machine).join(now);
         }
         for (number, answer) in answers {
             let is_failed = self.seeds.answered(number, answer);
@@ -169,7 +171,7 @@ impl NodeTask {
             lock(&self.shared.machine).handle_stream_failed(now, to);
         }
         for (from, cluster) in inbox.foreigners {
-            lock(&self.shared.machine).handle_foreign_hello(from, &cluster);
+            lock(&self.shared.machine).handle_foreign_hello(now, from, &cluster);
         }
         has_any
     }

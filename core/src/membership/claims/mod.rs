@@ -175,6 +175,11 @@ impl Claims {
         [OWN, RELAYED].map(|queue| self.queues[queue].len())
     }
 
+    /// Returns the broadcasts that this node has not sent to anybody yet, its own first.
+    pub(crate) fn unsent_broadcasts(&self) -> impl Iterator<Item = &Broadcast> {
+        [OWN, RELAYED].into_iter().flat_map(|queue| self.queues[queue].unsent_broadcasts())
+    }
+
     /// Whether anything waits to be told.
     pub(crate) fn has_news(&self) -> bool {
         !self.queues.iter().all(Rumors::is_empty)

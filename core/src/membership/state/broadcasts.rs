@@ -89,7 +89,7 @@ pub(crate) enum Verdict {
     New,
     /// It has been seen.
     Seen,
-    /// It is so old, or from so far ahead of what its speaker can vouch for, that nothing is known.
+    /// It is older than the window.
     Unknown,
 }
 
@@ -98,13 +98,9 @@ impl Window {
         Self { epoch, newest: 0, seen: [0; WORDS] }
     }
 
-    /// Counts `number` in. One that would push all that is remembered out of the window is taken
-    /// from a speaker at its proven address alone.
-    fn admit(&mut self, number: u32, is_proven: bool) -> Verdict {
+    /// Counts `number` in.
+    fn admit(&mut self, number: u32) -> Verdict {
         let ahead = number.saturating_sub(self.newest);
-        if ahead > BROADCAST_WINDOW && !is_proven {
-            return Verdict::Unknown;
-        }
         if self.newest.saturating_sub(number) >= BROADCAST_WINDOW {
             return Verdict::Unknown;
         }
@@ -163,13 +159,13 @@ impl Broadcasts {
     }
 
     /// Counts broadcast `number` of the run that is held as `origin`.
-    pub(crate) fn admit(&mut self, origin: Run, number: u32, is_proven: bool) -> Verdict {
+    pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
         let fresh = Window::new(origin.epoch);
         let window = self.windows.entry(origin.id).or_insert(fresh);
         if window.epoch != origin.epoch {
             *window = fresh;
         }
-        window.admit(number, is_proven)
+        window.admit(number)
     }
 }
 
@@ -181,7 +177,7 @@ mod tests {
     #[test]
     fn a_window_admits_each_number_once_and_no_number_it_cannot_tell() {
         let mut window = Window::new(Epoch::new(1));
-        let mut admit = |number| window.admit(number, true);
+        let mut admit = |number| window.admit(number);
         assert_eq!(admit(3), Verdict::New);
         assert_eq!(admit(3), Verdict::Seen);
         assert_eq!(admit(1), Verdict::New);
@@ -193,20 +189,6 @@ mod tests {
         assert_eq!(admit(u32::MAX), Verdict::New);
         assert_eq!(admit(u32::MAX), Verdict::Seen);
         assert_eq!(admit(1_100), Verdict::Unknown);
-    }
-
-    /// §4.10: a number from nowhere does not empty the window.
-    #[test]
-    fn a_far_number_is_taken_from_a_proven_speaker_alone() {
-        let mut window = Window::new(Epoch::new(1));
-        assert_eq!(window.admit(1_024, false), Verdict::New);
-        assert_eq!(window.admit(u32::MAX, false), Verdict::Unknown);
-        assert_eq!(window.admit(2_049, false), Verdict::Unknown);
-        assert_eq!(window.admit(1_024, false), Verdict::Seen);
-        assert_eq!(window.admit(1, false), Verdict::New);
-        assert_eq!(window.admit(2_048, false), Verdict::New);
-        assert_eq!(window.admit(90_000, true), Verdict::New);
-        assert_eq!(window.admit(89_000, false), Verdict::New);
     }
 
     /// §4.10: the window agrees with a set of all numbers that were ever admitted.
@@ -225,7 +207,7 @@ mod tests {
                 Verdict::Seen
             };
             if number > 0 {
-                assert_eq!(window.admit(number, false), expected, "{number} of {newest}");
+                assert_eq!(window.admit(number), expected, "{number} of {newest}");
                 newest = newest.max(number);
             }
         }

@@ -37,6 +37,8 @@ pub const CHECKS_MAX: usize = 128;
 pub const ADDRESSES_ASKED_MAX: usize = 16;
 /// Messages for the user that wait for the answer of one such address.
 pub const MESSAGES_KEPT_MAX: usize = 16;
+/// Broadcasts that wait likewise: more than fit into one datagram.
+pub const BROADCASTS_KEPT_MAX: usize = 64;
 /// Datagrams that ask one address before it is silent (§4.9.1): at a loss of 30 %, one silence in
 /// 123 is of a node that answers, and the connection asks it, too.
 pub const CHECK_TRIES: u32 = 4;
@@ -85,7 +87,7 @@ pub const STREAM_LEN_MAX: usize = 32_768;
 pub const DATAGRAM_LEN_RANGE: (usize, usize) = (1_204, 65_507);
 /// Addresses of seeds that are tried in one round; further ones are tried once these were.
 pub const SEEDS_MAX: usize = 256;
-/// Addresses of foreign clusters that are reported; later ones are only counted.
+/// Foreign clusters that are reported within [`CONFLICT_QUIET`]; further ones are only counted.
 pub const FOREIGN_MAX: usize = 64;
 /// Changes learnt from a table transfer are gossiped on only while fewer than this many rumours
 /// wait: a few repair quickly by gossip, many are cheaper by further transfers (§4.7).

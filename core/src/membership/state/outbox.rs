@@ -2,12 +2,14 @@
 //! empties it.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use bytes::Bytes;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::state::ring::Slot;
+use crate::membership::state::rumors::Broadcast;
 use crate::membership::state::table::Table;
 use crate::membership::{Certified, EVENTS_MAX, Event, OUTBOX_MAX, Planes, Stats};
 use crate::wire::datagram::{Run, Vote};
@@ -114,6 +116,8 @@ pub(crate) enum Body {
         subject: Run,
     },
     Gossip,
+    /// Broadcasts that a leaving node hands over (`docs/protocol.md` §4.11.4).
+    Broadcasts(Vec<Broadcast>),
     /// What is known of this member.
     Claim(NodeId),
     /// That a later run of the receiver's id is over (`docs/protocol.md` §4.9.2).

@@ -191,6 +191,13 @@ impl Rumors {
         None
     }
 
+    /// Returns the broadcasts that have not been sent yet, the oldest first.
+    pub(crate) fn unsent_broadcasts(&self) -> impl Iterator<Item = &Broadcast> {
+        core::iter::successors(self.first(), |&at| self.after(at))
+            .take_while(|&at| self.entries[at as usize].sent_count == 0)
+            .filter_map(|at| self.broadcast(at))
+    }
+
     /// The first entry, fewest-sent first.
     pub(crate) fn first(&self) -> Option<u32> {
         self.first_from(0)

@@ -44,6 +44,20 @@ fn messages_arrive_from_a_second_address() {
     assert_eq!(messages(&net, 0), 5);
 }
 
+/// §4.10: a broadcast that is sent only once waits for the answer of its address, too.
+#[test]
+fn a_broadcast_from_a_second_address_waits_for_its_answer() {
+    let mut net = with_two_addresses(41, 2);
+    let own = net.hosts[1].machine.local();
+    let origin = Run { id: own.id, epoch: own.epoch };
+    let forge = Forge::of(&net, 1);
+    let stamp = forge.header.stamp;
+    net.inject(0, addr(101), &forge.payload(|to| encode::broadcast(to, origin, 1, stamp, b"hi")));
+    let has_come = |net: &Net| net.hosts[0].events.iter().any(|(_, it)| it.name() == "broadcast");
+    assert!(!has_come(&net));
+    assert!(net.run_until(secs(1), has_come));
+}
+
 /// §4.9.6: until the address has answered, so many messages are kept, and further ones dropped.
 #[test]
 fn messages_from_an_unknown_address_are_kept() {
@@ -66,10 +80,10 @@ fn an_address_is_proven_by_the_answer_to_its_question_alone() {
     addresses.ask(Instant::ZERO, &speaker, Instant::FAR_FUTURE, &mut bench.out);
     let other = Run { epoch: Epoch::new(6), ..run };
     for (seq, run, at) in [(2, run, addr(9)), (1, other, addr(9)), (1, run, addr(8))] {
-        assert!(!addresses.acked(&mut bench.at(1), seq, run, at));
+        assert!(addresses.acked(&mut bench.at(1), seq, run, at).is_none());
     }
     assert!(!addresses.is_proven(run, addr(9)));
-    assert!(addresses.acked(&mut bench.at(1), 1, run, addr(9)));
+    assert!(addresses.acked(&mut bench.at(1), 1, run, addr(9)).is_some());
     assert!(addresses.is_proven(run, addr(9)));
 }
 

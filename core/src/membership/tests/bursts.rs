@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::net::{Net, secs};
-use crate::membership::{Config, Event};
+use crate::membership::{BROADCAST_LEN_MAX, BROADCASTS_MAX, Config, Event};
 
 /// §4.10: on a network without loss, every burst that the origins' queues accept reaches everybody.
 #[test]
@@ -52,4 +52,30 @@ fn a_burst_of_broadcasts_holds_up_no_news() {
     };
     let (quiet, busy) = (time_of(0), time_of(256));
     assert!(busy <= quiet + secs(2), "{busy:?}, and without broadcasts {quiet:?}");
+}
+
+/// §4.11.4: what a node has accepted arrives also if the node leaves at once.
+#[test]
+fn a_burst_just_before_a_leave_reaches_everybody() {
+    let count = |net: &Net, host: usize, is: fn(&Event) -> bool| {
+        net.hosts[host].events.iter().filter(|(_, event)| is(event)).count()
+    };
+    for members in [2, 3, 10] {
+        let mut net = Net::converged(5, Config::lan(), members);
+        net.with(0, |machine, now| {
+            for _ in 0..BROADCASTS_MAX {
+                machine.broadcast(now, &[7; BROADCAST_LEN_MAX]).unwrap();
+            }
+            machine.leave(now);
+        });
+        let has_left =
+            |net: &Net| count(net, 0, |it| matches!(it, Event::LeaveCompleted { .. })) > 0;
+        assert!(net.run_until(secs(1), has_left));
+        net.crash(0);
+        net.run_for(secs(300));
+        for host in 1..members {
+            let heard = count(&net, host, |it| matches!(it, Event::Broadcast { .. }));
+            assert_eq!(heard, BROADCASTS_MAX, "host {host} of {members}");
+        }
+    }
 }

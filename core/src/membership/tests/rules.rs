@@ -64,7 +64,7 @@ fn foreign_clusters_are_not_heard() {
     // A stream's hello tells the name; the port of a dialler is new every time.
     let (one, other) = (addr(50), addr(51));
     for from in [one, other] {
-        net.with(0, |machine, _| machine.handle_foreign_hello(from, "another"));
+        net.with(0, |machine, now| machine.handle_foreign_hello(now, from, "another"));
     }
     let named = net.hosts[0].events.iter().filter(|(_, event)| {
         matches!(event, Event::ForeignCluster { cluster: Some(name), .. } if **name == *"another")
@@ -72,11 +72,15 @@ fn foreign_clusters_are_not_heard() {
     assert_eq!(named.count(), 1);
     for number in 0..200 {
         let cluster = format!("cluster {number}");
-        net.with(0, |machine, _| machine.handle_foreign_hello(one, &cluster));
+        net.with(0, |machine, now| machine.handle_foreign_hello(now, one, &cluster));
     }
     let events = net.hosts[0].events.iter();
     let reports = events.filter(|(_, event)| matches!(event, Event::ForeignCluster { .. }));
     assert_eq!(reports.count(), FOREIGN_MAX, "then no more are reported");
+    net.run_for(crate::membership::CONFLICT_QUIET);
+    net.with(0, |machine, now| machine.handle_foreign_hello(now, one, "later"));
+    let last = net.hosts[0].events.last();
+    assert!(matches!(last, Some((at, Event::ForeignCluster { .. })) if *at == net.now));
 }
 
 /// §2.2, §2.3: what cannot be heard is counted by reason and changes nothing.
@@ -324,7 +328,9 @@ fn a_forged_broadcast_mutes_nobody() {
     let held = Run { id: origin.id, epoch: origin.epoch };
     let later = Run { epoch: origin.epoch.next().unwrap(), ..held };
     for host in [0, 1, 3] {
-        for (run, number) in [(held, u32::MAX), (later, 1), (later, u32::MAX), (held, 0)] {
+        // The next number, steps that each stay within the window, and one that does not.
+        let of_held = [0, 1, 1_024, 2_048, 3_072, u32::MAX].map(|number| (held, number));
+        for (run, number) in of_held.into_iter().chain([(later, 1), (later, u32::MAX)]) {
             let forge = Forge::of(&net, 2);
             let bytes = forge.payload(|bytes| {
                 encode::broadcast(bytes, run, number, Timestamp::default(), b"forged");

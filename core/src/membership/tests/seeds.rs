@@ -206,3 +206,18 @@ fn each_answer_is_used_when_it_comes() {
     machine.handle_timeout(now);
     assert_eq!(sent(machine, now), [addr(50)], "without an answer to this round's look-up");
 }
+
+/// §4.8: a round that the user cuts short, by adding a seed, has not failed.
+#[test]
+fn a_round_that_is_cut_short_reports_no_isolation() {
+    let mut net = Net::new(1, Config::lan());
+    net.swallowed.insert(addr(1));
+    net.start(0, &[1]);
+    let is_isolated = |net: &Net| net.hosts[0].events.iter().any(|(_, it)| *it == Event::Isolated);
+    for _ in 0..5 {
+        net.run_for(secs(1) / 100);
+        net.with(0, |machine, now| machine.join(now));
+    }
+    assert!(!is_isolated(&net));
+    assert!(net.run_until(secs(1), is_isolated));
+}

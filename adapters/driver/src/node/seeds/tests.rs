@@ -117,3 +117,24 @@ fn a_node_that_is_its_own_only_seed_is_not_warned() {
     round(&mut seeds, vec![]);
     assert_eq!(seeds.warning(at(0), true), None);
 }
+
+#[test]
+fn an_address_of_this_host_alone_does_not_suit_a_seed_elsewhere() {
+    for (own, of_seed, warnings) in [
+        ("127.0.0.1:1", "127.0.0.1:7", 0),
+        ("10.0.0.1:1", "10.0.0.2:7", 0),
+        ("127.0.0.1:1", "10.0.0.2:7", 1),
+        ("[::1]:1", "10.0.0.2:7", 1),
+        ("[fe80::7]:1", "10.0.0.2:7", 1),
+        ("169.254.1.2:1", "10.0.0.2:7", 1),
+    ] {
+        let [own, of_seed] = [own, of_seed].map(|addr| addr.parse().expect("an address"));
+        let lines = crate::base::logged::logged(|| {
+            let mut seeds = seeds(&["db:7"]);
+            round(&mut seeds, vec![("db:7", Ok(vec![of_seed]))]);
+            (0..2).for_each(|_| seeds.warn_if_unreachable(own, NodeId::new(1)));
+        });
+        assert_eq!(lines.len(), warnings, "{own} {of_seed}");
+        assert!(lines.iter().all(|line| line.contains("the seed db:7 cannot reach")));
+    }
+}
