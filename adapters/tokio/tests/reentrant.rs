@@ -14,9 +14,11 @@ use chinwag_conformance::tools::eventually;
 use chinwag_tokio::chinwag::{Node, WeakNode};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
+use chinwag_tokio::runtime::BoxFuture;
 use chinwag_tokio::{
     Bytes, Client, Config, Context, Handler, Incoming, Interceptor, Message, Method, Methods,
-    Outgoing, Raw, Role, Runtime, Service, Status, StreamHandler, Streaming, Tokio, View,
+    Outgoing, Raw, Role, Runtime, SeedProvider, Service, Status, StreamHandler, Streaming, Tokio,
+    View,
 };
 
 /// Both nodes, weakly, and how many values have called them.
@@ -36,7 +38,7 @@ impl Nodes {
                 let mut call = pin!(client.call(&Note(2)));
                 let _dropped = call.as_mut().poll(&mut Task::from_waker(Waker::noop()));
             }
-            drop((node.stats(), node.members(), node.watch()));
+            drop((node.stats(), node.members(), node.watch(), node.seeds()));
             drop(node.select(Consistency::One));
             let _ = node.set_metadata_entry("poked", "yes");
             node.remove_service::<Absent>();
@@ -366,10 +368,12 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
 #[test]
 fn what_a_node_holds_is_dropped_where_nothing_is_locked() {
     story(|one, two, nodes| async move {
-        one.add_interceptor(Role::Outbound, nodes.poker());
-        one.add_interceptor(Role::Inbound, nodes.poker());
+        // What lasts as long as the node is counted apart.
+        let of_node = Nodes { count: Arc::default(), ..nodes.clone() };
+        one.add_interceptor(Role::Outbound, of_node.poker());
+        one.add_interceptor(Role::Inbound, of_node.poker());
         one.set_selector(nodes.poker());
-        one.set_selector(nodes.poker());
+        one.set_selector(of_node.poker());
         have_poked(&nodes, 1).await;
         assert!(one.add_service(Owning(nodes.poker())).is_err(), "there is one");
         have_poked(&nodes, 2).await;
@@ -395,9 +399,31 @@ fn what_a_node_holds_is_dropped_where_nothing_is_locked() {
         }
         have_poked(&nodes, 124).await;
         one.shutdown().await;
-        let before = nodes.count();
         drop((one, two));
-        have_poked(&nodes, before).await;
+        have_poked(&of_node, 3).await;
+    });
+}
+
+impl SeedProvider for Poker {
+    fn addresses(&self) -> BoxFuture<std::io::Result<Vec<std::net::SocketAddr>>> {
+        Nodes { count: Arc::default(), ..self.0.clone() }.poke();
+        Box::pin(async { Ok(Vec::new()) })
+    }
+}
+
+/// Providers of seeds that are asked, replaced and removed.
+#[test]
+fn providers_are_asked_and_dropped_where_nothing_is_locked() {
+    story(|one, two, nodes| async move {
+        let _lives_on = two;
+        one.add_seed_provider("poker", nodes.poker());
+        while one.stats().lookups_failed == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        one.add_seed_provider("poker", nodes.poker());
+        have_poked(&nodes, 1).await;
+        assert!(one.remove_seed("poker"));
+        have_poked(&nodes, 2).await;
     });
 }
 

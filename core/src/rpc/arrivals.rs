@@ -1,5 +1,6 @@
 //! What frames do that have arrived whole (`docs/protocol.md` §5.3 to §5.7, §5.11, §5.12).
 
+use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -94,8 +95,9 @@ impl Connection {
         let (body, attachments) = split(charged(body, charge), &parts).ok_or(BAD_PARTS)?;
         let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
         if chunk_len_max > self.config.message_len_max {
-            let why = "the call's chunks are larger than this node accepts";
-            return self.refuse(now, header.call, Code::TooLarge, why);
+            let len_max = self.config.message_len_max;
+            let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
+            return self.refuse(now, header.call, Code::TooLarge, &why);
         }
         if !self.open_request(now, header, request, headers, body, attachments) {
             let why =

@@ -12,7 +12,7 @@ use super::frame::{FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, head
 use super::headers::Headers;
 use super::hello::PeerHello;
 use super::lanes::BadFragment;
-use super::limits::exceeds;
+use super::limits::{Limits, exceeds};
 use super::mutant::Defect;
 use super::receive::{BadExtension, Frame, Receiver};
 use super::status::{Code, Status};
@@ -227,25 +227,20 @@ impl Connection {
         is_large: bool,
     ) -> Result<Verdict, CloseReason> {
         match header.kind {
-            Kind::Request => {
-                let refusal = match self.refusal(header.call) {
-                    Some(refusal) => Some(refusal),
+            Kind::Request if is_too_large || is_large => {
+                match self.refusal(header.call) {
+                    Some((code, why)) => self.refuse(now, header.call, code, why)?,
                     None if is_too_large => {
-                        Some((Code::TooLarge, "the request is larger than this node accepts"))
+                        let why = Limits::of_config(&self.config).exceeded_by(header);
+                        self.refuse(now, header.call, Code::TooLarge, &why)?;
                     }
-                    None => None,
-                };
-                match refusal {
-                    Some((code, why)) if is_too_large || is_large => {
-                        self.refuse(now, header.call, code, why)?;
-                        Ok(Verdict::Skip)
-                    }
-                    _ => Ok(Verdict::Take),
+                    None => return Ok(Verdict::Take),
                 }
+                Ok(Verdict::Skip)
             }
             Kind::Response if is_too_large => {
-                let status =
-                    Status::new(Code::TooLarge, "the response is larger than this node accepts");
+                let why = Limits::of_config(&self.config).exceeded_by(header);
+                let status = Status::new(Code::TooLarge, why);
                 self.on_response(now, header.call, 0, Headers::new(), Vec::new(), Err(status));
                 Ok(Verdict::Skip)
             }

@@ -1,12 +1,14 @@
 //! [`Limits`]: what a message may be that is sent to the peer (`docs/protocol.md` §5.7.1).
 
 use alloc::format;
+use alloc::string::String;
 
 use bytes::Bytes;
 
 use super::config::{ATTACHMENTS_MAX, Config};
 use super::content::content_len;
 use super::event::{Request, RequestError, RespondError};
+use super::frame::FrameHeader;
 use super::headers::Headers;
 use super::hello::PeerHello;
 use super::methods::are_names_valid;
@@ -55,6 +57,16 @@ impl Limits {
             Err(RequestError::ChunkTooLarge { len, len_max })
         } else {
             Ok(())
+        }
+    }
+
+    /// Returns why a message that has arrived with this header is too large.
+    pub(super) fn exceeded_by(self, header: FrameHeader) -> String {
+        let (len, Self { message_len_max, headers_len_max }) = (header.body_len, self);
+        if len > message_len_max {
+            format!("the message has {len} bytes, and its receiver accepts {message_len_max}")
+        } else {
+            format!("the headers have more than the {headers_len_max} bytes that are accepted")
         }
     }
 

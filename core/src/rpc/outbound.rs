@@ -1,6 +1,7 @@
 //! How calls, messages and answers are sent, and what begins when there is room for it
 //! (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
 
+use alloc::string::{String, ToString};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -70,7 +71,7 @@ impl Connection {
                         self.open_sender(now, call);
                     }
                     Ok(()) => {}
-                    Err((code, why)) => self.end_call(call, code, why),
+                    Err((code, why)) => self.end_call(call, code, &why),
                 }
             }
         }
@@ -161,19 +162,16 @@ impl Connection {
         now: Now,
         call: Option<(CallId, u32)>,
         mut waited: WaitingCall,
-    ) -> Result<(), (Code, &'static str)> {
+    ) -> Result<(), (Code, String)> {
         let request = waited.take_request(now.mono);
-        let len = content_len(request.body.len(), request.attachments);
-        let method = match self.peer().map(Limits::of) {
+        let method = match self.peer().map(|peer| Limits::of(peer).check(&request)) {
             _ if is_expired(&request) => {
-                Err((Code::DeadlineExceeded, "the deadline passed before there was room"))
+                Err((Code::DeadlineExceeded, "the deadline passed before there was room".into()))
             }
-            Some(limits) if !limits.accept(len, request.attachments, &request.headers) => {
-                Err((Code::TooLarge, "the message is larger than the peer accepts"))
-            }
+            Some(Err(error)) => Err((Code::TooLarge, error.to_string())),
             _ => match self.method_id(&request) {
                 Ok(Some(method)) => Ok(method),
-                _ => Err((Code::Overloaded, "the peer's table of methods is full")),
+                _ => Err((Code::Overloaded, "the peer's table of methods is full".into())),
             },
         };
         let sent = match method {

@@ -45,6 +45,10 @@ pub const SHORT_POLLS: u32 = 8;
 /// methods runs beside it again.
 pub const LONG_BATCH: Duration = Duration::from_millis(1);
 
+/// Handlers that run in the task of their connection between two looks at the clock. The first one
+/// of a batch is timed alone. A look costs a thirtieth of a small call.
+pub const UNTIMED_MAX: u32 = 8;
+
 /// Bytes of a typed request up to which it is validated in the task of its connection. A request of
 /// short strings, the slowest to validate, takes about 2 ns a byte: 65 µs for one of this length.
 pub const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;

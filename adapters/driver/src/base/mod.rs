@@ -17,6 +17,7 @@ pub(crate) mod secure;
 pub(crate) mod seeds;
 pub(crate) mod state;
 pub(crate) mod sync;
+pub(crate) mod warned;
 pub(crate) mod watch;
 
 /// A [`Debug`](std::fmt::Debug) that writes what `Display` does: it is what a `main` that returns

@@ -91,6 +91,14 @@ pub(crate) struct ReplyParts {
     pub(crate) attachments: Vec<Bytes>,
 }
 
+/// The handler of a call of the node to itself, before its first poll.
+pub(crate) struct LocalHandler {
+    pub(crate) future: HandlerFuture,
+    pub(crate) meter: Arc<Meter>,
+    /// Whether it needs a task of its own: the caller may run in the task of a connection.
+    is_long: bool,
+}
+
 impl Target {
     /// For calls of `caller`, a number of [`Shared::next_caller`].
     pub(crate) fn new(shared: Arc<Shared>, peer: NodeId, caller: u64) -> Self {
@@ -392,14 +400,16 @@ impl Target {
         request: &OutboundRequest,
         deadline: Option<Instant>,
     ) -> Result<Ended, Status> {
-        let (mut future, meter) =
+        let LocalHandler { mut future, meter, is_long } =
             self.begin_locally(now, request, deadline, false, (Shape::UNARY, None))?;
         let runtime = &*self.shared.node.runtime;
         let measured = Measured::begin(&meter, runtime, now.mono);
         // One that waits is polled again as soon as it is a task, and then with that one's waker.
         let polled = match InPlace::enter() {
-            Some(_here) => Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())),
-            None => Poll::Pending,
+            Some(_here) if !is_long => {
+                Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()))
+            }
+            _ => Poll::Pending,
         };
         if let Poll::Ready(response) = polled {
             meter.sent(response.len());
@@ -420,7 +430,7 @@ impl Target {
         deadline: Option<Instant>,
     ) -> Result<(), Status> {
         let begun = self.begin_locally(now, request, deadline, true, (Shape::UNARY, None));
-        let (future, meter) = match begun {
+        let LocalHandler { future, meter, .. } = match begun {
             // No error, as over a connection: the message is dropped.
             Err(status) if status.code == Code::DeadlineExceeded => return Ok(()),
             begun => begun?,
@@ -443,7 +453,7 @@ impl Target {
         deadline: Option<Instant>,
         is_one_way: bool,
         (shape, end): (Shape, Option<End>),
-    ) -> Result<(HandlerFuture, Arc<Meter>), Status> {
+    ) -> Result<LocalHandler, Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, "this node has shut down"));
@@ -475,6 +485,8 @@ impl Target {
             depth,
             trace: None,
         };
-        Ok((begin::begin(shared, endpoint, caller, inbound, request.body.clone(), end), meter))
+        let is_long = endpoint.about().is_long(request.body.len());
+        let future = begin::begin(shared, endpoint, caller, inbound, request.body.clone(), end);
+        Ok(LocalHandler { future, meter, is_long })
     }
 }

@@ -73,6 +73,8 @@ pub(super) struct State {
     pub(super) is_gossip_unflushed: bool,
     /// A one-way message was queued before the peer had said who it is.
     pub(super) has_early_one_way: bool,
+    /// The peer is another run than the one that was dialled for, so only gossip goes to it.
+    pub(super) refuses_calls: bool,
 }
 
 impl State {
@@ -176,6 +178,7 @@ impl Link {
             has_unwritten: false,
             is_gossip_unflushed: false,
             has_early_one_way: false,
+            refuses_calls: false,
         };
         let link = Arc::new(Self {
             key,
@@ -230,6 +233,7 @@ impl Link {
         let (waker, has_waker) = (waker.cloned(), waker.is_some());
         let (id, entry) = {
             let mut state = self.state.lock();
+            state.admit_call()?;
             let call = state.machine.request(now, request)?;
             state.used_at = now.mono;
             if let Some(port) = port {
@@ -293,12 +297,6 @@ impl Link {
             state.machine.go_away(now);
         }
         self.retire();
-    }
-
-    /// Whether a call of this node is open or waits, or a one-way message has waited for the hello.
-    pub(super) fn has_calls(&self) -> bool {
-        let state = self.state.lock();
-        state.machine.calls_open() > 0 || state.has_early_one_way
     }
 
     /// Whether a call is open either way, or something of one may not have been written; or, if the

@@ -53,6 +53,19 @@ impl Drop for Locked<'_> {
 }
 
 impl Link {
+    /// Refuses calls and one-way messages from now on. Returns whether some were accepted before.
+    /// Both happen under one lock, because another thread may have found the link a moment ago.
+    pub(super) fn refuse_calls(&self) -> bool {
+        let mut state = self.state.lock();
+        state.refuses_calls = true;
+        state.machine.calls_open() > 0 || state.has_early_one_way
+    }
+
+    /// Accepts calls again: membership holds the peer's run now.
+    pub(super) fn accept_calls(&self) {
+        self.state.lock().refuses_calls = false;
+    }
+
     /// Whether anything has come from run `epoch` of the peer since then.
     pub(crate) fn has_heard(&self, epoch: Epoch, since: Instant) -> bool {
         self.peer_epoch() == Some(epoch) && self.state.lock().machine.last_received() > since
@@ -60,8 +73,14 @@ impl Link {
 }
 
 impl State {
+    /// Fails if the caller has to look for another link (docs/protocol.md §4.9.5).
+    pub(super) fn admit_call(&self) -> Result<(), RequestError> {
+        if self.refuses_calls { Err(RequestError::GoingAway) } else { Ok(()) }
+    }
+
     /// Queues a one-way message.
     pub(super) fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
+        self.admit_call()?;
         let is_early = self.machine.peer().is_none();
         self.machine.one_way(now, request)?;
         self.used_at = now.mono;

@@ -18,6 +18,7 @@ use chinwag_core::time::Now;
 use crate::base::runtime::Stream;
 use crate::base::state::NodeState;
 use crate::base::sync::lock;
+use crate::base::warned::Warned;
 use crate::link::backoffs::Backoffs;
 use crate::link::handle::Link;
 use crate::link::lifelines::Lifelines;
@@ -31,6 +32,8 @@ pub(crate) struct Links {
     pub(crate) node: Arc<NodeState>,
     pub(crate) counters: Counters,
     pub(super) lifelines: Lifelines,
+    /// Peers with another protocol version or archive format, of which the log has warned.
+    pub(super) warned: Warned,
     /// Answers the calls of peers. Gone once the node has ended.
     serve: Weak<dyn Serve>,
     table: Mutex<Table>,
@@ -107,6 +110,7 @@ impl Links {
             node,
             counters: Counters::default(),
             lifelines: Lifelines::default(),
+            warned: Warned::default(),
             serve,
             table: Mutex::new(table),
             routes: ArcSwap::default(),
@@ -214,8 +218,6 @@ impl Links {
             // (docs/protocol.md §5.15.2).
             return Verdict::Keep;
         }
-        // Before the table is locked: callers lock a link first.
-        let has_calls = link.has_calls();
         let mut table = lock(&self.table);
         let is_held = table.held.get(&peer.id).is_none_or(|(epoch, _)| *epoch == peer.epoch)
             && table.is_from_home(peer.id, link);
@@ -227,13 +229,9 @@ impl Links {
             let is_other = target.id.is_some_and(|id| id != peer.id);
             if is_self || is_other || target.id.is_some() && !is_held {
                 // A dial that has not reached the run that was wanted has failed.
-                let trouble = if is_other || is_self {
-                    wrong_peer_text(target, peer.id)
-                } else {
-                    format!("another run of node {} answers there", peer.id)
-                };
+                let trouble = wrong_peer_text(target, peer.id);
                 table.backoffs.add(target, now.mono, Some(trouble.clone()));
-                if is_self || is_other || has_calls {
+                if is_self || is_other || link.refuse_calls() {
                     self.counters.dials_failed.add(1);
                     drop(table);
                     link.remember_trouble(trouble);
@@ -469,7 +467,10 @@ impl Table {
             .cloned();
         let key = best.as_ref().map(|link| link.key);
         let before = match best {
-            Some(link) => self.by_peer.insert(peer, link),
+            Some(link) => {
+                link.accept_calls();
+                self.by_peer.insert(peer, link)
+            }
             None => self.by_peer.remove(&peer),
         };
         key != before.map(|link| link.key)
@@ -480,6 +481,9 @@ impl Table {
 fn wrong_peer_text(target: Destination, there: NodeId) -> String {
     let addr = target.addr;
     match target.id {
+        Some(wanted) if wanted == there => {
+            format!("cannot connect to node {wanted} at {addr}: another run of it is there")
+        }
         Some(wanted) => format!("cannot connect to node {wanted} at {addr}: node {there} is there"),
         None => format!("cannot connect to the node at {addr}: it is this node"),
     }

@@ -440,7 +440,9 @@ impl LinkTask {
     fn report(&self) {
         let (link, peer) = (self.link.key, self.link.peer().map(|peer| peer.id.get()));
         match &self.ended {
-            Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) => {
+            Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. }))
+                if self.links.warned.is_news(self.remote, &reason.to_string()) =>
+            {
                 let addr = self.remote.map(|addr| addr.to_string()).unwrap_or_default();
                 tracing::warn!(
                     target: "chinwag::link",

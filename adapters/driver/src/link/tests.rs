@@ -522,7 +522,6 @@ fn a_dial_that_ends_elsewhere_backs_off() {
     assert!(lock(&pair.runtime.dialed).is_empty(), "the next dial waits");
 }
 
-/// A task that is done leaves nothing behind; one that waits is dropped when the node ends.
 /// Each call would dial again otherwise.
 #[test]
 fn a_dial_that_reaches_another_member_has_failed_and_backs_off() {
@@ -608,16 +607,24 @@ fn what_waits_for_one_run_does_not_go_to_another() {
             "{seen:?}"
         );
         assert_eq!(links.counters.dials_failed.get(), 1, "the dial has failed");
+        let why = format!("cannot connect to node 2 at {}: another run of it is there", addr(2));
+        assert_eq!(link.trouble(), Some(why));
         drop(waiting);
         // With nothing that waits, the connection is kept, for gossip.
         let pair = Pair::default();
         let (links, now) = (&pair.sides[0].links, pair.runtime.now());
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)), now);
-        pair.connect();
+        let link = pair.connect();
         assert_eq!(links.counters.dials_failed.get(), 0);
+        // Another thread has found the link before the hello came, and uses it only now.
+        assert_eq!(pair.begin(&link, b"echo").err(), Some(RequestError::GoingAway));
+        assert!(link.one_way(now, request(b"note", Shape::UNARY)).is_err());
+        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch), addr(2)), now);
+        assert!(pair.call(&link, b"echo").result.is_ok(), "that run is held now");
     }
 }
 
+/// A task that is done leaves nothing behind; one that waits is dropped when the node ends.
 #[test]
 fn a_task_of_the_node_is_registered_until_it_ends() {
     let pair = Pair::default();
@@ -647,4 +654,17 @@ fn calls_do_not_wait_for_a_dial_to_another_address() {
     assert_ne!(home.key, elsewhere.key);
     assert_eq!(find(2).expect("a link").key, home.key);
     assert_eq!(links.find(id).expect("a link").key, home.key);
+}
+
+/// docs/protocol.md §5.7.1: a call that was made before the hello learns size and limit, too.
+#[test]
+fn what_turns_out_to_be_too_large_names_size_and_limit() {
+    let small = rpc::Config { message_len_max: 10_000, ..rpc::Config::default() };
+    let pair = Pair::new([rpc::Config::default(), small]);
+    let to = Destination::new(addr(2), Some(NodeId::new(2)));
+    let link = pair.sides[0].links.find_or_dial(pair.runtime.now(), to).expect("a link");
+    let call = pair.begin(&link, &[7; 12_000]).expect("it waits");
+    pair.connect();
+    let status = pair.runtime.block_on(call).1.result.expect_err("it is too large");
+    assert_eq!(status.message, "the message has 12000 bytes, and the peer accepts 10000");
 }

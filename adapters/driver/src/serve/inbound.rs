@@ -17,7 +17,7 @@ use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::tasks::{Begun, Dying, HandlerTask, Running};
-use crate::base::limits::{LONG_BATCH, ONE_WAYS_MAX, VALIDATED_IN_PLACE_MAX};
+use crate::base::limits::{LONG_BATCH, ONE_WAYS_MAX, UNTIMED_MAX};
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
@@ -37,6 +37,8 @@ struct InboundCalls {
     /// Methods whose handlers ran in place in this batch, by the peer's numbers. Few are in it
     /// twice.
     in_place: Vec<u16>,
+    /// Handlers that ran in place in this batch.
+    ran_in_place: u32,
     /// Of the batch, and not yet among the node's.
     calls_in: u64,
     /// Handlers that wait, by the slot of their call.
@@ -85,6 +87,7 @@ impl InboundCalls {
             known,
             replies,
             in_place: Vec::new(),
+            ran_in_place: 0,
             calls_in: 0,
             running: Vec::new(),
             dying: Dying::default(),
@@ -157,13 +160,21 @@ impl InboundCalls {
             self.respond(now, Duration::ZERO);
             return;
         }
+        let took = self.time_batch(now);
+        self.in_place.clear();
+        self.ran_in_place = 0;
+        self.respond(now, took);
+    }
+
+    /// Returns how long the batch has taken so far. If that is long, the methods that ran in place
+    /// run in tasks of their own from now on, also in the rest of this batch.
+    fn time_batch(&self, now: Now) -> Duration {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
             let methods = self.in_place.iter().filter_map(|&id| self.known.get(id));
             methods.for_each(|endpoint| endpoint.about().pace.doubt());
         }
-        self.in_place.clear();
-        self.respond(now, took);
+        took
     }
 
     fn respond(&mut self, now: Now, took: Duration) {
@@ -236,14 +247,16 @@ impl InboundCalls {
         }
         let end = id.filter(|_| shape.is_streaming());
         let end = end.and_then(|id| RemoteEnd::of_inbound(&self.link, id)).map(End::Remote);
-        let is_in_place = endpoint.about().pace.is_short()
-            && (body.len() <= VALIDATED_IN_PLACE_MAX || !endpoint.about().is_validated);
-        if !is_in_place {
+        if self.ran_in_place % UNTIMED_MAX == 1 {
+            self.time_batch(now);
+        }
+        if !endpoint.about().pace.is_short() || endpoint.about().is_long(body.len()) {
             let unpolled = Some(endpoint.clone());
             let future = begin::begin(&self.shared, endpoint, caller, request, body, end);
             let meter = self.known.shared_meter(method_id).expect("the method was found above");
             return self.keep_running(Begun { future, id, meter, at: now.mono, unpolled });
         }
+        self.ran_in_place += 1;
         if self.in_place.last() != Some(&method_id) {
             self.in_place.push(method_id);
         }

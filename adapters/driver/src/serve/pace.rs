@@ -4,8 +4,8 @@
 //! answer is written with those of the others. A handler that computes for long there holds up
 //! every call of the connection, and its keepalive. So each method begins beside its connection,
 //! each call in a task of its own, and its handler's first poll is timed there. Once
-//! [`SHORT_POLLS`] of them in a row were short, the method runs in place, where nothing is timed
-//! but a whole batch: if that was long, every method in it runs beside its connection again.
+//! [`SHORT_POLLS`] of them in a row were short, the method runs in place, where only the batch is
+//! timed: once that is long, every method in it runs beside its connection again.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::base::limits::{LONG_POLL, SHORT_POLLS};
 #[derive(Debug)]
 pub(crate) struct Pace {
     /// The program says that it is long.
-    is_long: bool,
+    pub(super) is_long: bool,
     /// First polls in a row that were short.
     short: AtomicU32,
 }

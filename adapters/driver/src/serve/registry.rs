@@ -11,6 +11,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Fingerprint, MethodName, Shape, Status};
 
+use crate::base::limits::VALIDATED_IN_PLACE_MAX;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
@@ -41,6 +42,13 @@ pub(crate) struct About {
     pub(crate) pace: Pace,
     /// Whether the request is validated before it is handled, which takes time by its length.
     pub(crate) is_validated: bool,
+}
+
+impl About {
+    /// Returns whether a request of `len` bytes is known to take long before its handler is polled.
+    pub(crate) fn is_long(&self, len: usize) -> bool {
+        self.pace.is_long || self.is_validated && len > VALIDATED_IN_PLACE_MAX
+    }
 }
 
 /// A method as a service lists it, before there is a service to call.

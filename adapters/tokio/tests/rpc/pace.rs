@@ -14,6 +14,9 @@ use crate::common::{in_time, lock, start};
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Block(u64);
 
+/// The count with which a handler waits for nobody, but blocks its thread for 20 ms.
+const SLOW: u64 = u64::MAX;
+
 impl Message for Block {
     type Reply = ();
     const NAME: &'static str = "block";
@@ -47,7 +50,12 @@ impl Gate {
     }
 
     /// Blocks the thread.
+    #[expect(clippy::disallowed_methods, reason = "a handler that computes for that long")]
     fn wait_for(&self, count: u64) -> Result<(), Status> {
+        if count == SLOW {
+            std::thread::sleep(Duration::from_millis(20));
+            return Ok(());
+        }
         let passed = lock(&self.0.0);
         let waited = self.0.1.wait_timeout_while(passed, PATIENCE / 2, |passed| *passed < count);
         match waited.expect("no panic").1.timed_out() {
@@ -140,23 +148,39 @@ fn a_handler_that_is_said_to_be_long_does_also_after_many_short_calls() {
 
 /// It was short, and ran in place: once that took long, it runs beside its connection again.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a handler that computes for that long")]
 fn a_handler_that_turns_out_to_be_long_does_again() {
     story(|client, gate| async move {
         for _ in 0..50 {
             client.call(&Block(0)).await.expect("answered");
         }
-        // In place, it waits for another connection's call, which is the thread below.
-        let until = *lock(&gate.0.0) + 2;
-        let opener = tokio::task::spawn_blocking({
-            let gate = gate.clone();
-            move || {
-                std::thread::sleep(Duration::from_millis(20));
-                gate.add();
-            }
-        });
-        client.call(&Block(until)).await.expect("answered");
-        opener.await.expect("no panic");
+        client.call(&Block(SLOW)).await.expect("answered");
         all_at_once(&client, &gate, Block).await;
     });
+}
+
+/// Slow calls of a method that was short arrive together. Only the first one runs in place: the
+/// others wait for each other, and could not end one after the other.
+#[test]
+fn a_batch_that_turns_out_to_be_long_is_spread_over_tasks() {
+    story(|client, gate| async move {
+        for _ in 0..50 {
+            client.call(&Block(0)).await.expect("answered");
+        }
+        let until = *lock(&gate.0.0) + 4;
+        // From one task of the runtime, so that they are written together.
+        let together = tokio::spawn(async move {
+            let call = async |until| client.call(&Block(until)).await.map(drop);
+            tokio::try_join!(call(SLOW), call(until), call(until), call(until))
+        });
+        together.await.expect("no panic").expect("answered");
+    });
+}
+
+/// A long handler of the caller's own node does not run in the caller's task.
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_handler_that_is_said_to_be_long_runs_beside_a_local_caller() {
+    let node = start(1, &[], rpc::Config::default()).await;
+    node.add_service(Gate::default()).expect("added");
+    let client = node.client::<Gate>(1).timeout(PATIENCE);
+    tokio::try_join!(client.call(&Long(2)), client.call(&Pass)).expect("answered");
 }

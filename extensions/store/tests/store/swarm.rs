@@ -301,7 +301,10 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
 /// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.
 fn now_and_then(below: Disk) -> Failing {
     let node = below.node.clone();
-    let (start, seed) = node.upgrade().map(|it| (it.now().mono, it.seed())).expect("it starts");
+    let (start, seed) = node
+        .upgrade()
+        .map(|it| (it.now().mono, it.epoch().get() ^ it.id().get() << 48))
+        .expect("it starts");
     let fault = move || {
         let second = node.upgrade()?.now().mono.since(start).as_secs();
         let drawn = Rng::new(seed ^ second).index(4 * DiskFault::ALL.len());
