@@ -1,5 +1,6 @@
 //! [`Security`]: the keys of a cluster, changed while it runs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use chinwag_core::id::NodeId;
@@ -61,6 +62,13 @@ impl Security<'_> {
         let members = self.node.members();
         let members = members.members().iter();
         members.filter_map(|member| Some((member.id, secure::key_of(member)?))).collect()
+    }
+
+    /// Returns how many connections were refused since the start, for each reason. The reasons are
+    /// text for people, such as "the certificate has expired". Refused datagrams are counted in
+    /// [`Stats::seal`](crate::Stats::seal).
+    pub fn refusals(&self) -> BTreeMap<String, u64> {
+        self.keys.refusals()
     }
 
     /// What the node does about others that do not encrypt.

@@ -24,6 +24,8 @@ use webpki::{
     RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
 };
 
+use crate::base::runtime::Runtime;
+
 /// Certificates between a member's own and a root, at most.
 const INTERMEDIATES_MAX: usize = 4;
 
@@ -109,7 +111,7 @@ impl Certificates {
         &self,
         cluster: &str,
         id: NodeId,
-        now: UnixTime,
+        runtime: &Arc<dyn Runtime>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Credentials, CertificateFault> {
         let chain: Vec<CertificateDer<'static>> = read_all(&self.chain)?;
@@ -135,7 +137,9 @@ impl Certificates {
             other => malformed(&self.chain, &other),
         })?;
         let prefix = format!("spiffe://{}/{cluster}/", self.domain);
-        let checks = Checks { roots, lists, prefix, provider: provider.clone() };
+        let checks =
+            Checks { roots, lists, prefix, provider: provider.clone(), runtime: runtime.clone() };
+        let now = checks.now();
         let own = &certified.cert[0];
         if checks.node_of(own) != Some(id) {
             return Err(CertificateFault::OtherName(format!("{}{id}", checks.prefix)));
@@ -174,9 +178,15 @@ pub(super) struct Checks {
     lists: Vec<CertRevocationList<'static>>,
     prefix: String,
     provider: Arc<CryptoProvider>,
+    runtime: Arc<dyn Runtime>,
 }
 
 impl Checks {
+    /// Returns the time that certificates are held against.
+    pub(super) fn now(&self) -> UnixTime {
+        unix_time(self.runtime.now().wall.as_nanos())
+    }
+
     /// The node that the certificate names: the id of its only URI, in the one spelling that a
     /// number has.
     pub(super) fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<NodeId> {
@@ -189,7 +199,7 @@ impl Checks {
     }
 
     // docs/protocol.md §5.14.2
-    fn check(
+    pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],

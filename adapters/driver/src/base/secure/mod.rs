@@ -11,9 +11,9 @@ mod secret;
 mod stream;
 mod transition;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -35,12 +35,10 @@ pub use self::secret::{Secret, SecretError};
 use self::transition::Basis;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
+use crate::base::warned::Warned;
 
 /// The entry of a node's metadata that says that it has a certificate (docs/protocol.md §5.14.6).
 const CERTIFICATE_KEY: &str = "chinwag.certificate";
-
-/// Addresses whose failed handshakes are warned of; of later ones the log says so at `DEBUG`.
-const REFUSALS_MAX: usize = 64;
 
 /// The encryption of one node.
 pub(crate) struct Security {
@@ -159,8 +157,7 @@ impl Security {
                 SetUp { configs: configs.map_err(lacks)?, of_secret: None, trust: None }
             }
             Some(certificates) => {
-                let now = unix_time(runtime.now().wall.as_nanos());
-                let credentials = certificates.load(&cluster, id, now, &provider);
+                let credentials = certificates.load(&cluster, id, &runtime, &provider);
                 let credentials = credentials.map_err(Fault::Certificates)?;
                 let configs = Configs::of_certificates(&credentials, &provider, &time);
                 let of_secret = certificates.is_transitional.then(|| {
@@ -323,8 +320,8 @@ impl Security {
     /// something is not good, what was there stays.
     pub(crate) fn reload_certificates(&self) -> Result<bool, CertificateFault> {
         let Some(certificates) = &self.certificates else { return Ok(false) };
-        let now = unix_time(self.runtime.now().wall.as_nanos());
-        let credentials = certificates.load(&self.cluster, self.id, now, &self.provider)?;
+        let credentials =
+            certificates.load(&self.cluster, self.id, &self.runtime, &self.provider)?;
         let configs = Configs::of_certificates(&credentials, &self.provider, &self.time);
         let configs = configs.map_err(|error| CertificateFault::Refused(error.to_string()))?;
         let before = self.set_up.load();
@@ -351,7 +348,11 @@ impl Security {
     }
 
     pub(crate) fn handshakes_refused(&self) -> u64 {
-        self.refusals.count.load(Ordering::Relaxed)
+        lock(&self.refusals.by_reason).values().sum()
+    }
+
+    pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
+        lock(&self.refusals.by_reason).clone()
     }
 }
 
@@ -387,23 +388,21 @@ pub(crate) fn key_of(member: &Member) -> Option<KeyId> {
 #[derive(Debug)]
 pub(crate) struct Refusals {
     local: NodeId,
-    count: AtomicU64,
-    warned: Mutex<BTreeSet<(Option<IpAddr>, String)>>,
+    by_reason: Mutex<BTreeMap<String, u64>>,
+    warned: Warned,
 }
 
 impl Refusals {
     fn new(local: NodeId) -> Self {
-        Self { local, count: AtomicU64::new(0), warned: Mutex::default() }
+        Self { local, by_reason: Mutex::default(), warned: Warned::default() }
     }
 
     /// Counts one, and says so: once for each host and reason as a warning.
     fn note(&self, from: Option<SocketAddr>, why: &str) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        let is_news = {
-            let mut warned = lock(&self.warned);
-            let key = (from.map(|addr| addr.ip()), why.to_owned());
-            warned.len() < REFUSALS_MAX && warned.insert(key)
-        };
+        // Only the details after the colon depend on what a peer sends, so there are few reasons.
+        let reason = why.split_once(':').map_or(why, |(reason, _)| reason);
+        *lock(&self.by_reason).entry(reason.to_owned()).or_default() += 1;
+        let is_news = self.warned.is_news(from, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;
         if is_news {

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use chinwag_core::id::NodeId;
 use rustls::{AlertDescription, Connection, Error, PeerIncompatible};
+use webpki::KeyUsage;
 
 use super::Refusals;
 use super::certificates::{self, Checks};
@@ -15,6 +16,10 @@ use crate::base::runtime::Stream;
 
 /// The first byte of a hello (§5.1), where a TLS record was expected.
 const MAGIC_FIRST: u8 = 0xc7;
+
+/// Seconds after which the certificate of an open connection is checked again. A check takes about
+/// 0.1 ms, and an idle connection carries a keepalive this often.
+const CHECK_INTERVAL: u64 = 30;
 
 /// A stream whose bytes are TLS records on another one. The handshake goes on in whichever of its
 /// methods is polled.
@@ -26,6 +31,8 @@ pub(crate) struct TlsStream {
     refusals: Arc<Refusals>,
     /// What tells which node a certificate names, where there are certificates.
     checks: Option<Arc<Checks>>,
+    /// When the peer's certificate was last checked, in seconds of the wall clock.
+    checked_at: u64,
     /// The first byte that came.
     first: Option<u8>,
     /// What is tried next if the peer wants it: then that is no reason for a warning.
@@ -51,6 +58,7 @@ impl TlsStream {
             peer,
             tls,
             refusals,
+            checked_at: checks.as_ref().map_or(0, |checks| checks.now().as_secs()),
             checks,
             first: None,
             others: &[],
@@ -113,7 +121,28 @@ impl TlsStream {
             }
             return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, why)));
         }
-        Poll::Ready(Ok(len))
+        Poll::Ready(self.check_again().map(|()| len))
+    }
+
+    /// Fails if the peer's certificate has expired since the handshake (docs/protocol.md §5.14.8).
+    fn check_again(&mut self) -> io::Result<()> {
+        let Some(checks) = &self.checks else { return Ok(()) };
+        let now = checks.now();
+        if now.as_secs().abs_diff(self.checked_at) >= CHECK_INTERVAL
+            && let Some([certificate, intermediates @ ..]) = self.tls.peer_certificates()
+        {
+            let usage = match self.tls {
+                Connection::Client(_) => KeyUsage::server_auth(),
+                Connection::Server(_) => KeyUsage::client_auth(),
+            };
+            if let Err(error) = checks.check(certificate, intermediates, now, usage) {
+                let why = explain(&error, self.first, true);
+                self.refusals.note(self.peer, &why);
+                return Err(io::Error::new(ErrorKind::InvalidData, why));
+            }
+            self.checked_at = now.as_secs();
+        }
+        Ok(())
     }
 
     /// Hands on what is encrypted. Ready once all of it is.

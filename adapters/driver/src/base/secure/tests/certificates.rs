@@ -380,3 +380,28 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
     one.handle_member(&member(one.own(&Metadata::new()).expect("fits")));
     assert!(dials(Some(NodeId::new(2))).is_err(), "who has had one is not believed without");
 }
+
+#[test]
+fn s5_14_8_a_connection_ends_when_its_certificate_expires() {
+    let year = std::time::Duration::from_secs(365 * 86_400);
+    let authority = Authority::new("one");
+    authority.issue_to(1);
+    let uris = &["spiffe://example.org/demo/2"];
+    authority.issue("2", &Said { uris, serial: 2, last_year: 2_010 });
+    for is_dialled in [true, false] {
+        // Its time begins in the year 2006.
+        let runtime = Arc::<FakeRuntime>::default();
+        let [one, two] = [1, 2].map(|id| {
+            node_on(&runtime, id, authority.certificates(&id.to_string())).expect("it is good")
+        });
+        let mut ends = if is_dialled { connect(&one, &two) } else { connect(&two, &one) };
+        if is_dialled {
+            ends = (ends.1, ends.0);
+        }
+        for (time, said) in [(0, "let in"), (1, "let in"), (5, "the certificate has expired")] {
+            runtime.advance(time * year);
+            let sent = says(&send(&mut ends, b"hello"));
+            assert!(sent.contains(said), "{sent}");
+        }
+    }
+}

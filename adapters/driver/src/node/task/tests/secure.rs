@@ -135,3 +135,15 @@ fn with_certificates_a_datagram_does_not_say_who_has_left() {
         assert_eq!(pair.state(), None, "from the second round on it says so over connections");
     }
 }
+
+#[test]
+fn the_algorithms_of_the_caller_are_used() {
+    for has_ciphers in [true, false] {
+        let mut provider = rustls::crypto::ring::default_provider();
+        provider.cipher_suites.retain(|_| has_ciphers);
+        let runtime = Arc::<FakeRuntime>::default();
+        let start = Node::builder(1, ([127, 0, 0, 1], 1).into()).secret(secret(1));
+        let started = start.crypto_provider(Arc::new(provider)).start_on(runtime.clone());
+        assert_eq!(runtime.block_on(started).is_ok(), has_ciphers);
+    }
+}
