@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::secure::{calls, datagrams, handshakes, memory};
+use chinwag_benches::secure::{calls, datagrams, handshakes, memory, refusals};
 use clap::Parser;
 
 #[derive(Parser)]
@@ -23,7 +23,7 @@ fn main() {
         (_, true) => (3, 40),
         _ => (9, 100),
     };
-    let mut tables = vec![datagrams(common.pace())];
+    let mut tables = vec![datagrams(common.pace()), refusals(common.pace())];
     tables.extend(calls(rounds, Duration::from_millis(millis)));
     tables.push(handshakes(common.pace()));
     tables.push(memory(Path::new(env!("CARGO_BIN_EXE_rpc-child"))));

@@ -181,6 +181,41 @@ pub fn datagrams(pace: Pace) -> Table {
     table
 }
 
+/// Measures what a flood from somebody without the secret costs its receiver.
+pub fn refusals(pace: Pace) -> Table {
+    let mut table =
+        Table::new("secure-refusal", "A datagram that is refused", "ns a byte", Better::Lower);
+    table = table.about(
+        "What a receiver spends on each byte of a flood, without its socket. The worst case is a \
+         short forgery with a known key id and a new salt: a key has to be derived for it.",
+    );
+    let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_800_000_000_000_000_000) };
+    for len in [64, DATAGRAM] {
+        let mut sender = fuzzing::seal(FROM, &secret(), Timestamp::default());
+        sender.handle_random(now, Epoch::new(0), &[0; 32]);
+        let mut sealed = plain(now.wall)[..len - OVERHEAD].to_vec();
+        assert!(sender.seal(TO, &mut sealed), "it has a session");
+        let flood = |name, at: usize, flipped: u8| {
+            let mut receiver = fuzzing::seal(TO, &secret(), Timestamp::default());
+            let (mut sent, mut received) = (sealed.clone(), sealed.clone());
+            receiver.open(now, &mut received).expect("it is good");
+            sent[at] ^= flipped;
+            Entrant::new(Role::Chinwag, name, move || {
+                received.copy_from_slice(black_box(&sent));
+                assert!(receiver.open(now, &mut received).is_err(), "it is refused");
+            })
+        };
+        let entrants = vec![
+            flood("not sealed", 0, 0x80),
+            flood("another key", 1, 1),
+            flood("replayed", 0, 0),
+            flood("forged, with a new salt", len - 1, 1),
+        ];
+        measure(&mut table, &format!("{len} B"), entrants, pace, len as f64);
+    }
+    table
+}
+
 /// Calls between nodes that have a secret, beside the same between nodes that have none.
 pub fn calls(rounds: usize, time: Duration) -> [Table; 2] {
     let mut many = Table::new(

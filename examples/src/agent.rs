@@ -57,7 +57,7 @@
 //! | `advertise ADDR` | `addr`: others reach this node there from now on |
 //! | `now` | `stamp`: `micros.counter`, later ones sorting later as text; `micros`, `counter` |
 //! | `stats` | what the node has counted; `membership`: what its membership machine has |
-//! | `keys`, `install FILE`, `use KEY`, `remove KEY`, `require` | `in_use`, `keys`, `is_transitional`, `peers`: `id`, `key`; `in_clear`, `uncertified`: ids |
+//! | `keys`, `install FILE`, `use KEY`, `remove KEY`, `require`, `reload` | `in_use`, `keys`, `is_transitional`, `peers`: `id`, `key`; `in_clear`, `uncertified`: ids; `refusals`: connections by reason |
 //! | `leave` | `acked`, `needed`; then the process exits with 0 |
 //!
 //! Without `--json` the same is written in words.

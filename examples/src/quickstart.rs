@@ -65,6 +65,49 @@ struct Args {
     /// Keep agents 1 and 3 running after the story, until ctrl-C, with agent 1 on 127.0.0.1:7001
     #[arg(long)]
     stay: bool,
+    #[command(flatten)]
+    files: Files,
+}
+
+/// The files that the agents encrypt with.
+#[derive(Debug, Default, clap::Args)]
+struct Files {
+    /// The cluster's secret [default: a new one]
+    #[arg(long, value_name = "FILE")]
+    secret: Option<String>,
+    /// The certificate of each agent, for spiffe://chinwag/demo/ID; {id} in FILE stands for 1 to 3
+    #[arg(long, value_name = "FILE", requires_all = ["key", "ca"])]
+    cert: Option<String>,
+    /// The private key of each certificate, with {id} likewise
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<String>,
+    /// The root certificates
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    ca: Option<String>,
+}
+
+impl Files {
+    /// Writes a new secret to `path`, unless there is one.
+    fn or_new_secret(mut self, path: &Path) -> Result<Self, Shortfall> {
+        if self.secret.is_none() {
+            // An earlier run may have left one.
+            let _removed_or_not_there = fs::remove_file(path);
+            let written = Secret::generate().and_then(|new| new.write_new(path));
+            written.map_err(|error| Shortfall(error.to_string()))?;
+            self.secret = Some(path.display().to_string());
+        }
+        Ok(self)
+    }
+
+    /// Returns the options of agent `id`.
+    fn options(&self, id: u64) -> Vec<String> {
+        let Self { secret, cert, key, ca } = self;
+        [("secret", secret), ("cert", cert), ("key", key), ("ca", ca)]
+            .into_iter()
+            .filter_map(|(name, file)| Some(format!("--{name}={}", file.as_ref()?)))
+            .map(|option| option.replace("{id}", &id.to_string()))
+            .collect()
+    }
 }
 
 /// Tells the story on stdout. `program` is what the agents run; `args` are the command line, the
@@ -73,13 +116,11 @@ pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsStrin
     let args = Args::parse_from(args);
     story::main("quickstart", program, async |program: &Program| {
         if args.stay {
-            // Of an earlier story.
-            let _removed_or_not_there = fs::remove_file(STAY_SECRET);
             fs::create_dir_all("target")?;
-            let secret = Path::new(STAY_SECRET);
-            run(program, args.runtime, STAY_LISTEN, secret).await?.stay().await
+            let files = args.files.or_new_secret(Path::new(STAY_SECRET))?;
+            run(program, args.runtime, STAY_LISTEN, files).await?.stay().await
         } else {
-            tell(program, args.runtime).await
+            run_once(program, args.runtime, args.files).await
         }
     })
 }
@@ -89,27 +130,29 @@ pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsStrin
 /// # Errors
 /// The first step that fell short.
 pub async fn tell(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
-    let folder = tempfile::tempdir()?;
-    run(program, runtime, "127.0.0.1:0", &folder.path().join("cluster.key")).await.map(drop)
+    run_once(program, runtime, Files::default()).await
 }
 
-/// Tells the story with agent 1 at `listen`, in a cluster with a new secret, which is written to
-/// the file `secret`. Returns it with the agents that run at its end.
+async fn run_once(program: &Program, runtime: Kind, files: Files) -> Result<(), Shortfall> {
+    let folder = tempfile::tempdir()?;
+    let files = files.or_new_secret(&folder.path().join("cluster.key"))?;
+    run(program, runtime, "127.0.0.1:0", files).await.map(drop)
+}
+
+/// Runs the story with agent 1 at `listen`. Returns it with the agents that run at its end.
 async fn run<'a>(
     program: &'a Program,
     runtime: Kind,
     listen: &'a str,
-    secret: &Path,
+    files: Files,
 ) -> Result<Story<'a>, Shortfall> {
     line(format_args!(
         "chinwag: three processes on {} become an encrypted cluster, lose one, take it back, and \
             see one leave.\n",
         runtime.name()
     ));
-    let written = Secret::generate().and_then(|new| new.write_new(secret));
-    written.map_err(|error| Shortfall(error.to_string()))?;
-    let (began, secret) = (Instant::now(), secret.display().to_string());
-    let mut story = Story { began, program, runtime, listen, secret, agents: Vec::new() };
+    let began = Instant::now();
+    let mut story = Story { began, program, runtime, listen, files, agents: Vec::new() };
     story.step("start three agents", START_MAX, Story::start).await?;
     story.step("see every agent report the other two", CONVERGE_MAX, Story::converge).await?;
     story.step("hear every answer", CALLS_MAX, Story::call).await?;
@@ -127,8 +170,7 @@ struct Story<'a> {
     runtime: Kind,
     /// The address that agent 1 listens on.
     listen: &'a str,
-    /// The file with the cluster's secret.
-    secret: String,
+    files: Files,
     /// Agents 1, 2 and 3.
     agents: Vec<Agent>,
 }
@@ -165,7 +207,9 @@ impl Story<'_> {
         // Agent 1 is the first one there; the others join through it.
         let seeds: Vec<_> = self.agents.first().map(Agent::addr).into_iter().collect();
         let runtime = self.runtime.name();
-        let more = ["--cluster", CLUSTER, "--secret", &self.secret, "--runtime", runtime];
+        let options = self.files.options(id);
+        let mut more = vec!["--cluster", CLUSTER, "--runtime", runtime];
+        more.extend(options.iter().map(String::as_str));
         let listen = if id == 1 { self.listen } else { "127.0.0.1:0" };
         Ok(Agent::start(self.program, id, listen, &seeds, &more).await?)
     }
@@ -320,10 +364,11 @@ impl Story<'_> {
     /// Keeps agents 1 and 3 running, and reports whom agent 1 sees join, leave and die. Returns
     /// only when agent 1 has ended.
     async fn stay(mut self) -> Result<(), Shortfall> {
+        let secret = self.files.secret.clone().unwrap_or_default();
         let agent = &mut self.agents[0];
         line(format_args!(
             "quickstart: ok; agents 1 and 3 stay in the cluster \"{CLUSTER}\", agent 1 on {}, \
-                its secret in {STAY_SECRET}; press ctrl-C to end them",
+                its secret in {secret}; press ctrl-C to end them",
             agent.addr()
         ));
         let mut reported = agent.events().len();

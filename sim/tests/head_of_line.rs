@@ -315,29 +315,36 @@ fn a_caller_with_many_calls_slows_others_by_one_call_each() {
     );
 }
 
-/// Answers that nobody takes, because nobody polls their futures.
+/// Asks for `count` answers of 1 MB that nobody takes, because nobody polls their futures.
+fn leave_untaken(story: &Story, count: usize) {
+    let noisy = story.noisy.clone();
+    story.spawn(async move {
+        let mut calls: Vec<_> = (0..count)
+            .map(|_| {
+                let noisy = noisy.clone();
+                Box::pin(async move { noisy.call_raw::<Fetch>(len_of(1_000_000)).await })
+            })
+            .collect();
+        for call in &mut calls {
+            let mut once = std::task::Context::from_waker(std::task::Waker::noop());
+            assert!(call.as_mut().poll(&mut once).is_pending());
+        }
+        std::future::pending::<()>().await;
+        drop(calls);
+        Ok(())
+    });
+}
+
+#[test]
+fn answers_that_nobody_takes_slow_nothing_while_their_window_can_grow() {
+    beside(secs(3), |story| leave_untaken(story, 10), same);
+}
+
 #[test]
 fn answers_that_nobody_takes_slow_large_answers_alone() {
     beside(
         secs(3),
-        |story| {
-            let noisy = story.noisy.clone();
-            story.spawn(async move {
-                let mut calls: Vec<_> = (0..20)
-                    .map(|_| {
-                        let noisy = noisy.clone();
-                        Box::pin(async move { noisy.call_raw::<Fetch>(len_of(1_000_000)).await })
-                    })
-                    .collect();
-                for call in &mut calls {
-                    let mut once = std::task::Context::from_waker(std::task::Waker::noop());
-                    assert!(call.as_mut().poll(&mut once).is_pending());
-                }
-                std::future::pending::<()>().await;
-                drop(calls);
-                Ok(())
-            });
-        },
+        |story| leave_untaken(story, 20),
         |alone, beside| {
             // Each of the twenty that go before it is given so long to be taken.
             let answer_wait_max = secs(10);

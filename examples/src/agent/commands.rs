@@ -81,7 +81,7 @@ async fn next_line(stdin: &mut BufReader<Unblock<Stdin>>) -> Option<Result<Strin
 
 /// All there are.
 const COMMANDS: &str = "commands: members, call ID TEXT, select LEVEL, set K=V, broadcast TEXT, \
-    advertise ADDR, now, stats, keys, install FILE, use KEY, remove KEY, require, leave";
+    advertise ADDR, now, stats, keys, install FILE, use KEY, remove KEY, require, reload, leave";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Command {

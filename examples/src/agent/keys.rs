@@ -1,5 +1,5 @@
 //! What an agent can be asked about its keys: `keys`, `install FILE`, `use KEY`, `remove KEY`,
-//! `require`.
+//! `require`, `reload`.
 
 use chinwag::{KeyId, Node, RequireCertificatesError, Secret, Security, SecurityMode};
 use serde_json::{Value, json};
@@ -13,6 +13,8 @@ pub(super) enum KeyCommand {
     Use(KeyId),
     Remove(KeyId),
     Require,
+    /// Reads the files of certificates again.
+    Reload,
 }
 
 impl KeyCommand {
@@ -22,7 +24,8 @@ impl KeyCommand {
         Some(match (name, rest) {
             ("keys", "") => Ok(Self::List),
             ("require", "") => Ok(Self::Require),
-            ("keys" | "require", _) => Err(format!("`{name}` stands alone")),
+            ("reload", "") => Ok(Self::Reload),
+            ("keys" | "require" | "reload", _) => Err(format!("`{name}` stands alone")),
             ("install", "") => Err("install FILE, which holds a secret".to_owned()),
             ("install", file) => Ok(Self::Install(file.to_owned())),
             ("use", _) => key().map(Self::Use),
@@ -38,6 +41,7 @@ impl KeyCommand {
             Self::Use(_) => "use",
             Self::Remove(_) => "remove",
             Self::Require => "require",
+            Self::Reload => "reload",
         }
     }
 }
@@ -57,6 +61,9 @@ pub(super) fn answer(node: &Node, command: &KeyCommand) -> Value {
         KeyCommand::Use(key) => security.use_key(*key).map_err(|error| error.to_string()),
         KeyCommand::Remove(key) => security.remove(*key).map_err(|error| error.to_string()),
         KeyCommand::Require => require(&security),
+        KeyCommand::Reload => {
+            security.reload_certificates().map(drop).map_err(|error| error.to_string())
+        }
     };
     match done {
         Ok(()) => keys(name, &security),
@@ -89,5 +96,6 @@ fn keys(name: &str, security: &Security<'_>) -> Value {
         "peers": peers,
         "in_clear": in_clear,
         "uncertified": uncertified,
+        "refusals": security.refusals(),
     })
 }

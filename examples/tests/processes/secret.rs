@@ -163,4 +163,6 @@ async fn s5_14_7_running_processes_are_given_certificates() {
         }
         all_is_well(&mut cluster).await;
     }
+    let reloaded = ask(&mut cluster[0], "reload").await;
+    assert!(reloaded["error"].is_null() && reloaded["refusals"].is_object(), "{reloaded}");
 }

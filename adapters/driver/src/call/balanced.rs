@@ -143,10 +143,7 @@ impl<S: Service> Balanced<S> {
     /// pass first.
     async fn pause(&self, overloaded: u32, deadline: Option<Instant>) -> bool {
         let runtime = &*self.target.shared.node.runtime;
-        let most = RETRY_WAIT_MIN * (1 << (overloaded - 1).min(RETRY_WAIT_DOUBLINGS));
-        // As callers are refused together, they must not come back together.
-        let wait = Duration::from_nanos(Rng::new(runtime.seed()).below_u64(nanos(most)));
-        let until = runtime.now().mono + wait;
+        let until = runtime.now().mono + backoff(overloaded, runtime.seed());
         let has_time = deadline.is_none_or(|deadline| until < deadline);
         if has_time {
             Alarm::new(runtime).sleep(until).await;
@@ -253,9 +250,25 @@ impl<S> fmt::Debug for Balanced<S> {
     }
 }
 
+/// Returns how long a call waits after members were `overloaded` so many times. It is random,
+/// because callers that are refused together must not come back together.
+fn backoff(overloaded: u32, seed: u64) -> Duration {
+    let most = RETRY_WAIT_MIN * (1 << (overloaded - 1).min(RETRY_WAIT_DOUBLINGS));
+    Duration::from_nanos(Rng::new(seed).below_u64(nanos(most)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn waits_spread_over_a_time_that_doubles_up_to_a_limit() {
+        for (overloaded, times) in [(1, 1), (2, 2), (3, 4), (99, 1 << RETRY_WAIT_DOUBLINGS)] {
+            let most = nanos(RETRY_WAIT_MIN * times);
+            let tenths = (0..200).map(|seed| nanos(backoff(overloaded, seed)) * 10 / most);
+            assert!(std::collections::BTreeSet::from_iter(tenths).into_iter().eq(0..10));
+        }
+    }
 
     #[test]
     fn the_budget_begins_full_and_lets_a_share_of_calls_be_retried() {

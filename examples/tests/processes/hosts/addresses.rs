@@ -146,5 +146,8 @@ async fn islands_that_names_have_made_become_one() {
     while !rest.is_empty() {
         all.push(rest.take(0));
     }
+    let began = tokio::time::Instant::now();
     all.converges().await;
+    // For `--nocapture`. The bound is tested in simulated time: `sim/tests/seeds.rs`.
+    println!("the islands became one after {:?}", began.elapsed());
 }
