@@ -5,7 +5,9 @@
 
 use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, Cluster, Ending, Virtual};
-use chinwag_benches::detection::{KNOWN_FOR_MAX, Known, end_nodes, leave_alone, percentile};
+use chinwag_benches::detection::{
+    DetectionTimes, KNOWN_FOR_MAX, end_nodes, leave_alone, percentile,
+};
 use chinwag_benches::table::{Better, Role, Table, figure};
 use clap::Parser;
 
@@ -138,7 +140,13 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
 }
 
 /// Two columns: the median of these times, and their 99th percentile.
-fn add(table: &mut Table, kind: &Kind, nodes: u32, known: &[Known], pick: fn(&Known) -> f64) {
+fn add(
+    table: &mut Table,
+    kind: &Kind,
+    nodes: u32,
+    known: &[DetectionTimes],
+    pick: fn(&DetectionTimes) -> f64,
+) {
     let mut times: Vec<f64> = known.iter().map(pick).collect();
     // Ratios are those of the rounds: the shortest to the shortest, the longest to the longest.
     times.sort_by(f64::total_cmp);

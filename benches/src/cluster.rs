@@ -78,7 +78,7 @@ pub trait Machine: Sized {
     }
 }
 
-enum What<M: Machine> {
+enum ClusterEvent<M: Machine> {
     Start(u32),
     Arrive { to: u32, from: u32, parcel: M::Parcel, is_stream: bool },
     Alarm(u32, M::Alarm),
@@ -91,7 +91,7 @@ pub struct Net<M: Machine> {
     now: u64,
     /// Whose turn it is.
     node: u32,
-    queue: Queue<What<M>>,
+    queue: Queue<ClusterEvent<M>>,
     spares: Vec<Vec<u8>>,
     sent: Sent,
     loss: Option<Loss>,
@@ -149,13 +149,13 @@ impl<M: Machine> Net<M> {
     }
 
     fn arrive(&mut self, to: SocketAddr, at: u64, parcel: M::Parcel, is_stream: bool) {
-        let what = What::Arrive { to: node_at(to), from: self.node, parcel, is_stream };
+        let what = ClusterEvent::Arrive { to: node_at(to), from: self.node, parcel, is_stream };
         self.queue.push(at, what);
     }
 
     /// Sets an alarm for the node whose turn it is.
     pub fn set_alarm(&mut self, after: Duration, alarm: M::Alarm) {
-        self.queue.push(self.now + nanos(after), What::Alarm(self.node, alarm));
+        self.queue.push(self.now + nanos(after), ClusterEvent::Alarm(self.node, alarm));
     }
 
     /// An empty buffer, with room if there is one that has been given back.
@@ -214,7 +214,7 @@ impl<M: Machine> Cluster<M> {
     pub fn started_by(nodes: u32, start: Start<M>) -> Self {
         let mut queue = Queue::default();
         for node in 0..nodes {
-            queue.push(u64::from(node) * START_EVERY, What::Start(node));
+            queue.push(u64::from(node) * START_EVERY, ClusterEvent::Start(node));
         }
         let net = Net {
             now: 0,
@@ -264,14 +264,14 @@ impl<M: Machine> Cluster<M> {
         events
     }
 
-    fn happen(&mut self, what: What<M>) {
+    fn happen(&mut self, what: ClusterEvent<M>) {
         let node = match what {
-            What::Start(node) => {
+            ClusterEvent::Start(node) => {
                 self.net.node = node;
                 self.machines.push((self.start)(node, self.nodes, &mut self.net));
                 node
             }
-            What::Arrive { to, from, parcel, is_stream } => {
+            ClusterEvent::Arrive { to, from, parcel, is_stream } => {
                 if self.net.hosts.has_ended(to) {
                     if is_stream {
                         self.net.give_up(from, to, parcel);
@@ -282,16 +282,18 @@ impl<M: Machine> Cluster<M> {
                 self.machines[to as usize].receive(from, parcel, &mut self.net);
                 to
             }
-            What::Dial { to, from } => return self.net.answer_dial(from, to),
-            What::Alarm(node, _) | What::Notice { node, .. } if self.net.hosts.has_ended(node) => {
+            ClusterEvent::Dial { to, from } => return self.net.answer_dial(from, to),
+            ClusterEvent::Alarm(node, _) | ClusterEvent::Notice { node, .. }
+                if self.net.hosts.has_ended(node) =>
+            {
                 return;
             }
-            What::Alarm(node, alarm) => {
+            ClusterEvent::Alarm(node, alarm) => {
                 self.net.node = node;
                 self.machines[node as usize].alarm(alarm, &mut self.net);
                 node
             }
-            What::Notice { node, of, notice } => {
+            ClusterEvent::Notice { node, of, notice } => {
                 self.net.node = node;
                 self.machines[node as usize].notice(of, notice, &mut self.net);
                 node

@@ -19,7 +19,7 @@ pub const KNOWN_FOR_MAX: u64 = 60;
 
 /// How long after the end of a node it was known, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Known {
+pub struct DetectionTimes {
     /// To half of the others.
     pub half: f64,
     /// To all others.
@@ -42,7 +42,7 @@ pub fn end_nodes(
     nodes: u32,
     endings: &[Ending],
     count: usize,
-) -> Vec<Vec<Known>> {
+) -> Vec<Vec<DetectionTimes>> {
     let mut rng = Rng::new(u64::from(nodes));
     let mut known = vec![Vec::new(); endings.len()];
     // A quarter of a cluster at most, so that it stays the size that it is said to have.
@@ -93,7 +93,7 @@ fn join(cluster: &mut dyn Virtual) {
 }
 
 /// Ends one node, and waits until all others have declared it dead.
-fn end(cluster: &mut dyn Virtual, node: u32, ending: Ending) -> Known {
+fn end(cluster: &mut dyn Virtual, node: u32, ending: Ending) -> DetectionTimes {
     let ended = cluster.now();
     let others = cluster.end(node, ending);
     let (mut observers, mut times) = (BTreeSet::new(), Vec::new());
@@ -109,7 +109,7 @@ fn end(cluster: &mut dyn Virtual, node: u32, ending: Ending) -> Known {
         let nanos = times.get(count - 1).copied().unwrap_or(KNOWN_FOR_MAX * SECOND);
         nanos as f64 / SECOND as f64
     };
-    Known { half: after(others.div_ceil(2)), all: after(others) }
+    DetectionTimes { half: after(others.div_ceil(2)), all: after(others) }
 }
 
 #[cfg(test)]

@@ -73,12 +73,12 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// What a storage held before its node told anybody that it has a store.
 #[derive(Default)]
-struct Held {
+struct InitialContents {
     documents: u64,
     tombstones: u64,
 }
 
-async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, Held), String> {
+async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, InitialContents), String> {
     let (extension, held) = match data {
         Some(file) => {
             let cannot = |error: RedbError| format!("cannot open {}: {error}", file.display());
@@ -86,14 +86,14 @@ async fn open(node: &Node, data: Option<PathBuf>) -> Result<(Store, Held), Strin
             let held = held(&storage).await.map_err(cannot)?;
             (StoreExtension::new(storage), held)
         }
-        None => (StoreExtension::new(MemoryStorage::new()), Held::default()),
+        None => (StoreExtension::new(MemoryStorage::new()), InitialContents::default()),
     };
     let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
     Ok((store, held))
 }
 
-async fn held<S: Storage>(storage: &S) -> Result<Held, S::Error> {
-    let mut held = Held::default();
+async fn held<S: Storage>(storage: &S) -> Result<InitialContents, S::Error> {
+    let mut held = InitialContents::default();
     let mut after = None;
     loop {
         let page = storage.scan(commands::KEYSPACE, after.as_ref(), PAGE_LEN).await?;

@@ -14,7 +14,7 @@ use chinwag_core::time::Instant;
 use crate::forge::{self, CLUSTER, WALL_START, home};
 use crate::input::Input;
 use crate::membership_ops::beliefs;
-use crate::model::{self, Model, Outcome, Own};
+use crate::model::{self, Model, ModelOutcome, Own};
 use crate::{packet, tell};
 
 /// Steps of one input at most.
@@ -114,14 +114,14 @@ fn hear(
     let outcome = model.hear(nanos(now), &beliefs::claim(&claim), as_model);
     tell(|| format!("{origin:?} {claim:?}\n  {heard:?}\n  {outcome:?}"));
     let Some(heard) = heard else {
-        assert_eq!(outcome, Outcome::Malformed, "§2.5: {claim:?} cannot be read");
+        assert_eq!(outcome, ModelOutcome::Malformed, "§2.5: {claim:?} cannot be read");
         return;
     };
-    assert_ne!(outcome, Outcome::Malformed, "§2.5: {claim:?} can be read");
-    let is_refuted = matches!(outcome, Outcome::Refuted | Outcome::MovedOn);
+    assert_ne!(outcome, ModelOutcome::Malformed, "§2.5: {claim:?} can be read");
+    let is_refuted = matches!(outcome, ModelOutcome::Refuted | ModelOutcome::MovedOn);
     assert_eq!(heard.is_refuted, is_refuted, "§4.2: {claim:?}, {outcome:?}");
-    assert_eq!(heard.waits, outcome == Outcome::Waits, "§4.9: {claim:?}, {outcome:?}");
-    if !is_own && outcome == Outcome::Changed {
+    assert_eq!(heard.waits, outcome == ModelOutcome::Waits, "§4.9: {claim:?}, {outcome:?}");
+    if !is_own && outcome == ModelOutcome::Changed {
         assert!(heard.is_applied, "§4.2: {claim:?} changes something");
     }
     reached.applied += u64::from(heard.is_applied);

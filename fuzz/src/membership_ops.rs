@@ -22,11 +22,11 @@ use chinwag_core::time::{Instant, Now, WallTime};
 use crate::coverage::Reached;
 use crate::forge::{self, CLUSTER, WALL_START, home};
 use crate::input::Input;
-use crate::model::{self, Model, Origin, Outcome, Own};
+use crate::model::{self, Model, ModelOutcome, Origin, Own};
 use crate::packet::{self, Head, Mark, Message, Run};
 use crate::tell;
 use checks::Checks;
-use mutated::Heard;
+use mutated::ClaimPayload;
 
 /// Steps of one input at most.
 const STEPS_MAX: usize = 250;
@@ -70,7 +70,7 @@ struct Story {
     pings: Vec<Ping>,
     checks: Checks,
     /// Payloads with claims that came before.
-    past: Vec<Heard>,
+    past: Vec<ClaimPayload>,
     reached: Reached,
     /// The leave is complete, and the node hears nothing more.
     is_over: bool,
@@ -201,14 +201,14 @@ impl Story {
     }
 
     /// What the text makes of a claim. The model has no wall clock, which §4.9.10 asks.
-    fn hear(&mut self, claim: &packet::Claim, origin: Origin) -> Outcome {
+    fn hear(&mut self, claim: &packet::Claim, origin: Origin) -> ModelOutcome {
         const DAY: u64 = 24 * 3_600 * 1_000_000_000;
         let known = self.model.records().get(&claim.about.id).map(|record| record.epoch);
         let own = (claim.about.id == OWN).then(|| self.model_run().epoch);
         let is_met = [known, own].contains(&Some(claim.about.epoch));
         let latest = self.wall.saturating_add(DAY) / 1_000_000;
         if claim.state > 1 && claim.about.epoch > latest && !is_met {
-            return Outcome::Refused(model::Why::Future);
+            return ModelOutcome::Refused(model::RefusalReason::Future);
         }
         let said = beliefs::claim(claim);
         if self.is_asked_first(claim) {
@@ -238,7 +238,7 @@ impl Story {
     ) -> bool {
         let (now, bytes) = (self.now(), packet::encode(head, messages));
         if messages.iter().any(|message| matches!(message, Message::Update(_))) {
-            self.keep(Heard { bytes: bytes.clone(), sender: head.sender, from, is_stream });
+            self.keep(ClaimPayload { bytes: bytes.clone(), sender: head.sender, from, is_stream });
         }
         let state = beliefs::doubt(&self.machine, head.sender.id);
         for message in messages {
@@ -289,12 +289,12 @@ impl Story {
         let is_heard = claim.about.id != OWN && !said.malformed() && !self.machine.has_left();
         let outcome = if is_heard {
             let outcome = self.model.hear(self.nanos(), &said, Origin::FirstHand);
-            if outcome == Outcome::Waits {
+            if outcome == ModelOutcome::Waits {
                 self.model.asks((said.id, said.epoch));
             }
             outcome
         } else {
-            Outcome::Nothing
+            ModelOutcome::Nothing
         };
         tell(|| format!("{} asks {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
         self.settle(&claim, outcome);

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use chinwag_core::membership::Config;
 use chinwag_sim::choices::Bytes;
-use chinwag_sim::run::{Faults, Level, Outcome, Scenario, run_with};
-use chinwag_sim::trace::record::{Belief, What};
+use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run_with};
+use chinwag_sim::trace::record::{Belief, RecordKind};
 
 use crate::coverage::{Doubt, Reached, UNKNOWN_KIND};
 use crate::input::Input;
@@ -58,16 +58,16 @@ pub fn scenario(data: &[u8]) -> (Scenario, Bytes) {
 }
 
 /// What each payload said, and what its receiver believed of its sender as it came.
-fn reached(outcome: &Outcome) -> Reached {
+fn reached(outcome: &RunOutcome) -> Reached {
     let mut reached = Reached::default();
     let mut beliefs: BTreeMap<(u32, u32), Doubt> = BTreeMap::new();
     let mut says: BTreeMap<u64, &str> = BTreeMap::new();
     for record in &outcome.trace {
         let Some(node) = record.node else { continue };
         match &record.what {
-            What::Start { .. } => beliefs.retain(|&(observer, _), _| observer != node),
-            What::Send { id, says: said, .. } => drop(says.insert(*id, said)),
-            What::View { peer, state, .. } => {
+            RecordKind::Start { .. } => beliefs.retain(|&(observer, _), _| observer != node),
+            RecordKind::Send { id, says: said, .. } => drop(says.insert(*id, said)),
+            RecordKind::View { peer, state, .. } => {
                 let belief = match state {
                     Belief::Alive => Doubt::Alive,
                     Belief::Suspect => Doubt::Suspect,
@@ -77,7 +77,7 @@ fn reached(outcome: &Outcome) -> Reached {
                 let before = beliefs.insert((node, *peer), belief).unwrap_or_default();
                 reached.turn(before, belief);
             }
-            What::Arrive { peer, id } => {
+            RecordKind::Arrive { peer, id } => {
                 let belief = beliefs.get(&(node, *peer)).copied().unwrap_or_default();
                 let said = says.get(id).copied().unwrap_or_default();
                 said.split(", ").for_each(|name| reached.meet(belief, kind_of(name)));

@@ -13,7 +13,7 @@ use crate::args::{PRESETS, preset};
 use crate::choices::{Choices, Recorder, Seeded, Tape};
 use crate::fault::{Addresses, Answers, Fault, Plan, Quality, text};
 use crate::minimise::{Minimised, Parts, minimise};
-use crate::run::{Faults, Level, Outcome, Scenario, plan_of, run_with};
+use crate::run::{Faults, Level, RunOutcome, Scenario, plan_of, run_with};
 use crate::trace::record::{Record, write_lines};
 use crate::trace::timeline::{Heading, page};
 
@@ -41,7 +41,7 @@ impl Case {
     }
 
     /// Runs it.
-    pub fn run(&self) -> Outcome {
+    pub fn run(&self) -> RunOutcome {
         let choices: Box<dyn Choices> = match &self.tape {
             Some(tape) => Box::new(tape.clone()),
             None => Box::new(Seeded::new(self.scenario.seed)),
@@ -50,7 +50,7 @@ impl Case {
     }
 
     /// Runs it and keeps a trace.
-    pub fn traced(&self) -> Outcome {
+    pub fn traced(&self) -> RunOutcome {
         let scenario = Scenario { traces: true, ..self.scenario.clone() };
         Self { scenario, tape: self.tape.clone() }.run()
     }
@@ -137,7 +137,7 @@ const NODES: usize = 1;
 const OPERATIONS: usize = 2;
 
 impl Parts for Case {
-    type Outcome = Outcome;
+    type Outcome = RunOutcome;
     const GROUPS: &'static [&'static str] = &["faults", "nodes", "operations", "choices"];
 
     fn count(&self, group: usize) -> usize {
@@ -177,7 +177,7 @@ impl Parts for Case {
         }
     }
 
-    fn simpler(&self, outcome: &Outcome) -> Vec<Self> {
+    fn simpler(&self, outcome: &RunOutcome) -> Vec<Self> {
         let mut simpler = self.shorter(outcome);
         for number in 0..self.plan().faults.len() {
             let mut push = |change: &dyn Fn(&mut crate::fault::Timed)| {
@@ -208,7 +208,7 @@ impl Parts for Case {
 }
 
 impl Case {
-    fn shorter(&self, outcome: &Outcome) -> Vec<Self> {
+    fn shorter(&self, outcome: &RunOutcome) -> Vec<Self> {
         let span = self.scenario.span;
         let failed_at = outcome.failure.as_ref().map_or(u64::MAX, |failure| failure.at + 1);
         let last = self
@@ -312,9 +312,9 @@ fn plainer_restarts(fault: &Fault) -> Vec<Fault> {
 /// choices. `holds` says whether what is left still fails in the way that is looked for.
 pub fn shrink(
     scenario: &Scenario,
-    outcome: &Outcome,
-    holds: impl Fn(&Outcome) -> bool,
-) -> Minimised<Case, Outcome> {
+    outcome: &RunOutcome,
+    holds: impl Fn(&RunOutcome) -> bool,
+) -> Minimised<Case, RunOutcome> {
     let fails = |case: &Case| {
         let outcome = case.run();
         holds(&outcome).then_some(outcome)
@@ -327,9 +327,9 @@ pub fn shrink(
 }
 
 /// [`shrink`], where the failure is that the same oracle bites.
-pub fn shrink_failure(scenario: &Scenario, outcome: &Outcome) -> Minimised<Case, Outcome> {
+pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Case, RunOutcome> {
     let oracle_of =
-        |outcome: &Outcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);
+        |outcome: &RunOutcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);
     let oracle = oracle_of(outcome);
     shrink(scenario, outcome, |tried| oracle.is_some() && oracle_of(tried) == oracle)
 }

@@ -98,7 +98,7 @@ pub struct Counterexample {
 
 /// What a search came to.
 #[derive(Clone, Debug, Default)]
-pub struct Found {
+pub struct ClusterFindings {
     /// Distinct states by the least number of steps to them.
     pub states: Vec<usize>,
     /// Steps taken from them, and those of them that led to a state that was known.
@@ -135,8 +135,8 @@ pub const INVARIANTS: [&str; 13] = [
 ];
 
 /// Searches every order.
-pub fn search(search: &Search) -> Found {
-    let mut found = Found { is_complete: true, ..Found::default() };
+pub fn search(search: &Search) -> ClusterFindings {
+    let mut found = ClusterFindings { is_complete: true, ..ClusterFindings::default() };
     let mut told = [0; TOLD.len()];
     let mut known = BTreeSet::new();
     let mut start = match joined(search, false) {
@@ -195,7 +195,7 @@ pub fn search(search: &Search) -> Found {
     found
 }
 
-impl Found {
+impl ClusterFindings {
     fn failed(mut self, violation: Violation, order: Vec<u32>) -> Self {
         self.failure = Some(Counterexample { violation, order });
         self.is_complete = false;

@@ -10,7 +10,7 @@ use chinwag_core::rng::mix;
 use crate::checker::Violation;
 use crate::fault::FAMILIES;
 use crate::repeat::{CAUSES, Twice};
-use crate::run::{Failure, Faults, Outcome, Scenario, run};
+use crate::run::{Failure, Faults, RunOutcome, Scenario, run};
 use crate::swarm::odd_families;
 use crate::trace::digest;
 use crate::world::TOLD;
@@ -45,7 +45,7 @@ pub struct Search {
     /// The same by the family of faults that excused them.
     pub excused: BTreeMap<&'static str, u64>,
     /// The failing seeds, lowest first, with what failed.
-    pub failures: Vec<(u64, Outcome)>,
+    pub failures: Vec<(u64, RunOutcome)>,
 }
 
 /// Runs `scenario` under every seed of a range on `jobs` threads, until `failures_max` have failed.
@@ -89,7 +89,7 @@ pub fn search(
 }
 
 /// Returns the outcome of two runs of one seed: the first, failed if the second is not the same.
-fn compare(one: Outcome, other: Outcome) -> Outcome {
+fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     if other.failure.is_some() {
         return other;
     }
@@ -102,11 +102,11 @@ fn compare(one: Outcome, other: Outcome) -> Outcome {
         at: one.virtual_nanos,
         event: one.tally.events,
     });
-    Outcome { failure, ..one }
+    RunOutcome { failure, ..one }
 }
 
 impl Search {
-    fn add(&mut self, seed: u64, outcome: Outcome) {
+    fn add(&mut self, seed: u64, outcome: RunOutcome) {
         self.seeds += 1;
         self.events += outcome.tally.events;
         self.hash =

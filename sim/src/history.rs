@@ -52,7 +52,7 @@ pub trait Model: 'static {
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome<A> {
+pub enum Completion<A> {
     /// With this answer.
     Ok(A),
     /// It certainly took no effect, and never will.
@@ -66,7 +66,7 @@ pub struct Operation<M: Model> {
     /// What was asked.
     pub op: M::Op,
     /// How it ended.
-    pub outcome: Outcome<M::Answer>,
+    pub outcome: Completion<M::Answer>,
     /// When it was asked, and when it ended, as places in the order of all of these.
     pub called: usize,
     /// See `called`; `None` if it never did.
@@ -107,7 +107,7 @@ impl<M: Model> History<M> {
     pub fn begin(&self, op: M::Op) -> Pending<M> {
         let mut book = lock(&self.book);
         let called = book.moment();
-        book.operations.push(Operation { op, outcome: Outcome::Unknown, called, ended: None });
+        book.operations.push(Operation { op, outcome: Completion::Unknown, called, ended: None });
         Pending { history: self.clone(), at: book.operations.len() - 1 }
     }
 
@@ -143,18 +143,18 @@ pub struct Pending<M: Model> {
 impl<M: Model> Pending<M> {
     /// It ends with this answer.
     pub fn ok(self, answer: M::Answer) {
-        self.end(Outcome::Ok(answer));
+        self.end(Completion::Ok(answer));
     }
 
     /// It took no effect and never will.
     pub fn fail(self) {
-        self.end(Outcome::Fail);
+        self.end(Completion::Fail);
     }
 
     /// It ends, and may have taken effect. So does dropping this.
     pub fn unknown(self) {}
 
-    fn end(self, outcome: Outcome<M::Answer>) {
+    fn end(self, outcome: Completion<M::Answer>) {
         let mut book = lock(&self.history.book);
         let ended = book.moment();
         let operation = &mut book.operations[self.at];

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::checker::deaths::seconds;
 use crate::choices::Seeded;
 use crate::fault::{Fault, Plan};
-use crate::world::{Burial, Setup, World};
+use crate::world::{DeclaredDeath, Setup, World};
 
 /// Members, as in the paper.
 pub const MEMBERS: usize = 128;
@@ -262,7 +262,7 @@ impl Case {
             return detection(&burials, &slow, begins);
         }
         let healthy = |node: u32| !slow.contains(&node);
-        let false_ones: Vec<&Burial> =
+        let false_ones: Vec<&DeclaredDeath> =
             burials.iter().filter(|burial| healthy(burial.subject)).collect();
         let lives: BTreeSet<_> =
             false_ones.iter().map(|burial| (burial.subject, burial.life)).collect();
@@ -354,7 +354,7 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
 }
 
 /// How soon slow members were declared dead by the healthy.
-fn detection(burials: &[Burial], slow: &BTreeSet<u32>, since: u64) -> Row {
+fn detection(burials: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64) -> Row {
     let mut row = Row::default();
     for &subject in slow {
         let mut seen = BTreeSet::new();

@@ -24,7 +24,7 @@ use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
 use chinwag_sim::progress::Progress;
 use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Outcome, Scenario, run};
+use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -145,7 +145,7 @@ impl KeepArgs {
         self.trace.is_some() || self.timeline.is_some()
     }
 
-    fn keep(&self, scenario: &Scenario, outcome: &Outcome) -> Result<(), String> {
+    fn keep(&self, scenario: &Scenario, outcome: &RunOutcome) -> Result<(), String> {
         if let Some(path) = &self.trace {
             case::write_trace(&outcome.trace, path).map_err(|error| told(path, &error))?;
         }
@@ -351,7 +351,11 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
 }
 
 /// Makes a failing seed small, leaves its files, and says how to repeat it.
-fn make_small(scenario: &Scenario, outcome: &Outcome, args: &ExploreArgs) -> Result<Value, String> {
+fn make_small(
+    scenario: &Scenario,
+    outcome: &RunOutcome,
+    args: &ExploreArgs,
+) -> Result<Value, String> {
     let seed = scenario.seed;
     if run(scenario).hash != outcome.hash {
         eprintln!(
@@ -363,7 +367,7 @@ fn make_small(scenario: &Scenario, outcome: &Outcome, args: &ExploreArgs) -> Res
     let folder = args.out.join(format!("{level}{}-{}-{seed}", args.preset, scenario.nodes));
     let files = case::leave(&small.scenario, &args.preset, &folder)
         .map_err(|error| told(&folder, &error))?;
-    let of = |outcome: &Outcome| outcome.failure.as_ref().map(ToString::to_string);
+    let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
     let (what, left) = (of(outcome), of(&small.outcome));
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
@@ -449,7 +453,7 @@ fn replay_command(args: &ReplayArgs) -> Result<bool, String> {
     Ok(outcome.failure.is_none())
 }
 
-fn show(scenario: &Scenario, outcome: &Outcome, wall_s: f64, as_json: bool) {
+fn show(scenario: &Scenario, outcome: &RunOutcome, wall_s: f64, as_json: bool) {
     let report = outcome.report(scenario, wall_s);
     if as_json {
         println!("{report}");

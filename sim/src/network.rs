@@ -11,7 +11,7 @@ use crate::clock::nanos;
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, QUEUE_MAX, Quality};
 
 pub use addresses::AddressBook;
-pub use struck::Struck;
+pub use struck::FaultCounts;
 
 /// The least time that a payload takes on a sound link, and what is added to it at most by chance:
 /// one local network.
@@ -92,7 +92,7 @@ struct Cut {
     from: Nodes,
     to: Nodes,
     one_way: bool,
-    /// Where it is counted in [`Struck::cut`].
+    /// Where it is counted in [`FaultCounts::cut`].
     kind: usize,
     is_on: bool,
 }
@@ -108,7 +108,7 @@ pub struct Network {
     /// Which address is whose.
     pub addresses: AddressBook,
     /// How often each family has struck.
-    pub struck: Struck,
+    pub struck: FaultCounts,
 }
 
 impl Network {
@@ -126,7 +126,7 @@ impl Network {
             cuts: Vec::new(),
             troubles: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
-            struck: Struck::default(),
+            struck: FaultCounts::default(),
         }
     }
 

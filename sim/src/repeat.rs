@@ -61,10 +61,10 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trace::record::What;
+    use crate::trace::record::RecordKind;
 
     fn note(at: u64, text: &str) -> Record {
-        Record { at, node: Some(1), what: What::Note { text: text.into() } }
+        Record { at, node: Some(1), what: RecordKind::Note { text: text.into() } }
     }
 
     #[test]

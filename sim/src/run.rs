@@ -124,7 +124,7 @@ impl fmt::Display for Failure {
 
 /// What a run came to.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The hash of everything that happened.
     pub hash: TraceHash,
     /// Virtual nanoseconds.
@@ -183,12 +183,12 @@ pub fn plan_of(scenario: &Scenario, choices: &mut dyn Choices) -> Plan {
 }
 
 /// Runs a scenario under its seed.
-pub fn run(scenario: &Scenario) -> Outcome {
+pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
 /// Runs a scenario with other choices than those of its seed.
-pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
+pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
     if scenario.level == Level::Node {
         return crate::node::run_with(scenario, choices);
     }
@@ -214,7 +214,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
         at: world.now(),
         event: world.tally().events,
     });
-    Outcome {
+    RunOutcome {
         hash: world.hash(),
         virtual_nanos: world.now(),
         failure,
@@ -320,7 +320,7 @@ fn stay(scenario: &Scenario, world: &mut World) -> Result<(), Violation> {
     world.run_until(until)
 }
 
-impl Outcome {
+impl RunOutcome {
     /// The report as one JSON object; `wall_s` is how long the run took.
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
         let virtual_s = seconds(self.virtual_nanos);

@@ -25,7 +25,7 @@ use crate::host::{FIRST_PORT, Host, Payload, Spares};
 use crate::mutant::{Mutant, Mutation};
 use crate::network::Network;
 use crate::queue::{Queue, Timers};
-use crate::trace::record::{Trace, What as Told};
+use crate::trace::record::{RecordKind, Trace};
 use crate::trace::{Story, TraceHash};
 
 /// A stream that cannot deliver fails to its sender after this long, as a dial or a write that
@@ -81,7 +81,7 @@ impl Default for Setup {
 
 /// What happens.
 #[derive(Debug)]
-enum What {
+enum WorldEvent {
     Arrive(Box<Payload>),
     Start(u32),
     Begin(usize),
@@ -149,7 +149,7 @@ pub(crate) fn told_as(event: &Event) -> Option<usize> {
 
 /// Somebody has declared somebody dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Burial {
+pub struct DeclaredDeath {
     /// When, nanoseconds of true time.
     pub at: u64,
     /// At whom.
@@ -166,7 +166,7 @@ pub struct World {
     plan: Plan,
     choices: Box<dyn Choices>,
     now: u64,
-    queue: Queue<What>,
+    queue: Queue<WorldEvent>,
     timers: Timers,
     spares: Spares,
     hosts: Vec<Host>,
@@ -195,7 +195,7 @@ pub struct World {
     /// Whom events of the present step were about.
     told: Vec<u32>,
     /// Every death that was declared, if they are written down.
-    burials: Option<Vec<Burial>>,
+    burials: Option<Vec<DeclaredDeath>>,
 }
 
 impl World {
@@ -233,7 +233,7 @@ impl World {
         };
         for (node, at) in (0..world.count()).zip((0..).step_by(world.step_of_starts())) {
             if !world.setup.absent.contains(&node) {
-                world.queue.push(at, What::Start(node));
+                world.queue.push(at, WorldEvent::Start(node));
             }
         }
         for (number, timed) in world.plan.faults.clone().iter().enumerate() {
@@ -248,9 +248,9 @@ impl World {
                 }
                 _ => {}
             }
-            world.queue.push(timed.at, What::Begin(number));
+            world.queue.push(timed.at, WorldEvent::Begin(number));
             if timed.until != u64::MAX {
-                world.queue.push(timed.until, What::End(number));
+                world.queue.push(timed.until, WorldEvent::End(number));
             }
         }
         world
@@ -287,31 +287,31 @@ impl World {
         Ok(())
     }
 
-    fn happen(&mut self, what: What) -> Check {
+    fn happen(&mut self, what: WorldEvent) -> Check {
         match what {
-            What::Arrive(payload) => self.arrive(payload),
-            What::Start(node) => {
+            WorldEvent::Arrive(payload) => self.arrive(payload),
+            WorldEvent::Start(node) => {
                 self.hash.add(self.now, 1 << 32 | u64::from(node), 0);
                 self.start(node)
             }
-            What::Begin(number) => {
+            WorldEvent::Begin(number) => {
                 self.hash.add(self.now, 2 << 32, number as u64);
                 self.begin(number)
             }
-            What::End(number) => {
+            WorldEvent::End(number) => {
                 self.hash.add(self.now, 3 << 32, number as u64);
                 self.end(number)
             }
-            What::Flap(number) => {
+            WorldEvent::Flap(number) => {
                 self.hash.add(self.now, 9 << 32, number as u64);
                 self.flap(number);
                 Ok(())
             }
-            What::Read(node) => self.read_one(node),
-            What::ProxyGivesUp(payload) => self.fail_stream(&payload),
-            What::Notice(notice) => self.take_notice(notice),
-            What::Seeds(node, generation) => self.seeds_come(node, generation),
-            What::StreamFailed(failed) => {
+            WorldEvent::Read(node) => self.read_one(node),
+            WorldEvent::ProxyGivesUp(payload) => self.fail_stream(&payload),
+            WorldEvent::Notice(notice) => self.take_notice(notice),
+            WorldEvent::Seeds(node, generation) => self.seeds_come(node, generation),
+            WorldEvent::StreamFailed(failed) => {
                 let StreamFailed { node, generation, to, is_refused } = *failed;
                 let is_same_run = self.hosts[node as usize].generation == generation;
                 if !is_same_run || self.hosts[node as usize].pauses > 0 {
@@ -343,7 +343,7 @@ impl World {
             if self.now - payload.sent_at >= STREAM_TIMEOUT {
                 return self.fail_stream(&payload);
             }
-            self.queue.push(self.now + STREAM_RETRY, What::Arrive(payload));
+            self.queue.push(self.now + STREAM_RETRY, WorldEvent::Arrive(payload));
             return Ok(());
         }
         let there = node.filter(|&node| {
@@ -368,7 +368,8 @@ impl World {
             }
             None if is_stream => match node {
                 Some(node) if self.network.is_proxied(payload.from, node) => {
-                    self.queue.push(self.now + PROXY_RESETS_AFTER, What::ProxyGivesUp(payload));
+                    self.queue
+                        .push(self.now + PROXY_RESETS_AFTER, WorldEvent::ProxyGivesUp(payload));
                     Ok(())
                 }
                 // The host is there, and nothing listens.
@@ -450,7 +451,7 @@ impl World {
     /// The run ends in this violation.
     pub fn tell_failure(&mut self, violation: &Violation) {
         let Violation { oracle, detail } = violation;
-        self.trace.tell(self.now, None, || Told::Fail {
+        self.trace.tell(self.now, None, || RecordKind::Fail {
             oracle: (*oracle).into(),
             detail: detail.clone(),
         });
@@ -472,7 +473,7 @@ impl World {
     }
 
     /// The deaths written down since [`World::record_burials`] or since they were last taken.
-    pub fn take_burials(&mut self) -> Vec<Burial> {
+    pub fn take_burials(&mut self) -> Vec<DeclaredDeath> {
         self.burials.as_mut().map(std::mem::take).unwrap_or_default()
     }
 

@@ -20,11 +20,11 @@ use chinwag_sim::{World, check, millis, secs};
 #[derive(Clone)]
 struct Waits {
     world: World,
-    told: Arc<Mutex<Told>>,
+    told: Arc<Mutex<HandlerLog>>,
 }
 
 #[derive(Default)]
-struct Told {
+struct HandlerLog {
     began: Vec<Duration>,
     dropped: Vec<Duration>,
     /// Of the test that waits for handlers to begin.
@@ -123,8 +123,8 @@ impl Handler<Wait> for Waits {
     }
 }
 
-async fn cluster(world: &World, count: usize) -> (Vec<Node>, Arc<Mutex<Told>>) {
-    let told = Arc::new(Mutex::new(Told::default()));
+async fn cluster(world: &World, count: usize) -> (Vec<Node>, Arc<Mutex<HandlerLog>>) {
+    let told = Arc::new(Mutex::new(HandlerLog::default()));
     let waits = Waits { world: world.clone(), told: told.clone() };
     (world.cluster(count, move |node: &Node| node.add_service(waits.clone())).await, told)
 }
@@ -132,7 +132,7 @@ async fn cluster(world: &World, count: usize) -> (Vec<Node>, Arc<Mutex<Told>>) {
 type Call<'a> = Pin<Box<dyn Future<Output = Option<Status>> + 'a>>;
 
 /// The calls are made, and go on until there have been so many handlers.
-async fn begin(calls: &mut [Call<'_>], told: &Mutex<Told>, count: usize) {
+async fn begin(calls: &mut [Call<'_>], told: &Mutex<HandlerLog>, count: usize) {
     poll_fn(|cx| {
         assert!(calls.iter_mut().all(|call| call.as_mut().poll(cx).is_pending()), "nobody answers");
         let mut told = told.lock().expect("whole");

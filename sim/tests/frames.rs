@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Context, Handler, Message, Methods, Node, Service, Status, View};
 use chinwag_sim::run::{Level, Scenario, run};
 use chinwag_sim::trace::frames::{Frame, Kind};
-use chinwag_sim::trace::record::What;
+use chinwag_sim::trace::record::RecordKind;
 use chinwag_sim::{World, check, millis, secs};
 use serde_json::Value;
 
@@ -120,7 +120,7 @@ fn the_frames_of_the_standard_workload_fit_together() {
     let mut asked = BTreeSet::new();
     let mut answered = 0;
     let sends = outcome.trace.iter().filter_map(|record| match &record.what {
-        What::Send { frames, .. } => Some(frames),
+        RecordKind::Send { frames, .. } => Some(frames),
         _ => None,
     });
     for Frame { frame, method, call, caller, connection, .. } in sends.flatten() {

@@ -9,7 +9,7 @@ use chinwag_sim::choices::{Recorder, Seeded};
 use chinwag_sim::explore::search;
 use chinwag_sim::fault::{Fault, Plan};
 use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Outcome, Scenario, run, run_with};
+use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run, run_with};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -21,7 +21,7 @@ fn with(plan: Plan) -> Scenario {
     Scenario { faults: Faults::These(plan), ..swarm(1, 30) }
 }
 
-fn held(outcome: &Outcome) {
+fn held(outcome: &RunOutcome) {
     assert_eq!(outcome.failure, None);
     let calls = outcome.calls.expect("there is a workload");
     assert!(calls.answered > 100, "{calls:?}");

@@ -10,7 +10,7 @@ use chinwag_sim::explore::search;
 use chinwag_sim::fault::{FAMILIES, Fault, Plan};
 use chinwag_sim::minimise::Parts as _;
 use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Outcome, Scenario, run, run_with};
+use chinwag_sim::run::{Faults, RunOutcome, Scenario, run, run_with};
 use chinwag_sim::swarm::odd_families;
 use chinwag_sim::world::{Setup, World};
 
@@ -169,7 +169,7 @@ fn kept_tapes_hold() {
 
 #[test]
 fn a_run_is_made_small_and_stays_what_it_was() {
-    let is_wrong = |outcome: &Outcome| outcome.false_deaths > 0;
+    let is_wrong = |outcome: &RunOutcome| outcome.false_deaths > 0;
     let (scenario, outcome) = (0..100)
         .map(|seed| Scenario { seed, ..swarm(5, 60) })
         .map(|scenario| (scenario.clone(), run(&scenario)))

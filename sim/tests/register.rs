@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::{Context, Handler, Message, Methods, Node, NodeId, Service, Status, View};
-use chinwag_sim::history::{History, Outcome, Register, RegisterOp};
+use chinwag_sim::history::{Completion, History, Register, RegisterOp};
 use chinwag_sim::{World, check, millis, secs};
 
 const NODES: usize = 5;
@@ -169,9 +169,9 @@ fn outcomes(history: &History<Register>) -> [usize; 3] {
     let mut counts = [0; 3];
     for operation in history.operations() {
         counts[match operation.outcome {
-            Outcome::Ok(_) => 0,
-            Outcome::Fail => 1,
-            Outcome::Unknown => 2,
+            Completion::Ok(_) => 0,
+            Completion::Fail => 1,
+            Completion::Unknown => 2,
         }] += 1;
     }
     counts

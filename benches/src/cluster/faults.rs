@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag_core::membership::Dialed;
 use chinwag_core::rng::Rng;
 
-use super::{Machine, Net, SECOND, What, latency_max, nanos, node_at};
+use super::{ClusterEvent, Machine, Net, SECOND, latency_max, nanos, node_at};
 
 /// Who dials a host that is gone, or sends to it on a stream, gives up after this long.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(1_500);
@@ -100,7 +100,7 @@ impl<M: Machine> Net<M> {
 
     /// The node whose turn it is dials an address, and gets a [`Notice::Dialed`].
     pub fn dial(&mut self, to: SocketAddr) {
-        let dial = What::Dial { to: node_at(to), from: self.node };
+        let dial = ClusterEvent::Dial { to: node_at(to), from: self.node };
         self.queue.push(self.now + latency_max(), dial);
     }
 
@@ -117,7 +117,7 @@ impl<M: Machine> Net<M> {
     }
 
     pub(super) fn notify(&mut self, node: u32, of: u32, after: u64, notice: Notice<M::Parcel>) {
-        self.queue.push(self.now + after, What::Notice { node, of, notice });
+        self.queue.push(self.now + after, ClusterEvent::Notice { node, of, notice });
     }
 }
 

@@ -2,7 +2,7 @@
 //! §4.2).
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{Changed, Effect, Given, Outcome};
+use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Effect};
 use crate::membership::state::context::Context;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::Via;
@@ -13,26 +13,26 @@ use crate::wire::update::Update;
 impl Membership {
     /// Takes one claim in.
     #[inline]
-    pub(super) fn apply(&mut self, now: Now, update: &Update<'_>, via: Via) -> Outcome {
+    pub(super) fn apply(&mut self, now: Now, update: &Update<'_>, via: Via) -> ClaimOutcome {
         if !update.state.is_live() && self.is_of_the_future(now, update) {
-            self.out.stats.count_claim(Outcome::Refused);
-            return Outcome::Refused;
+            self.out.stats.count_claim(ClaimOutcome::Refused);
+            return ClaimOutcome::Refused;
         }
         if self.is_accusation(update) && self.hear_accusation(now, update, via) {
-            return Outcome::Other;
+            return ClaimOutcome::Other;
         }
         if update.state == State::Suspect {
             self.hear_of_suspect(update);
         }
         let is_for_connections = self.is_for_connections(update);
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        self.claims.apply(&mut given, update, via, &mut self.changed);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        self.claims.apply(&mut inputs, update, via, &mut self.changed);
         let outcome = core::mem::take(&mut self.changed.outcome);
         self.out.stats.count_claim(outcome);
         if !self.changed.is_empty() {
             self.carry_out_claim(now, update);
         }
-        if is_for_connections && outcome == Outcome::Applied {
+        if is_for_connections && outcome == ClaimOutcome::Applied {
             self.carry_out_one(now, Effect::PassOn(update.id));
         }
         outcome
@@ -68,15 +68,16 @@ impl Membership {
 
     /// The local node's own probe of a member went unanswered, and so did those of `witnesses`.
     pub(super) fn accuse(&mut self, now: Now, slot: Slot, witnesses: &[NodeId]) {
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.accuse(&mut given, slot, witnesses);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.accuse(&mut inputs, slot, witnesses);
         self.carry_out(now, changed);
     }
 
     pub(super) fn on_suspicion_due(&mut self, now: Now) {
         loop {
-            let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-            let Some(changed) = self.claims.expire(&mut given) else { return };
+            let mut inputs =
+                ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+            let Some(changed) = self.claims.expire(&mut inputs) else { return };
             self.carry_out(now, changed);
         }
     }

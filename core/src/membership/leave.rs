@@ -11,7 +11,7 @@ use core::net::SocketAddr;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
-use crate::membership::claims::Given;
+use crate::membership::claims::ClaimInputs;
 use crate::membership::state::context::Context;
 use crate::membership::state::outbox::{Body, Destination, Intent, Outbox, Plane};
 use crate::membership::state::ring::Slot;
@@ -229,8 +229,8 @@ impl Membership {
         if self.has_left() {
             return;
         }
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        self.claims.depart(&mut given);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        self.claims.depart(&mut inputs);
         self.claims.queue(LOCAL);
         self.prober.probe.abandon(Instant::FAR_FUTURE);
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
@@ -256,8 +256,8 @@ impl Membership {
         }
         let slot = self.claims.table().find(id).filter(|&slot| slot != LOCAL);
         let slot = slot.ok_or(EvictError::UnknownMember(id))?;
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.evict(&mut given, slot);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.evict(&mut inputs, slot);
         self.carry_out(now, changed);
         // It hears of it at once, and not only if a rumour gets there. Its record may be forgotten
         // already, if many members have gone at the same moment.

@@ -9,7 +9,7 @@ use crate::clock::SharedHlc;
 use crate::id::{Fence, Incarnation, NodeId};
 use crate::membership::addresses::Addresses;
 use crate::membership::admit::Checks;
-use crate::membership::claims::{Changed, Claims, Given};
+use crate::membership::claims::{Changed, ClaimInputs, Claims};
 use crate::membership::join::{Join, Reconnect};
 use crate::membership::leave::Leave;
 use crate::membership::probe::Prober;
@@ -145,8 +145,8 @@ impl Membership {
         if self.claims.table().local().metadata == metadata {
             return Ok(());
         }
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.set_metadata(&mut given, metadata);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.set_metadata(&mut inputs, metadata);
         self.carry_out(now, changed);
         // It may be in another data centre now.
         let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
@@ -175,9 +175,10 @@ impl Membership {
             return Err(AdvertiseError::NoAddress(addr));
         }
         if self.claims.table().addr(LOCAL) != addr {
-            let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
+            let mut inputs =
+                ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
             let versions = versions(is_own_host && self.config.counts_refusals());
-            let changed = self.claims.relocate(&mut given, addr, versions);
+            let changed = self.claims.relocate(&mut inputs, addr, versions);
             self.carry_out(now, changed);
             self.tell_certified(now, self.local_id());
         }

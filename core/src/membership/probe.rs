@@ -16,7 +16,7 @@ use core::time::Duration;
 use smallvec::{SmallVec, smallvec};
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{Claims, Given};
+use crate::membership::claims::{ClaimInputs, Claims};
 use crate::membership::state::awareness::{Awareness, RoundTrip};
 use crate::membership::state::context::Context;
 use crate::membership::state::outbox::{Body, Intent, Plane};
@@ -200,7 +200,7 @@ impl Prober {
     /// An ack of `from`. Ends the round if it is to it; answers whether it was.
     fn acked(
         &mut self,
-        given: &Given<'_>,
+        inputs: &ClaimInputs<'_>,
         claims: &mut Claims,
         from: Run,
         seq: u32,
@@ -214,14 +214,14 @@ impl Prober {
         // A late ack is a sample, too: without those the wait would never grow to a round trip
         // longer than itself.
         if is_direct && sent.is_timed {
-            let sample = given.now.since(sent.at);
+            let sample = inputs.now.since(sent.at);
             self.round_trip.observe(sample);
             if let Some(slot) = self.target(claims.table()) {
-                claims.observe_round_trip(slot, sample, given.now);
+                claims.observe_round_trip(slot, sample, inputs.now);
             }
         }
         self.awareness.better();
-        self.rest(given.now, given.config);
+        self.rest(inputs.now, inputs.config);
         true
     }
 }
@@ -292,8 +292,8 @@ impl Membership {
         subject: Run,
         incarnation: Incarnation,
     ) {
-        let given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        if self.prober.acked(&given, &mut self.claims, speaker.run, seq, subject) {
+        let inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        if self.prober.acked(&inputs, &mut self.claims, speaker.run, seq, subject) {
             return self.probe_answered(now);
         }
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);

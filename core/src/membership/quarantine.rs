@@ -4,9 +4,9 @@
 
 use alloc::sync::Arc;
 
-use crate::membership::claims::Given as ClaimsGiven;
+use crate::membership::claims::ClaimInputs;
 use crate::membership::state::death::is_own_word;
-use crate::membership::state::fitness::{Given, Step};
+use crate::membership::state::fitness::{FitnessInputs, Step};
 use crate::membership::state::member::Rank;
 use crate::membership::state::outbox::Plane;
 use crate::membership::state::speaker::{Speaker, Via, rank};
@@ -16,8 +16,8 @@ use crate::time::{Instant, Now};
 use crate::wire::update::Update;
 
 impl Membership {
-    pub(super) fn fitness_given(&self, now: Now) -> Given {
-        Given {
+    pub(super) fn fitness_inputs(&self, now: Now) -> FitnessInputs {
+        FitnessInputs {
             now: now.mono,
             members: self.claims.cluster_size(),
             probe_interval: self.config.probe_interval,
@@ -53,10 +53,10 @@ impl Membership {
         if self.lateness(now).is_some() {
             self.fitness.excuse();
         }
-        let (given, is_news) = (self.fitness_given(now), claim > own);
+        let (inputs, is_news) = (self.fitness_inputs(now), claim > own);
         if claim.state == State::Dead
             && is_news
-            && let Some(cause) = self.fitness.judge_death(given, update.cause, &update.accusers)
+            && let Some(cause) = self.fitness.judge_death(inputs, update.cause, &update.accusers)
         {
             self.withdraw(now, claim, cause);
             return true;
@@ -64,12 +64,12 @@ impl Membership {
         // §4.16.2: somebody who was silent as well has heard of this death, and doubts it. Whoever
         // knows more says why it died, within a moment.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
-        if claim.state == State::Suspect && is_doubt && self.fitness.was_silent(given) {
+        if claim.state == State::Suspect && is_doubt && self.fitness.was_silent(inputs) {
             return true;
         }
         // What the node said of itself in an earlier quarantine accuses nobody.
         if via == Via::Gossip && !is_own_word(update.id, update.cause, &update.accusers) {
-            self.fitness.accused(given, is_news, &update.accusers);
+            self.fitness.accused(inputs, is_news, &update.accusers);
         }
         false
     }
@@ -104,7 +104,7 @@ impl Membership {
     }
 
     pub(super) fn on_quarantine_due(&mut self, now: Now) {
-        match self.fitness.next(self.fitness_given(now)) {
+        match self.fitness.next(self.fitness_inputs(now)) {
             Some(Step::Ping) => {
                 let table = self.claims.table();
                 let Some(&slot) = table.draw_live(&mut self.rng, 1, LOCAL).first() else { return };
@@ -122,10 +122,10 @@ impl Membership {
 
     /// The node holds itself dead from now on, in a life past `claim`.
     fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
-        self.fitness.begin(self.fitness_given(now));
+        self.fitness.begin(self.fitness_inputs(now));
         let death = Arc::new(Death::new(cause, [self.local_id()]));
-        let mut given = ClaimsGiven { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.withdraw(&mut given, claim, death);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.withdraw(&mut inputs, claim, death);
         self.carry_out(now, changed);
         self.push(now);
         self.tell_certified(now, self.local_id());
@@ -135,7 +135,7 @@ impl Membership {
     /// A probe of this node that began at `since` was not answered.
     pub(super) fn probe_missed(&mut self, now: Now, since: Option<Instant>) {
         if let Some(since) = since.filter(|_| self.judges_itself()) {
-            self.fitness.missed(self.fitness_given(now), since);
+            self.fitness.missed(self.fitness_inputs(now), since);
         }
     }
 
@@ -148,8 +148,8 @@ impl Membership {
 
     fn come_back(&mut self, now: Now) {
         self.fitness.end(now.mono);
-        let mut given = ClaimsGiven { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.come_back(&mut given);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.come_back(&mut inputs);
         self.carry_out(now, changed);
         self.push(now);
         self.out.tell(Event::Readmitted);

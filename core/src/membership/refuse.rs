@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use crate::id::NodeId;
 use crate::membership::refusal::seats::{Seats, observers_of};
 use crate::membership::refusal::{
-    CASES_MAX, Effect, Given, Juror, Jury, PING_FIRST, Refusals, SEATS_INTERVAL,
+    CASES_MAX, Effect, Juror, Jury, PING_FIRST, RefusalInputs, Refusals, SEATS_INTERVAL,
 };
 use crate::membership::state::context::Context;
 use crate::membership::state::outbox::{Body, Destination, Plane};
@@ -69,9 +69,9 @@ fn is_alone_with_one(table: &Table) -> bool {
 
 /// What evidence is judged with. `ping_wait` is how long a host that refuses connections may take
 /// to answer a ping.
-fn given(cx: &Context<'_>, ping_wait: Duration) -> Given {
+fn inputs(cx: &Context<'_>, ping_wait: Duration) -> RefusalInputs {
     let own = Juror { id: cx.table.local().id, host: cx.table.addr(LOCAL).ip() };
-    Given { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
+    RefusalInputs { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
 }
 
 /// Nothing in a small cluster, and `wait` in others.
@@ -91,7 +91,7 @@ impl Watch {
             self.seats_at = None;
             self.take_seats(cx.now, cx.table);
         }
-        self.refusals.pass(given(cx, ping_wait), &mut self.effects);
+        self.refusals.pass(inputs(cx, ping_wait), &mut self.effects);
     }
 
     /// What is held of `member` has changed: who observes whom may have, too.
@@ -138,7 +138,7 @@ impl Watch {
             let observers = observers_of(cx.table, run.id, 0);
             Jury::Members(observers.iter().filter_map(|&id| juror(cx.table, id)).collect())
         };
-        self.refusals.lost(given(cx, ping_wait), run, jury, &mut self.effects);
+        self.refusals.lost(inputs(cx, ping_wait), run, jury, &mut self.effects);
     }
 
     /// A payload of `speaker` has been read (§4.15.2). Returns whether something is to be carried
@@ -178,7 +178,7 @@ impl Watch {
             return out.stats.misdirected += 1;
         }
         let subject = (subject, table.addr(slot));
-        self.refusals.voted(given(cx, ping_wait), subject, juror, vote, &mut self.effects);
+        self.refusals.voted(inputs(cx, ping_wait), subject, juror, vote, &mut self.effects);
     }
 
     /// A told death by refusal came in a way that proves nothing: the node looks for itself
@@ -189,7 +189,7 @@ impl Watch {
         let Some(death) = told.filter(|death| death.cause == Cause::Refused) else { return };
         if cx.config.counts_refusals() && table.get(slot).versions & REFUSAL_COUNTS != 0 {
             let (run, addr) = (table.run(slot), table.addr(slot));
-            self.refusals.told(given(cx, ping_wait), run, addr, death, &mut self.effects);
+            self.refusals.told(inputs(cx, ping_wait), run, addr, death, &mut self.effects);
         }
     }
 
@@ -324,7 +324,7 @@ impl Membership {
         let ping_wait = self.prober.round_trip.refusal_wait();
         let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
         let Watch { refusals, effects, .. } = &mut self.watch;
-        refusals.dialed(given(&cx, ping_wait), addr, dialed, effects);
+        refusals.dialed(inputs(&cx, ping_wait), addr, dialed, effects);
         self.carry_out_refusals(now);
     }
 
@@ -346,8 +346,9 @@ impl Membership {
             return;
         };
         let is_own = death.observers.first() == Some(&self.local_id());
-        let mut given = claims::Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.declare_dead(&mut given, slot, death);
+        let mut inputs =
+            claims::ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.declare_dead(&mut inputs, slot, death);
         self.carry_out(now, changed);
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
         self.watch.pass_on(&mut cx, run.id, is_own);

@@ -19,7 +19,7 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
-use crate::membership::claims::Outcome;
+use crate::membership::claims::ClaimOutcome;
 use crate::membership::claims::holder::{Answers, Decision, decide};
 use crate::membership::state::config::{Config, STREAM_LEN_MAX};
 use crate::membership::state::context::Context;
@@ -357,12 +357,12 @@ impl Membership {
         if is_disputed {
             // §4.9.1: it gets the table once its claim is decided, if there is room to decide it.
             // One that is refused as it stands says nothing for an earlier one of its run.
-            if outcome != Outcome::Refused {
+            if outcome != ClaimOutcome::Refused {
                 self.checks.await_decision(speaker.run, asker, &mut self.out);
             }
             return;
         }
-        if is_joining && own.state.is_live() && outcome == Outcome::Applied {
+        if is_joining && own.state.is_live() && outcome == ClaimOutcome::Applied {
             let wait = self.prober.answer_wait(&self.config);
             let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
             self.checks.ask_admitted(&mut cx, wait, own, asker);

@@ -10,7 +10,7 @@ use super::config::Config;
 use super::credit::{Inflow, Overdrawn};
 use super::event::CallId;
 use super::frame::{FrameHeader, Kind};
-use super::stream::{Held, What};
+use super::stream::{Held, HeldKind};
 use crate::time::Instant;
 
 /// How long answers that nobody takes may take up the whole window before it is made larger.
@@ -83,7 +83,7 @@ impl Answers {
         self.serial += 1;
         let serial = self.serial;
         self.untaken.push_back(Untaken { serial, call, since: now, charge });
-        Held(What::Answer { serial, charge })
+        Held(HeldKind::Answer { serial, charge })
     }
 
     /// An answer that was held has been taken, or dropped: what it was charged, if it was not taken

@@ -55,7 +55,7 @@ struct Key {
 
 /// What one turn did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
+pub(super) struct FlowStep {
     /// The call whose request began, and where in the stream.
     pub(super) began: Option<(CallId, u64)>,
 }
@@ -217,7 +217,7 @@ impl Flows {
         now: Instant,
         outbox: &mut Outbox,
         len_max: usize,
-    ) -> Option<Turn> {
+    ) -> Option<FlowStep> {
         self.send_aborts(outbox);
         while let Some(key) = self.next() {
             if !self.is_live(key) {
@@ -241,11 +241,11 @@ impl Flows {
         now: Instant,
         outbox: &mut Outbox,
         len_max: usize,
-    ) -> Option<Turn> {
+    ) -> Option<FlowStep> {
         let whole_len_max = self.whole_len_max();
         // An answer is charged whole when it begins (§5.12.1): always, but for a mutant.
         let charges_whole = !self.defects.has(Defect::CreditByFragment);
-        let (mut left, mut turn, mut has_sent) = (len_max, Turn { began: None }, false);
+        let (mut left, mut turn, mut has_sent) = (len_max, FlowStep { began: None }, false);
         loop {
             if self.flow(key.at).under_way.is_some() {
                 if !charges_whole && !self.charge_fragment(key) {

@@ -18,7 +18,7 @@ use super::limits::Limits;
 use super::mutant::Defect;
 use super::outbound::is_expired;
 use super::status::{Code, Status};
-use super::stream::{Held, Shape, StreamError, StreamRef, Streams, What};
+use super::stream::{Held, HeldKind, Shape, StreamError, StreamRef, Streams};
 use super::trash::Trash;
 use crate::time::{Instant, Now};
 
@@ -213,12 +213,12 @@ impl Connection {
         }
         let round_trip = self.pings.round_trip;
         match held.0 {
-            What::Nothing => {}
-            What::Answer { serial, .. } => {
+            HeldKind::Nothing => {}
+            HeldKind::Answer { serial, .. } => {
                 let charge = self.answers.take(serial);
                 self.answers.release(now.mono, charge, round_trip);
             }
-            What::Chunk { stream, charge, .. } => {
+            HeldKind::Chunk { stream, charge, .. } => {
                 self.streams.release(stream, charge, now.mono, round_trip);
                 // With the last chunk of a stream that has ended goes what the stream was promised,
                 // which another one may wait for (§5.12.5).

@@ -18,14 +18,14 @@ pub(super) struct Say {
 }
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
-pub(super) struct Said {
+pub(super) struct SayReply {
     pub(super) text: String,
     /// A [`Timestamp`](chinwag::Timestamp) of the member that was told.
     pub(super) stamp: u64,
 }
 
 impl Message for Say {
-    type Reply = Said;
+    type Reply = SayReply;
     const NAME: &'static str = "say";
 }
 
@@ -37,7 +37,7 @@ impl Service for Echo {
 }
 
 impl Handler<Say> for Echo {
-    async fn handle(&self, _: &Context, say: View<Say>) -> Result<Said, Status> {
-        Ok(Said { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() })
+    async fn handle(&self, _: &Context, say: View<Say>) -> Result<SayReply, Status> {
+        Ok(SayReply { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() })
     }
 }

@@ -11,7 +11,7 @@ use chinwag::{Epoch, Timestamp};
 use rkyv::{Archive, Serialize};
 
 use crate::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
-use crate::wire::{Invalid, Turn};
+use crate::wire::{Invalid, ReadTurn};
 
 /// What the receiver's clock allows.
 #[derive(Clone, Copy, Debug)]
@@ -101,8 +101,8 @@ pub(crate) struct TurnClaim {
     count: u64,
 }
 
-impl From<Turn> for TurnClaim {
-    fn from(turn: Turn) -> Self {
+impl From<ReadTurn> for TurnClaim {
+    fn from(turn: ReadTurn) -> Self {
         Self { epoch: turn.epoch, count: turn.count }
     }
 }
@@ -111,19 +111,19 @@ impl ArchivedTurnClaim {
     /// The turn of the sender itself, which must not be of an earlier run than the one that its
     /// connection was opened by. It may be of a later one: a node whose clock is behind moves past
     /// the epoch of its earlier run once it hears of that, and its connections stay.
-    pub(crate) fn check_own(&self, epoch: Epoch) -> Result<Turn, Invalid> {
+    pub(crate) fn check_own(&self, epoch: Epoch) -> Result<ReadTurn, Invalid> {
         let turn = self.of_answer();
         if turn.epoch >= epoch.get() { Ok(turn) } else { Err(Invalid("the epoch of the turn")) }
     }
 
     /// The turn of whoever was asked: a statement about itself, compared with its own others.
-    pub(crate) fn of_answer(&self) -> Turn {
-        Turn { epoch: self.epoch.to_native(), count: self.count.to_native() }
+    pub(crate) fn of_answer(&self) -> ReadTurn {
+        ReadTurn { epoch: self.epoch.to_native(), count: self.count.to_native() }
     }
 
     /// The turn of a third node. It binds that node only until it has asked for a ticket
     /// (docs/store.md §5.2), so no number is too large.
-    pub(crate) fn of_third(&self) -> Turn {
+    pub(crate) fn of_third(&self) -> ReadTurn {
         self.of_answer()
     }
 }

@@ -16,10 +16,11 @@ use crate::limits::{
 };
 use crate::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::{Failure, Replica};
-use crate::roster::Heard;
+use crate::roster::PeerRoster;
 use crate::service::StoreService;
 use crate::wire::{
-    self, ArchivedCompared, ArchivedTaken, Compare, Fetch, Invalid, Replicate, Roots, Taken,
+    self, ArchivedCompared, ArchivedMergeReply, Compare, Fetch, Invalid, MergeReply, Replicate,
+    Roots,
 };
 
 /// Why an exchange ended that has used up its time.
@@ -99,7 +100,7 @@ impl Exchange {
     }
 
     /// What the peer says of itself, and the sums of its keyspaces.
-    async fn roots(&self) -> Result<(Heard, BTreeMap<String, u64>), Status> {
+    async fn roots(&self) -> Result<(PeerRoster, BTreeMap<String, u64>), Status> {
         let roster = self.replica.roster().told(self.replica.node()?.now().wall);
         let reply = self.client.call(&Roots { roster }).await?;
         let theirs = self.replica.listen(self.peer, &reply.roster).await?;
@@ -309,7 +310,7 @@ impl Exchange {
                 self.idle.store(0, Relaxed);
             }
             match self.replica.take(self.peer, origin, name, documents).await? {
-                Taken::Kept { .. } => self.replica.counters.fetched.add(count),
+                MergeReply::Kept { .. } => self.replica.counters.fetched.add(count),
                 _ => return Err(not_allowed("to take in what it gave")),
             }
             let Some(more) = reply.more.as_ref() else { return Ok(()) };
@@ -344,7 +345,7 @@ impl Exchange {
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
             match *self.client.call(&message).await? {
-                ArchivedTaken::Kept { newer } => {
+                ArchivedMergeReply::Kept { newer } => {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
                     }
@@ -352,7 +353,7 @@ impl Exchange {
                     keys.drain(..got.len());
                     is_again = false;
                 }
-                ArchivedTaken::Stale { ticket: ref given } if !is_again => {
+                ArchivedMergeReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
                 _ => return Err(not_allowed("it did not take what it was given")),

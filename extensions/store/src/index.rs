@@ -18,14 +18,14 @@ const KEPT_DEPTH: u8 = 4;
 /// Kept up to date write by write: one write changes one entry and the sums of five ranges.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
-    entries: BTreeMap<(u64, Key), Held>,
+    entries: BTreeMap<(u64, Key), IndexedVersion>,
     sums: BTreeMap<Range, Sum>,
     /// What may be purged, oldest first.
     tombstones: BTreeSet<(Version, Key)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct IndexedVersion {
     version: Version,
     is_tombstone: bool,
 }
@@ -74,7 +74,7 @@ impl Index {
         if is_tombstone {
             self.tombstones.insert((version, key.clone()));
         }
-        self.entries.insert((hash, key), Held { version, is_tombstone });
+        self.entries.insert((hash, key), IndexedVersion { version, is_tombstone });
     }
 
     /// Forgets the key if it has exactly this version, and says whether it had.
@@ -169,7 +169,7 @@ impl Index {
 
     /// The keys in a range after the place `after`, at most `max`, in the order of hashes.
     pub(crate) fn keys(&self, range: Range, after: Option<&(u64, Key)>, max: usize) -> Vec<Entry> {
-        let entry = |(_, key, held): (u64, &Key, Held)| Entry {
+        let entry = |(_, key, held): (u64, &Key, IndexedVersion)| Entry {
             key: key.clone(),
             version: held.version,
             is_tombstone: held.is_tombstone,
@@ -181,7 +181,7 @@ impl Index {
         &self,
         range: Range,
         after: Option<&(u64, Key)>,
-    ) -> impl Iterator<Item = (u64, &Key, Held)> {
+    ) -> impl Iterator<Item = (u64, &Key, IndexedVersion)> {
         // No key is less than that of one zero byte.
         let first = (range.start, Key::LEAST);
         let from = match after {

@@ -14,7 +14,7 @@ use crate::key::Key;
 use crate::limits::{BATCH_MAX, ROSTER_MAX};
 use crate::replica::{Failure, Replica};
 use crate::service::StoreService;
-use crate::wire::{ArchivedTicket, Confirm, Named, OriginClaim, Purge, Turn};
+use crate::wire::{ArchivedTicket, Confirm, Named, OriginClaim, Purge, ReadTurn};
 
 /// For so long a node that has left may be restarting. Less, if `forget_after` is less.
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
@@ -39,7 +39,7 @@ struct Candidates {
 
 /// What a node that has confirmed says.
 struct Confirmed {
-    turn: Turn,
+    turn: ReadTurn,
     /// The nodes that have spoken to it, without those that have left since.
     names: Vec<NodeId>,
 }
@@ -226,7 +226,7 @@ impl Janitor {
         Err(NotNow::Away)
     }
 
-    fn own_turn(&self) -> Result<Turn, NotNow> {
+    fn own_turn(&self) -> Result<ReadTurn, NotNow> {
         self.replica.turn().map_err(|_| NotNow::Failed)
     }
 
@@ -236,7 +236,7 @@ impl Janitor {
         &self,
         keyspace: &str,
         tombstones: &[(Key, Version)],
-        turns: &BTreeMap<NodeId, Turn>,
+        turns: &BTreeMap<NodeId, ReadTurn>,
     ) -> Result<(), NotNow> {
         let message = Purge {
             keyspace: keyspace.to_owned(),

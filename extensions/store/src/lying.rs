@@ -11,11 +11,11 @@ use chinwag::{Context, Handler, Methods, Node, NodeId, Service, Status, Timestam
 use crate::claims::{StampClaim, later};
 use crate::peers;
 use crate::replica::{OpenError, lock};
-use crate::roster::{AbsenceClaim, Told};
+use crate::roster::{AbsenceClaim, RosterClaim};
 use crate::service::StoreService;
 use crate::wire::{
-    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Found, Named, OriginClaim, Purge,
-    Read, Replicate, Roots, RootsReply, Taken, Ticket, Turn,
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, GetReply, MergeReply, Named,
+    OriginClaim, Purge, Read, ReadTurn, Replicate, Roots, RootsReply, Ticket,
 };
 
 #[cfg(test)]
@@ -165,9 +165,9 @@ impl Lies {
         if self.is() { 1 + self.below(self.honest.len() as u64 + 3) } else { self.number() }
     }
 
-    fn turn(&mut self) -> Turn {
+    fn turn(&mut self) -> ReadTurn {
         let epoch = if self.is() { self.epoch } else { self.number() };
-        Turn { epoch, count: self.number() }
+        ReadTurn { epoch, count: self.number() }
     }
 
     fn origin(&mut self) -> OriginClaim {
@@ -225,7 +225,7 @@ impl Lies {
         AbsenceClaim { generation: self.number().into(), horizon: self.number().into() }
     }
 
-    fn roster(&mut self) -> Told {
+    fn roster(&mut self) -> RosterClaim {
         if self.is() {
             // Within all bounds, and a lie all the same.
             let stamp = self.stamp().min(later(self.wall, HOUR).get());
@@ -235,9 +235,9 @@ impl Lies {
             let (cleansed, wall) = (generation.into(), WallTime::from_nanos(self.number()).into());
             let floor = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
             let (left, is_cleansed) = (self.some(4, Self::node), self.is());
-            return Told { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
+            return RosterClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
         }
-        Told {
+        RosterClaim {
             members: self.some(9, |lies| (lies.node(), lies.absence())),
             left: self.some(9, Self::node),
             rest: self.absence(),
@@ -265,23 +265,23 @@ impl Service for Liar {
 }
 
 impl Handler<Replicate> for Liar {
-    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<Taken, Status> {
+    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<MergeReply, Status> {
         let mut lies = lock(&self.0);
         let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
         Ok(match lies.index(5) {
-            0 => Taken::Stale { ticket },
-            1 => Taken::Forgotten,
-            2 => Taken::Full,
-            _ => Taken::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
+            0 => MergeReply::Stale { ticket },
+            1 => MergeReply::Forgotten,
+            2 => MergeReply::Full,
+            _ => MergeReply::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
         })
     }
 }
 
 impl Handler<Read> for Liar {
-    async fn handle(&self, _: &Context, _: View<Read>) -> Result<Found, Status> {
+    async fn handle(&self, _: &Context, _: View<Read>) -> Result<GetReply, Status> {
         let mut lies = lock(&self.0);
         let (origin, answered, newer) = (lies.origin(), lies.small(), lies.some(3, Lies::doc));
-        Ok(Found { origin, answered, newer, older: lies.some(3, Lies::small) })
+        Ok(GetReply { origin, answered, newer, older: lies.some(3, Lies::small) })
     }
 }
 

@@ -17,11 +17,11 @@ use crate::storage::Storage;
 /// starts empty each time.
 #[derive(Clone, Default)]
 pub struct MemoryStorage {
-    held: Arc<Mutex<Held>>,
+    held: Arc<Mutex<MemoryContents>>,
 }
 
 #[derive(Default)]
-struct Held {
+struct MemoryContents {
     keyspaces: BTreeMap<String, BTreeMap<Key, Document>>,
     marks: BTreeMap<String, Bytes>,
 }
@@ -32,7 +32,7 @@ impl MemoryStorage {
         Self::default()
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, MemoryContents> {
         // Nothing that holds the lock runs foreign code, so what it guards is whole even after a
         // panic.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)

@@ -79,11 +79,11 @@ pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
 /// Selects among replicas by the node's selector.
 #[derive(Default)]
 pub(crate) struct Selection {
-    seen: Mutex<Seen>,
+    seen: Mutex<LastTopology>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct LastTopology {
     /// Of the latest view that somebody selected from: whose turn it is goes on from view to view.
     topology: Option<Arc<Topology>>,
     /// The data centre in which each replica was seen last.

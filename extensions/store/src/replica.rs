@@ -26,7 +26,7 @@ use crate::roster::{self, Roster};
 use crate::shelf::Shelf;
 use crate::stats::Counters;
 use crate::votes::Votes;
-use crate::wire::{Doc, Origin, OriginClaim, Ticket, Turn};
+use crate::wire::{Doc, Origin, OriginClaim, ReadTurn, Ticket};
 
 use gate::Gate;
 pub(crate) use hearing::Expected;
@@ -164,9 +164,9 @@ impl Replica {
     }
 
     /// The next turn of this replica.
-    pub(crate) fn turn(&self) -> Result<Turn, Failure> {
+    pub(crate) fn turn(&self) -> Result<ReadTurn, Failure> {
         let epoch = self.node()?.epoch().get();
-        Ok(Turn { epoch, count: self.turns.fetch_add(1, Ordering::Relaxed) + 1 })
+        Ok(ReadTurn { epoch, count: self.turns.fetch_add(1, Ordering::Relaxed) + 1 })
     }
 
     /// What this replica's wall clock allows peers to say.

@@ -75,7 +75,7 @@ struct Written {
 /// What a replica says of itself in an exchange: who has spoken to it, and what it has noted about
 /// them.
 #[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
-pub(crate) struct Told {
+pub(crate) struct RosterClaim {
     pub(crate) members: Vec<(u64, AbsenceClaim)>,
     /// Those of them that have left, and have not spoken since.
     pub(crate) left: Vec<u64>,
@@ -109,9 +109,9 @@ impl ArchivedAbsenceClaim {
     }
 }
 
-/// [`Told`] after it was checked: the statement of one peer about itself.
+/// [`RosterClaim`] after it was checked: the statement of one peer about itself.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct PeerRoster {
     pub(crate) members: BTreeMap<NodeId, Absence>,
     /// Those of them that have left.
     pub(crate) left: BTreeSet<NodeId>,
@@ -121,15 +121,15 @@ pub(crate) struct Heard {
     pub(crate) floor: Timestamp,
 }
 
-impl Heard {
+impl PeerRoster {
     /// What the peer has noted about `node`.
     pub(crate) fn absence(&self, node: NodeId) -> Absence {
         self.members.get(&node).copied().unwrap_or(self.rest)
     }
 }
 
-impl ArchivedTold {
-    pub(crate) fn check(&self, bounds: &Bounds) -> Result<Heard, Invalid> {
+impl ArchivedRosterClaim {
+    pub(crate) fn check(&self, bounds: &Bounds) -> Result<PeerRoster, Invalid> {
         if self.members.len().max(self.left.len()) > ROSTER_MAX {
             return Err(Invalid("the number of nodes in the roster"));
         }
@@ -141,7 +141,7 @@ impl ArchivedTold {
         let mut left: BTreeSet<_> =
             self.left.iter().map(|node| NodeId::new(node.to_native())).collect();
         left.retain(|node| members.contains_key(node));
-        Ok(Heard {
+        Ok(PeerRoster {
             members,
             left,
             rest: self.rest.check(bounds, "the absence of all others")?,
@@ -276,10 +276,10 @@ impl Roster {
     }
 
     /// What is said of it in an exchange.
-    pub(crate) fn told(&self, wall: WallTime) -> Told {
+    pub(crate) fn told(&self, wall: WallTime) -> RosterClaim {
         let member = |(node, standing): (&NodeId, &Standing)| (node.get(), standing.absence.into());
         let has_left = self.members.iter().filter(|(_, standing)| standing.has_left);
-        Told {
+        RosterClaim {
             members: self.members.iter().map(member).collect(),
             left: has_left.map(|(node, _)| node.get()).collect(),
             rest: self.rest.into(),

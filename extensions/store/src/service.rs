@@ -15,8 +15,8 @@ use crate::range::Range;
 use crate::replica::{Failure, Replica};
 use crate::roster::Absence;
 use crate::wire::{
-    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Found, Invalid, OriginClaim,
-    Purge, Read, Replicate, Roots, RootsReply, Taken,
+    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, GetReply, Invalid,
+    MergeReply, OriginClaim, Purge, Read, Replicate, Roots, RootsReply,
 };
 
 /// The service under which replicas find each other.
@@ -63,7 +63,7 @@ fn storage_failed(error: StorageError) -> Status {
 }
 
 impl Handler<Replicate> for StoreService {
-    async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<Taken, Status> {
+    async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<MergeReply, Status> {
         let bounds = self.admit(cx)?;
         let keyspace = self.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.checked(wire::documents(&given.documents, &bounds))?;
@@ -73,7 +73,7 @@ impl Handler<Replicate> for StoreService {
 }
 
 impl Handler<Read> for StoreService {
-    async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<Found, Status> {
+    async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<GetReply, Status> {
         let bounds = self.admit(cx)?;
         let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.checked(wire::questions(&asked.keys, &bounds))?;
@@ -95,7 +95,7 @@ impl Handler<Read> for StoreService {
         // The first one that did not fit, and all after it, are not answered.
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
-        Ok(Found { origin, answered, newer: Doc::all_of(&got), older })
+        Ok(GetReply { origin, answered, newer: Doc::all_of(&got), older })
     }
 }
 
@@ -178,9 +178,10 @@ impl Handler<Confirm> for StoreService {
             self.replica.take(cx.caller().id, origin, keyspace, documents.collect()).await?;
         // A floor in the future would take the writes of this node there.
         let is_old = horizon <= self.replica.purged_before()?;
-        let is_held =
-            matches!(taken, Taken::Kept { .. }) && is_old && self.accept(&without, horizon).await?;
-        let stale = if let Taken::Stale { ticket } = taken { Some(ticket) } else { None };
+        let is_held = matches!(taken, MergeReply::Kept { .. })
+            && is_old
+            && self.accept(&without, horizon).await?;
+        let stale = if let MergeReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // After all that: what is sent from now on is past these tombstones.
         let origin = self.replica.origin(None)?;
         let wall = self.replica.node()?.now().wall;

@@ -7,12 +7,12 @@ use chinwag::protocol::time::{Instant, WallTime, nanos};
 use chinwag::{NodeId, Timestamp};
 
 use crate::limits::CLOCK_APART_MAX;
-use crate::roster::{Absence, Heard};
+use crate::roster::{Absence, PeerRoster};
 
 /// The latest statement of each live replica. One replica has one vote, whatever it says.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
-    by_peer: BTreeMap<NodeId, Heard>,
+    by_peer: BTreeMap<NodeId, PeerRoster>,
     /// Of each live node: whose statement may be older than its return.
     before: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// What the clock of each read, and when. Apart from the rest, so that a replica whose own
@@ -24,7 +24,7 @@ pub(crate) struct Votes {
 
 impl Votes {
     /// Replaces what `peer` has said.
-    pub(crate) fn hear(&mut self, peer: NodeId, heard: Heard) {
+    pub(crate) fn hear(&mut self, peer: NodeId, heard: PeerRoster) {
         self.before.values_mut().for_each(|peers| _ = peers.remove(&peer));
         self.by_peer.insert(peer, heard);
     }
@@ -153,8 +153,8 @@ impl Votes {
 mod tests {
     use super::*;
 
-    fn heard(absence: Absence) -> Heard {
-        Heard { members: BTreeMap::from([(NodeId::new(7), absence)]), ..Heard::default() }
+    fn heard(absence: Absence) -> PeerRoster {
+        PeerRoster { members: BTreeMap::from([(NodeId::new(7), absence)]), ..PeerRoster::default() }
     }
 
     fn absence(generation: u64, horizon: u64) -> Absence {
@@ -214,7 +214,7 @@ mod tests {
             let left = if peer < 3 { BTreeSet::from([gone]) } else { BTreeSet::new() };
             votes.hear(
                 NodeId::new(peer),
-                Heard { members: members.clone(), left, ..Heard::default() },
+                PeerRoster { members: members.clone(), left, ..PeerRoster::default() },
             );
         }
         assert_eq!((votes.naming(gone), votes.leaving(gone), votes.leaving(stays)), (3, 2, 0));
@@ -231,7 +231,7 @@ mod tests {
         let mut votes = Votes::default();
         for (peer, floor) in [(1, u64::MAX), (2, 5), (3, 7)] {
             let floor = Timestamp::from_raw(floor);
-            let heard = Heard { floor, ..Heard::default() };
+            let heard = PeerRoster { floor, ..PeerRoster::default() };
             votes.hear(NodeId::new(peer), heard);
         }
         assert_eq!(votes.floor(2), Timestamp::from_raw(7));

@@ -18,7 +18,7 @@ use crate::roster::{self, Absence};
 /// When a replica read what it sends: a message whose turn is before its sender's confirmation of a
 /// purge is refused (docs/store.md §5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Turn {
+pub(crate) struct ReadTurn {
     pub(crate) epoch: u64,
     pub(crate) count: u64,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Ticket {
 /// [`OriginClaim`] after it was checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
-    pub(crate) turn: Turn,
+    pub(crate) turn: ReadTurn,
     pub(crate) cleansed: u64,
     pub(crate) ticket: Ticket,
 }
@@ -74,14 +74,14 @@ pub(crate) struct Replicate {
 }
 
 impl Message for Replicate {
-    type Reply = Taken;
+    type Reply = MergeReply;
     const NAME: &'static str = "replicate";
     const IDEMPOTENT: bool = true;
 }
 
 /// How a replica took documents.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
-pub(crate) enum Taken {
+pub(crate) enum MergeReply {
     /// It has them durably, or for so many of the keys something newer.
     Kept { newer: u32 },
     /// They were read before their sender confirmed a purge. Read them again, and show the
@@ -101,13 +101,13 @@ pub(crate) struct Read {
 }
 
 impl Message for Read {
-    type Reply = Found;
+    type Reply = GetReply;
     const NAME: &'static str = "read";
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Archive, Serialize)]
-pub(crate) struct Found {
+pub(crate) struct GetReply {
     pub(crate) origin: OriginClaim,
     /// How many of the keys this is the answer for: at least one, and not all if it would be too
     /// long.
@@ -120,7 +120,7 @@ pub(crate) struct Found {
 /// The start of an exchange.
 #[derive(Archive, Serialize)]
 pub(crate) struct Roots {
-    pub(crate) roster: roster::Told,
+    pub(crate) roster: roster::RosterClaim,
 }
 
 impl Message for Roots {
@@ -131,7 +131,7 @@ impl Message for Roots {
 
 #[derive(Archive, Serialize)]
 pub(crate) struct RootsReply {
-    pub(crate) roster: roster::Told,
+    pub(crate) roster: roster::RosterClaim,
     /// Each keyspace and the sum of it.
     pub(crate) roots: Vec<(String, u64)>,
 }
@@ -201,7 +201,7 @@ pub(crate) struct Confirmed {
     pub(crate) stale: Option<Ticket>,
     /// What it sends from now on has this turn or a later one.
     pub(crate) origin: OriginClaim,
-    pub(crate) roster: roster::Told,
+    pub(crate) roster: roster::RosterClaim,
 }
 
 /// All have confirmed: forget them.
@@ -371,7 +371,7 @@ pub(crate) fn ranges(ranges: &Archived<Vec<(u8, u64)>>, max: usize) -> Result<Ve
 /// Of which turn on messages of each node are taken.
 pub(crate) fn turns(
     turns: &Archived<Vec<(u64, TurnClaim)>>,
-) -> Result<Vec<(NodeId, Turn)>, Invalid> {
+) -> Result<Vec<(NodeId, ReadTurn)>, Invalid> {
     // A roster, and who has it.
     if turns.len() > ROSTER_MAX + 1 {
         return Err(Invalid("the number of turns"));

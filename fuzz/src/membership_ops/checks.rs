@@ -8,7 +8,7 @@ use chinwag_core::membership::CHECK_TRIES;
 use chinwag_core::time::Instant;
 
 use super::{Ping, Story, TURNS_MAX};
-use crate::model::{self, Nanos, Origin, Outcome, Record, Verdict};
+use crate::model::{self, ModelOutcome, Nanos, Origin, Record, Verdict};
 use crate::packet::{Claim, Run};
 use crate::tell;
 
@@ -132,7 +132,7 @@ impl Story {
                 let address = kept.and_then(|(_, kept)| kept.claim.details.as_ref());
                 let address = address.map(|details| details.address);
                 let outcome = self.model.decide(self.nanos(), run, verdict);
-                if let (Outcome::Waits, Some(address)) = (outcome, address) {
+                if let (ModelOutcome::Waits, Some(address)) = (outcome, address) {
                     self.begin(run, address, sent);
                 }
             }
@@ -142,12 +142,14 @@ impl Story {
 
     /// What an input did to the model and to the machine: what was sent, what is kept aside, what
     /// the text leaves open.
-    pub(super) fn settle(&mut self, claim: &Claim, outcome: Outcome) {
+    pub(super) fn settle(&mut self, claim: &Claim, outcome: ModelOutcome) {
         let sent = self.drain();
         let run = (claim.about.id, claim.about.epoch);
         let address = claim.details.as_ref().map(|details| details.addr);
         // Of a run the first claim is kept.
-        if let (Outcome::Waits, None, Some(address)) = (outcome, self.checks.about(run), address) {
+        if let (ModelOutcome::Waits, None, Some(address)) =
+            (outcome, self.checks.about(run), address)
+        {
             self.begin(run, address, &sent);
         }
         self.look_up();

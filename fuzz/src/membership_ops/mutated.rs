@@ -23,7 +23,7 @@ const FLIPS_MAX: usize = 4;
 
 /// A payload with a claim, and where it came from.
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(super) struct ClaimPayload {
     pub(super) bytes: Vec<u8>,
     pub(super) sender: Run,
     pub(super) from: SocketAddr,
@@ -36,7 +36,7 @@ pub(super) fn peer(run: Run, addr: SocketAddr) -> StreamPeer {
 }
 
 /// What a payload says, as far as the model knows of it.
-enum Said {
+enum PayloadMeaning {
     /// A check of §2.3 fails.
     Nothing,
     /// Nothing about anybody.
@@ -47,7 +47,7 @@ enum Said {
 }
 
 impl Story {
-    pub(super) fn keep(&mut self, heard: Heard) {
+    pub(super) fn keep(&mut self, heard: ClaimPayload) {
         self.past.push(heard);
         self.past.drain(..self.past.len().saturating_sub(PAST_MAX));
     }
@@ -63,8 +63,9 @@ impl Story {
             heard.bytes.truncate(usize::from(input.u16()) % heard.bytes.len());
         }
         let packet = packet::decode(&heard.bytes);
-        let said = packet.as_ref().map_or(Said::Nothing, |packet| self.said(&heard, packet));
-        if matches!(said, Said::More) {
+        let said =
+            packet.as_ref().map_or(PayloadMeaning::Nothing, |packet| self.said(&heard, packet));
+        if matches!(said, PayloadMeaning::More) {
             return;
         }
         let speaker = packet.as_ref().map_or(0, |packet| packet.head.sender.id);
@@ -78,7 +79,7 @@ impl Story {
         } else {
             self.machine.handle_datagram(now, heard.from, &heard.bytes);
         }
-        let Said::Claim(claim, origin) = said else {
+        let PayloadMeaning::Claim(claim, origin) = said else {
             self.drain();
             self.look_up();
             return;
@@ -88,31 +89,31 @@ impl Story {
         self.settle(&claim, outcome);
     }
 
-    fn said(&self, heard: &Heard, packet: &Packet) -> Said {
+    fn said(&self, heard: &ClaimPayload, packet: &Packet) -> PayloadMeaning {
         let head = packet.head;
         let is_other = heard.is_stream && head.sender.id != heard.sender.id;
         let is_fenced = head.version != 1 || head.fence != Fence::of(CLUSTER).get();
         if is_fenced || is_other || head.sender == self.model_run() {
-            return Said::Nothing;
+            return PayloadMeaning::Nothing;
         }
         // A sender's stamp is about the clock, which has no part in the model.
         if head.stamp != 0 {
-            return Said::More;
+            return PayloadMeaning::More;
         }
         match packet.messages.as_slice() {
-            [] => Said::NoClaim,
-            [Message::Update(claim)] => Said::Claim(claim.clone(), Origin::Gossip),
+            [] => PayloadMeaning::NoClaim,
+            [Message::Update(claim)] => PayloadMeaning::Claim(claim.clone(), Origin::Gossip),
             [first, rest @ ..] => {
                 let origin = match first {
                     Message::SyncChunk { .. } => self.transfer_of(head.sender, heard.is_stream),
                     Message::SyncBusy { .. } => Origin::Transfer,
                     Message::Ping { .. } | Message::Leave { .. } => Origin::Gossip,
-                    _ => return Said::More,
+                    _ => return PayloadMeaning::More,
                 };
                 match rest {
-                    [] => Said::NoClaim,
-                    [Message::Update(claim)] => Said::Claim(claim.clone(), origin),
-                    _ => Said::More,
+                    [] => PayloadMeaning::NoClaim,
+                    [Message::Update(claim)] => PayloadMeaning::Claim(claim.clone(), origin),
+                    _ => PayloadMeaning::More,
                 }
             }
         }

@@ -1,10 +1,10 @@
 //! Which run holds an id (§4.9): what is kept aside, and what becomes of it.
 
-use super::{Claim, Model, Nanos, Origin, Outcome, Record, Run};
+use super::{Claim, Model, ModelOutcome, Nanos, Origin, Record, Run};
 
 /// A claim that is kept aside (§4.9.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct PendingClaim {
     /// What was claimed.
     pub claim: Claim,
     /// How it came.
@@ -32,7 +32,7 @@ pub enum Verdict {
 
 impl Model {
     /// The claims that are kept aside.
-    pub fn kept(&self) -> impl Iterator<Item = (Run, &Kept)> {
+    pub fn kept(&self) -> impl Iterator<Item = (Run, &PendingClaim)> {
         self.kept.iter().map(|(&run, kept)| (run, kept))
     }
 
@@ -41,7 +41,7 @@ impl Model {
         let record = self.records.get(&claim.id);
         let held = record.filter(|record| Some(record.details.address) != address);
         let held = held.map(|record| record.epoch);
-        let kept = Kept { claim: claim.clone(), origin, held };
+        let kept = PendingClaim { claim: claim.clone(), origin, held };
         self.kept.entry((claim.id, claim.epoch)).or_insert(kept);
     }
 
@@ -130,22 +130,22 @@ impl Model {
     }
 
     /// Does what the verdict about a claim that is kept aside says.
-    pub fn decide(&mut self, now: Nanos, run: Run, verdict: Verdict) -> Outcome {
+    pub fn decide(&mut self, now: Nanos, run: Run, verdict: Verdict) -> ModelOutcome {
         self.open.clear();
         if matches!(verdict, Verdict::Open | Verdict::Waits) {
-            return Outcome::Waits;
+            return ModelOutcome::Waits;
         }
-        let Some(kept) = self.kept.remove(&run) else { return Outcome::Nothing };
+        let Some(kept) = self.kept.remove(&run) else { return ModelOutcome::Nothing };
         match verdict {
             Verdict::Taken => self.hear(now, &kept.as_alive(), Origin::Decided),
             Verdict::Again => self.hear(now, &kept.as_alive(), kept.origin),
             Verdict::Passed => self.own.pass(run.1),
-            Verdict::Open | Verdict::Waits | Verdict::Dropped => Outcome::Nothing,
+            Verdict::Open | Verdict::Waits | Verdict::Dropped => ModelOutcome::Nothing,
         }
     }
 }
 
-impl Kept {
+impl PendingClaim {
     /// §4.9: that a run is suspect is kept as that it is alive, in the incarnation of its details.
     fn as_alive(&self) -> Claim {
         let mut claim = self.claim.clone();

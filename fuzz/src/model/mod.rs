@@ -8,7 +8,7 @@
 //! for an outcome that may or may not have come.
 //!
 //! ```
-//! use chinwag_fuzz::model::{Claim, Config, Details, Model, Origin, Outcome, Own, State};
+//! use chinwag_fuzz::model::{Claim, Config, Details, Model, Origin, ModelOutcome, Own, State};
 //!
 //! let address = |port| std::net::SocketAddr::from(([10, 0, 0, 1], port));
 //! let mut model = Model::new(Config::lan(), Own::new(1, 1_000, address(1)));
@@ -25,7 +25,7 @@
 //!     age: None,
 //!     details: Some(details),
 //! };
-//! assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Changed);
+//! assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Changed);
 //! assert_eq!(model.live(), 2);
 //! ```
 //!
@@ -48,7 +48,7 @@ use std::collections::BTreeMap;
 
 pub use claim::{Claim, Details, EPOCH_MAX, Origin, State};
 pub use config::Config;
-pub use holder::{Kept, Verdict};
+pub use holder::{PendingClaim, Verdict};
 pub use own::Own;
 pub use record::{Record, Window};
 pub use suspicion::Suspicion;
@@ -65,11 +65,11 @@ pub const SECOND: Nanos = 1_000_000_000;
 
 /// What an input did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ModelOutcome {
     /// §2.5: such a claim is no message at all, and ends the payload it is in.
     Malformed,
     /// The claim is not taken.
-    Refused(Why),
+    Refused(RefusalReason),
     /// The claim is not greater and brings nothing (§4.2), or there is nothing to do.
     Nothing,
     /// A record changed.
@@ -89,7 +89,7 @@ pub enum Outcome {
 
 /// Why a claim was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum RefusalReason {
     /// §4.2: of an unknown member or a later epoch, without details.
     NoDetails,
     /// §4.2: an unknown member's tombstone, without an age.
@@ -108,17 +108,18 @@ pub enum Why {
     Future,
 }
 
-impl Outcome {
+impl ModelOutcome {
     /// Whether the change is gossiped on; `None` where the text does not say. What came in a table
     /// transfer is told on only while few rumours wait (§4.7), so for such a claim `true` means
     /// "may be".
     pub fn told_on(self) -> Option<bool> {
         match self {
-            Outcome::Changed | Outcome::Refuted | Outcome::MovedOn => Some(true),
-            Outcome::Shortened | Outcome::Answered => None,
-            Outcome::Malformed | Outcome::Refused(_) | Outcome::Nothing | Outcome::Waits => {
-                Some(false)
-            }
+            ModelOutcome::Changed | ModelOutcome::Refuted | ModelOutcome::MovedOn => Some(true),
+            ModelOutcome::Shortened | ModelOutcome::Answered => None,
+            ModelOutcome::Malformed
+            | ModelOutcome::Refused(_)
+            | ModelOutcome::Nothing
+            | ModelOutcome::Waits => Some(false),
         }
     }
 }
@@ -142,7 +143,7 @@ pub struct Model {
     /// §4.9.4: the latest epoch of all tombstones forgotten so far.
     watermark: Option<u64>,
     /// §4.9.1: claims that are kept aside.
-    kept: BTreeMap<Run, Kept>,
+    kept: BTreeMap<Run, PendingClaim>,
     open: BTreeMap<u64, Choice>,
 }
 
@@ -160,14 +161,14 @@ impl Model {
     }
 
     /// One claim that has come, about a member or about the node itself.
-    pub fn hear(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> Outcome {
+    pub fn hear(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
-            return Outcome::Malformed;
+            return ModelOutcome::Malformed;
         }
         let outcome = if claim.id == self.own.id {
             let outcome = self.own.hear(claim);
-            if outcome == Outcome::Waits {
+            if outcome == ModelOutcome::Waits {
                 self.keep(claim, origin);
             }
             outcome
@@ -179,13 +180,13 @@ impl Model {
     }
 
     /// §4.9.9: a stranger said that somebody unknown lives, who is asked first.
-    pub fn hear_of_unknown(&mut self, claim: &Claim, origin: Origin) -> Outcome {
+    pub fn hear_of_unknown(&mut self, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
-            return Outcome::Malformed;
+            return ModelOutcome::Malformed;
         }
         self.keep(claim, origin);
-        Outcome::Waits
+        ModelOutcome::Waits
     }
 
     /// §4.11. The node's record becomes left.

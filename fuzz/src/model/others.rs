@@ -1,8 +1,8 @@
 //! What a claim about another member changes (§4.2, §4.5.1, §4.9).
 
 use super::{
-    Choice, Claim, Model, Nanos, Origin, Outcome, Record, SECOND, State, Suspicion, Why, Window,
-    metadata,
+    Choice, Claim, Model, ModelOutcome, Nanos, Origin, Record, RefusalReason, SECOND, State,
+    Suspicion, Window, metadata,
 };
 
 impl Model {
@@ -13,24 +13,29 @@ impl Model {
         now: Nanos,
         (id, epoch, incarnation): (u64, u64, u32),
         witnesses: &[u64],
-    ) -> Outcome {
+    ) -> ModelOutcome {
         self.open.clear();
-        let Some(record) = self.records.get(&id) else { return Outcome::Nothing };
+        let Some(record) = self.records.get(&id) else { return ModelOutcome::Nothing };
         // §4.3, 4: not if a later life has been heard of meanwhile.
         if (record.epoch, record.incarnation) != (epoch, incarnation) {
-            return Outcome::Nothing;
+            return ModelOutcome::Nothing;
         }
         let witnesses = witnesses.iter().filter(|&&witness| witness != id);
         let accusers: Vec<u64> = [self.own.id].iter().chain(witnesses).copied().collect();
         match record.state {
             State::Alive => self.suspect(now, id, &accusers),
             State::Suspect => return self.confirm(id, &accusers),
-            State::Dead | State::Left => return Outcome::Nothing,
+            State::Dead | State::Left => return ModelOutcome::Nothing,
         }
-        Outcome::Changed
+        ModelOutcome::Changed
     }
 
-    pub(super) fn hear_of_other(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> Outcome {
+    pub(super) fn hear_of_other(
+        &mut self,
+        now: Nanos,
+        claim: &Claim,
+        origin: Origin,
+    ) -> ModelOutcome {
         match self.records.get(&claim.id) {
             None => self.hear_of_stranger(now, claim, origin),
             // §4.9: another run is a question of who lives.
@@ -38,13 +43,13 @@ impl Model {
                 if origin != Origin::Decided && !Self::is_ordered(claim, origin, record) =>
             {
                 if !has_sound_metadata(claim) {
-                    return Outcome::Refused(Why::Metadata);
+                    return ModelOutcome::Refused(RefusalReason::Metadata);
                 }
                 if claim.epoch == record.epoch && !claim.state.is_live() {
-                    return Outcome::Refused(Why::Elsewhere);
+                    return ModelOutcome::Refused(RefusalReason::Elsewhere);
                 }
                 self.keep(claim, origin);
-                Outcome::Waits
+                ModelOutcome::Waits
             }
             // §4.9.2: decided for, an earlier run replaces a later one.
             Some(record) if claim.epoch < record.epoch && origin == Origin::Decided => {
@@ -52,7 +57,7 @@ impl Model {
                 self.hear_of_later_run(now, claim, origin, &record)
             }
             // §4.2: not greater, and details and accusers of an earlier run are no news.
-            Some(record) if claim.epoch < record.epoch => Outcome::Nothing,
+            Some(record) if claim.epoch < record.epoch => ModelOutcome::Nothing,
             Some(record) if claim.epoch > record.epoch => {
                 let record = record.clone();
                 self.hear_of_later_run(now, claim, origin, &record)
@@ -66,15 +71,15 @@ impl Model {
 
     /// §4.2: "a claim about an unknown member is taken if it has details. Of a dead or left one,
     /// only with an age, as a tombstone."
-    fn hear_of_stranger(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> Outcome {
+    fn hear_of_stranger(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> ModelOutcome {
         if claim.details.is_none() {
-            return Outcome::Refused(Why::NoDetails);
+            return ModelOutcome::Refused(RefusalReason::NoDetails);
         }
         if !claim.state.is_live() {
-            let Some(age) = claim.age else { return Outcome::Refused(Why::NoAge) };
+            let Some(age) = claim.age else { return ModelOutcome::Refused(RefusalReason::NoAge) };
             // §4.1: a lifetime does not begin again at every hop.
             if Nanos::from(age) * SECOND >= self.config.tombstone_lifetime {
-                return Outcome::Refused(Why::TooOld);
+                return ModelOutcome::Refused(RefusalReason::TooOld);
             }
         } else if origin.is_second_hand()
             && self.watermark.is_some_and(|watermark| claim.epoch <= watermark)
@@ -82,16 +87,16 @@ impl Model {
             // §4.9.4 (D8): that it is suspect is not taken, and of claims that it is alive the
             // first of a run waits.
             if claim.state == State::Suspect {
-                return Outcome::Refused(Why::Forgotten);
+                return ModelOutcome::Refused(RefusalReason::Forgotten);
             }
             self.keep(claim, origin);
-            return Outcome::Waits;
+            return ModelOutcome::Waits;
         }
         if !has_sound_metadata(claim) {
-            return Outcome::Refused(Why::Metadata);
+            return ModelOutcome::Refused(RefusalReason::Metadata);
         }
         self.take(now, claim, None);
-        Outcome::Changed
+        ModelOutcome::Changed
     }
 
     /// §4.2: another epoch is taken only with details.
@@ -101,12 +106,12 @@ impl Model {
         claim: &Claim,
         origin: Origin,
         record: &Record,
-    ) -> Outcome {
+    ) -> ModelOutcome {
         if claim.details.is_none() {
-            return Outcome::Refused(Why::NoDetails);
+            return ModelOutcome::Refused(RefusalReason::NoDetails);
         }
         if !has_sound_metadata(claim) {
-            return Outcome::Refused(Why::Metadata);
+            return ModelOutcome::Refused(RefusalReason::Metadata);
         }
         self.hear_of_greater(now, claim, origin, record)
     }
@@ -117,7 +122,7 @@ impl Model {
         claim: &Claim,
         origin: Origin,
         record: &Record,
-    ) -> Outcome {
+    ) -> ModelOutcome {
         let is_greater = claim.rank() > (record.incarnation, record.state);
         let later =
             claim.details.as_ref().filter(|said| said.incarnation > record.details.incarnation);
@@ -127,10 +132,10 @@ impl Model {
             // §4.9: a run moves by its own later word alone.
             let is_elsewhere = |details: &super::Details| details.address != record.details.address;
             if later.is_none() && claim.details.as_ref().is_some_and(is_elsewhere) {
-                return Outcome::Refused(Why::Elsewhere);
+                return ModelOutcome::Refused(RefusalReason::Elsewhere);
             }
             if !has_sound_metadata(claim) {
-                return Outcome::Refused(Why::Metadata);
+                return ModelOutcome::Refused(RefusalReason::Metadata);
             }
         }
         // §4.2: the greater one holds.
@@ -142,10 +147,10 @@ impl Model {
         let is_same_suspicion =
             claim.rank() == (record.incarnation, record.state) && record.state == State::Suspect;
         let accusers = self.accusers_of(claim);
-        if is_same_suspicion && self.confirm(claim.id, &accusers) == Outcome::Changed {
-            return Outcome::Changed;
+        if is_same_suspicion && self.confirm(claim.id, &accusers) == ModelOutcome::Changed {
+            return ModelOutcome::Changed;
         }
-        if has_later_details { Outcome::Changed } else { Outcome::Nothing }
+        if has_later_details { ModelOutcome::Changed } else { ModelOutcome::Nothing }
     }
 
     /// A claim that is greater than `record`.
@@ -155,7 +160,7 @@ impl Model {
         claim: &Claim,
         origin: Origin,
         record: &Record,
-    ) -> Outcome {
+    ) -> ModelOutcome {
         // §4.9.8: an eviction is no death that somebody has found out.
         let is_told_death =
             claim.state == State::Dead && record.state.is_live() && !claim.is_eviction();
@@ -171,11 +176,11 @@ impl Model {
             return self.hear_of_death(now, claim, record);
         }
         self.take(now, claim, Some(record));
-        Outcome::Changed
+        ModelOutcome::Changed
     }
 
     /// §4.5.1: told that a member is dead that is live here.
-    fn hear_of_death(&mut self, now: Nanos, claim: &Claim, record: &Record) -> Outcome {
+    fn hear_of_death(&mut self, now: Nanos, claim: &Claim, record: &Record) -> ModelOutcome {
         let is_same_life = (record.epoch, record.incarnation) == (claim.epoch, claim.incarnation);
         let Some(suspicion) = record.suspicion.as_ref().filter(|_| is_same_life) else {
             // Alive here, in this life or an earlier one, or suspect in an earlier one: a suspicion
@@ -183,7 +188,7 @@ impl Model {
             let doubt =
                 Claim { state: State::Suspect, accusers: Vec::new(), age: None, ..claim.clone() };
             self.take(now, &doubt, Some(record));
-            return Outcome::Changed;
+            return ModelOutcome::Changed;
         };
         let ripe = suspicion.is_ripe(&self.config, now);
         if suspicion.is_doubt {
@@ -192,11 +197,15 @@ impl Model {
             if now >= suspicion.deadline.earliest {
                 self.open.insert(claim.id, Choice::Dies);
             }
-            return if self.take_details(claim) { Outcome::Changed } else { Outcome::Nothing };
+            return if self.take_details(claim) {
+                ModelOutcome::Changed
+            } else {
+                ModelOutcome::Nothing
+            };
         }
         if ripe == Some(true) {
             self.take(now, claim, Some(record));
-            return Outcome::Changed;
+            return ModelOutcome::Changed;
         }
         if ripe.is_none() {
             self.open.insert(claim.id, Choice::Dies);
@@ -208,7 +217,7 @@ impl Model {
         {
             suspicion.shorten(&config);
         }
-        Outcome::Shortened
+        ModelOutcome::Shortened
     }
 
     /// Makes the record what the claim says. `old` is what it was.
@@ -258,17 +267,17 @@ impl Model {
     }
 
     /// §4.5: confirmations of the suspicion there is.
-    fn confirm(&mut self, id: u64, accusers: &[u64]) -> Outcome {
+    fn confirm(&mut self, id: u64, accusers: &[u64]) -> ModelOutcome {
         let config = self.config.clone();
         let Some(suspicion) =
             self.records.get_mut(&id).and_then(|record| record.suspicion.as_mut())
         else {
-            return Outcome::Nothing;
+            return ModelOutcome::Nothing;
         };
-        let mut outcome = Outcome::Nothing;
+        let mut outcome = ModelOutcome::Nothing;
         for &accuser in accusers {
             if suspicion.confirm(&config, accuser) {
-                outcome = Outcome::Changed;
+                outcome = ModelOutcome::Changed;
             }
         }
         outcome

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::net::SocketAddr;
 
 use super::claim::EPOCH_MAX;
-use super::{Claim, Outcome, State, Why, metadata};
+use super::{Claim, ModelOutcome, RefusalReason, State, metadata};
 
 /// The node's own record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,22 +40,26 @@ impl Own {
     }
 
     /// A claim about this node.
-    pub(super) fn hear(&mut self, claim: &Claim) -> Outcome {
+    pub(super) fn hear(&mut self, claim: &Claim) -> ModelOutcome {
         // §4.2: after `leave` a node refutes nothing.
         if self.state == State::Left {
-            return Outcome::Nothing;
+            return ModelOutcome::Nothing;
         }
         // §4.9.3: its own id lives at another address, which is asked; an earlier run there is its
         // own past.
         let is_elsewhere =
             claim.details.as_ref().is_some_and(|details| details.address != self.address);
         if is_elsewhere && claim.state.is_live() {
-            return if claim.epoch >= self.epoch { Outcome::Waits } else { Outcome::Nothing };
+            return if claim.epoch >= self.epoch {
+                ModelOutcome::Waits
+            } else {
+                ModelOutcome::Nothing
+            };
         }
         // §4.9.8: an eviction of this run ends it.
         if claim.epoch == self.epoch && claim.is_eviction() {
             self.state = State::Left;
-            return Outcome::Nothing;
+            return ModelOutcome::Nothing;
         }
         match claim.epoch.cmp(&self.epoch) {
             // §4.2: a later epoch of itself, at its own address or without one. Its clock ran back.
@@ -67,22 +71,24 @@ impl Own {
                 match next(self.incarnation.max(claim.incarnation)) {
                     Some(next) => {
                         self.incarnation = next;
-                        Outcome::Refuted
+                        ModelOutcome::Refuted
                     }
                     // §1.3, §4.2: past the end of incarnations to the next epoch.
                     None => self.move_past(self.epoch),
                 }
             }
             // §4.2 (D7): an accusation of an earlier life is answered with the present record.
-            Ordering::Equal | Ordering::Less if claim.state != State::Alive => Outcome::Answered,
-            Ordering::Equal | Ordering::Less => Outcome::Nothing,
+            Ordering::Equal | Ordering::Less if claim.state != State::Alive => {
+                ModelOutcome::Answered
+            }
+            Ordering::Equal | Ordering::Less => ModelOutcome::Nothing,
         }
     }
 
     /// §4.9.3: the later run elsewhere is silent. It was this node's own, and is passed.
-    pub(super) fn pass(&mut self, epoch: u64) -> Outcome {
+    pub(super) fn pass(&mut self, epoch: u64) -> ModelOutcome {
         if self.state == State::Left || epoch < self.epoch {
-            return Outcome::Nothing;
+            return ModelOutcome::Nothing;
         }
         self.move_past(epoch)
     }
@@ -98,7 +104,7 @@ impl Own {
         }
         if let Some(next) = next(self.incarnation) {
             self.incarnation = next;
-        } else if self.move_past(self.epoch) != Outcome::MovedOn {
+        } else if self.move_past(self.epoch) != ModelOutcome::MovedOn {
             return false;
         }
         self.metadata = metadata;
@@ -107,13 +113,13 @@ impl Own {
 
     /// §4.2: past it "by 1 and its own epoch modulo 1,024", incarnation 0, and no further than the
     /// last epoch. §4.9: at the end of all epochs the claim is left standing.
-    fn move_past(&mut self, epoch: u64) -> Outcome {
+    fn move_past(&mut self, epoch: u64) -> ModelOutcome {
         if epoch >= EPOCH_MAX {
-            return Outcome::Refused(Why::EndOfEpochs);
+            return ModelOutcome::Refused(RefusalReason::EndOfEpochs);
         }
         self.epoch = (epoch + 1 + self.epoch % 1_024).min(EPOCH_MAX);
         self.incarnation = 0;
-        Outcome::MovedOn
+        ModelOutcome::MovedOn
     }
 }
 

@@ -4,7 +4,7 @@ use crate::run::run;
 
 /// A machine that takes nothing any more from one that it has ever declared dead, in clusters of
 /// five under the swarm.
-fn planted() -> (Scenario, Outcome) {
+fn planted() -> (Scenario, RunOutcome) {
     let mutant = Some(Mutant { defect: Defect::NeverForgives, node: None, since: 0 });
     let of = |seed| Scenario { seed, mutant, ..Scenario::default() };
     let failing = (0..50).map(|seed| (of(seed), run(&of(seed)))).find(|(_, outcome)| {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::seeds::variable;
-use super::story::{Ask, Failed, Told};
+use super::story::{Ask, Failed, StoryOutcome};
 use super::token::Chance;
 use crate::case::{write_timeline, write_trace};
 use crate::repeat::{CAUSES, difference};
@@ -40,7 +40,13 @@ impl Test {
 
     /// Reports a failure that its seed repeats, and panics. `may_prove_nothing`: faults were taken
     /// away that the test may expect.
-    pub(super) fn report(&self, ask: &Ask, told: &Told, failed: &Failed, may_prove_nothing: bool) {
+    pub(super) fn report(
+        &self,
+        ask: &Ask,
+        told: &StoryOutcome,
+        failed: &Failed,
+        may_prove_nothing: bool,
+    ) {
         let mut text = format!("seed {} fails: {failed}\n", ask.token.seed);
         lines_of(&mut text, told);
         for timed in told.faults.values() {
@@ -81,8 +87,8 @@ impl Test {
         &self,
         seed: u64,
         first: &Failed,
-        again: &[Told],
-        fails_alike: impl Fn(&Told) -> bool,
+        again: &[StoryOutcome],
+        fails_alike: impl Fn(&StoryOutcome) -> bool,
     ) {
         let mut text = format!("seed {seed} fails: {first}\n");
         let repeated = again.iter().filter(|told| fails_alike(told)).count();
@@ -116,7 +122,7 @@ impl Test {
     fn leave_and_fail(
         &self,
         mut text: String,
-        told: &Told,
+        told: &StoryOutcome,
         failed: &Failed,
         (replay, note): (String, &str),
         seed: u64,
@@ -131,7 +137,7 @@ impl Test {
 
     fn leave(
         &self,
-        told: &Told,
+        told: &StoryOutcome,
         failed: &Failed,
         replay: String,
         seed: u64,
@@ -166,7 +172,7 @@ impl Test {
     }
 }
 
-fn lines_of(text: &mut String, told: &Told) {
+fn lines_of(text: &mut String, told: &StoryOutcome) {
     for line in &told.lines {
         writeln!(text, "    {line}").expect(TAKES_ALL);
     }

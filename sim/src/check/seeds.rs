@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use super::panics::quietly;
 use super::report::{Test, say};
 use super::small::make_small;
-use super::story::{Ask, Failed, Told, tell, tell_with};
+use super::story::{Ask, Failed, StoryOutcome, tell, tell_with};
 use super::token::Token;
 use super::world::World;
 use crate::choices::Bytes;
@@ -88,9 +88,10 @@ where
         isolated(|| quietly(|| tell(&ask, story)))
     };
     let what = first.clone().what();
-    let fails_alike = |told: &Told| told.failed.clone().map(Failed::what).as_ref() == Some(&what);
-    let mut again: Vec<Told> = (0..REPEATS).map(|_| traced(&ask(seed))).collect();
-    let has_parted = |again: &[Told]| again.iter().any(|told| told.hash != again[0].hash);
+    let fails_alike =
+        |told: &StoryOutcome| told.failed.clone().map(Failed::what).as_ref() == Some(&what);
+    let mut again: Vec<StoryOutcome> = (0..REPEATS).map(|_| traced(&ask(seed))).collect();
+    let has_parted = |again: &[StoryOutcome]| again.iter().any(|told| told.hash != again[0].hash);
     if has_parted(&again) || !again.iter().all(fails_alike) {
         while !has_parted(&again) && again.len() < REPEATS_MAX {
             again.push(traced(&ask(seed)));

@@ -11,8 +11,8 @@ use std::future::Future;
 use std::ops::Range;
 
 use super::seeds::ask;
-use super::story::{Ask, Failed, SWARM_FIRST, What, tell};
-use super::token::{Chance, Kept, Token};
+use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, tell};
+use super::token::{Chance, KeptFault, Token};
 use super::world::World;
 use crate::fault::Timed;
 use crate::minimise::{Parts, minimise};
@@ -40,7 +40,7 @@ where
     let told = tell(ask, story);
     // Another assertion of the story is another failure.
     let what = told.failed.map(Failed::what);
-    let kept = told.faults.keys().map(|&number| Kept::all_of(number)).collect();
+    let kept = told.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
     let all = Ask { token: Token { kept: Some(kept), ..ask.token.clone() }, ..ask.clone() };
     let control = Control::find(ask.token.seed, what.as_ref(), story);
     let fails = |ask: &Ask| {
@@ -55,7 +55,7 @@ where
 }
 
 /// What is kept of the faults that the story asks for by name.
-fn named(token: &Token) -> Vec<Kept> {
+fn named(token: &Token) -> Vec<KeptFault> {
     let kept = token.kept.iter().flatten();
     kept.filter(|kept| kept.number < SWARM_FIRST).cloned().collect()
 }
@@ -65,7 +65,7 @@ struct Control<'a, F> {
     token: Token,
     story: &'a F,
     /// How the other seed fails.
-    what: Option<&'a What>,
+    what: Option<&'a FailureKey>,
     /// What was tried already, and whether it passed.
     tried: RefCell<Vec<(Token, bool)>>,
 }
@@ -76,12 +76,12 @@ where
     S: Future<Output = ()>,
 {
     /// The nearest one before `seed`, else after it.
-    fn find(seed: u64, what: Option<&'a What>, story: &'a F) -> Option<Self> {
+    fn find(seed: u64, what: Option<&'a FailureKey>, story: &'a F) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
         before.chain(after).find_map(|seed| {
             let told = tell(&ask(seed), story);
-            let kept = Some(told.faults.keys().map(|&number| Kept::all_of(number)).collect());
+            let kept = Some(told.faults.keys().map(|&number| KeptFault::all_of(number)).collect());
             let token = Token { kept, ..Token::of(seed) };
             told.failed.is_none().then(|| Self { token, story, what, tried: RefCell::default() })
         })

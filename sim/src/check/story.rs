@@ -17,7 +17,7 @@ use crate::fault::{Fault, Plan, Timed};
 use crate::node::{Cluster, Setup, Unended, message};
 use crate::swarm;
 use crate::trace::TraceHash;
-use crate::trace::record::{Record, What as Event};
+use crate::trace::record::{Record, RecordKind};
 
 /// A story that waits for something waits in vain if nothing has woken it for so long: an hour of
 /// virtual time.
@@ -29,7 +29,7 @@ pub(super) const SWARM_FIRST: usize = 1_000;
 const START_EVERY: u64 = 10_000_000;
 
 /// See [`Failed::what`].
-pub(super) type What = (&'static str, Option<String>);
+pub(super) type FailureKey = (&'static str, Option<String>);
 
 /// Which run of a story, and what is kept of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Failed {
 
     /// What two runs have in common that fail alike: the oracle, and where the panic was, or for
     /// what the story waited in vain.
-    pub(super) fn what(self) -> What {
+    pub(super) fn what(self) -> FailureKey {
         let Violation { oracle, detail } = self.violation;
         let waits = || detail.split(':').next().filter(|_| oracle == "test").map(str::to_owned);
         (oracle, self.place.or_else(waits))
@@ -81,7 +81,7 @@ impl fmt::Display for Failed {
 
 /// What a run of a story came to.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Told {
+pub(super) struct StoryOutcome {
     /// The failure, if there was one.
     pub(super) failed: Option<Failed>,
     /// The hash of everything that happened.
@@ -99,7 +99,10 @@ pub(super) struct Told {
 }
 
 /// Tells `story` once, under its seed.
-pub(super) fn tell<F: Future<Output = ()>>(ask: &Ask, story: impl FnOnce(World) -> F) -> Told {
+pub(super) fn tell<F: Future<Output = ()>>(
+    ask: &Ask,
+    story: impl FnOnce(World) -> F,
+) -> StoryOutcome {
     let choices = Without { source: Seeded::new(ask.token.seed), calm: ask.token.calm.clone() };
     tell_with(ask, Box::new(choices), story)
 }
@@ -109,7 +112,7 @@ pub(super) fn tell_with<F: Future<Output = ()>>(
     ask: &Ask,
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
-) -> Told {
+) -> StoryOutcome {
     let world = World::new(ask.token.seed);
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
@@ -118,7 +121,7 @@ pub(super) fn tell_with<F: Future<Output = ()>>(
     });
     let (mut story, order) = match begun {
         Err(panic) => return failed_before(panic_of(&panic), panic.place),
-        Ok((_, Poll::Ready(()))) => return Told::default(),
+        Ok((_, Poll::Ready(()))) => return StoryOutcome::default(),
         Ok((story, Poll::Pending)) => (story, world.orders(|orders| orders.cluster.take())),
     };
     let Some(order) = order else {
@@ -127,7 +130,7 @@ pub(super) fn tell_with<F: Future<Output = ()>>(
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
     let nodes = order.count;
-    let mut telling = Telling::new(ask, &world, order, choices);
+    let mut telling = StoryRun::new(ask, &world, order, choices);
     let ended = telling.run_to_its_end(story.as_mut());
     let (place, at) = (telling.place.take(), telling.cluster.engine.now());
     let failed = ended.err().map(|violation| Failed { violation, place, at });
@@ -156,15 +159,15 @@ pub(super) fn tell_with<F: Future<Output = ()>>(
     told
 }
 
-fn failed_before(violation: Violation, place: Option<String>) -> Told {
-    Told { failed: Some(Failed { violation, place, at: 0 }), ..Told::default() }
+fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
+    StoryOutcome { failed: Some(Failed { violation, place, at: 0 }), ..StoryOutcome::default() }
 }
 
 fn panic_of(panic: &Caught) -> Violation {
     Violation { oracle: "test", detail: message(&*panic.payload) }
 }
 
-struct Telling<'a> {
+struct StoryRun<'a> {
     ask: &'a Ask,
     world: &'a World,
     cluster: Cluster,
@@ -175,7 +178,7 @@ struct Telling<'a> {
     place: Option<String>,
 }
 
-impl<'a> Telling<'a> {
+impl<'a> StoryRun<'a> {
     fn new(ask: &'a Ask, world: &'a World, order: ClusterOrder, choices: Box<dyn Choices>) -> Self {
         let ClusterOrder { count, config, configure, boot } = order;
         let setup = Setup {
@@ -312,12 +315,12 @@ impl<'a> Telling<'a> {
         drop(old);
     }
 
-    fn told(&mut self, failed: Option<Failed>, nodes: usize) -> Told {
+    fn told(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
         if let Some(Failed { violation: Violation { oracle, detail }, .. }) = &failed {
-            let told = Event::Fail { oracle: (*oracle).into(), detail: detail.clone() };
+            let told = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
             self.cluster.engine.with(|state| state.trace.tell(state.now, None, || told));
         }
-        Told {
+        StoryOutcome {
             failed,
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),

@@ -11,7 +11,7 @@ const SHORTEST: u64 = 20_000_000;
 /// A fault that is kept, by its number in the order in which the story asks, and how much less of
 /// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct KeptFault {
     pub(super) number: usize,
     /// How often its span is halved.
     pub(super) halvings: u32,
@@ -19,7 +19,7 @@ pub(super) struct Kept {
     pub(super) weaker: Vec<usize>,
 }
 
-impl Kept {
+impl KeptFault {
     pub(super) fn all_of(number: usize) -> Self {
         Self { number, ..Self::default() }
     }
@@ -133,7 +133,7 @@ impl<C: Choices> Choices for Without<C> {
 pub(super) struct Token {
     pub(super) seed: u64,
     /// Of the faults that the story asks for, these; all of them, if `None`.
-    pub(super) kept: Option<Vec<Kept>>,
+    pub(super) kept: Option<Vec<KeptFault>>,
     /// Kinds of chance that are left out.
     pub(super) calm: Vec<Chance>,
 }
@@ -146,7 +146,8 @@ impl Token {
     /// `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`.
     pub(super) fn text(&self) -> String {
         let mut text = self.seed.to_string();
-        let kept = self.kept.as_ref().map(|kept| kept.iter().map(Kept::text).collect::<Vec<_>>());
+        let kept =
+            self.kept.as_ref().map(|kept| kept.iter().map(KeptFault::text).collect::<Vec<_>>());
         match kept {
             None if self.calm.is_empty() => return text,
             None => text += ".all",
@@ -166,7 +167,7 @@ impl Token {
         let kept = match parts.next() {
             None | Some("all") => None,
             Some("none") => Some(Vec::new()),
-            Some(list) => Some(list.split('-').map(Kept::parse).collect::<Option<_>>()?),
+            Some(list) => Some(list.split('-').map(KeptFault::parse).collect::<Option<_>>()?),
         };
         let named = |name| Chance::ALL.into_iter().find(|kind| kind.name() == name);
         let calm = match parts.next() {
@@ -187,12 +188,12 @@ mod tests {
 
     #[test]
     fn a_token_is_read_as_it_was_written() {
-        let half = Kept { number: 3, halvings: 2, weaker: vec![0, 12] };
+        let half = KeptFault { number: 3, halvings: 2, weaker: vec![0, 12] };
         let texts = [
             ("42", None, vec![]),
             ("42.none", Some(vec![]), vec![]),
-            ("42.4", Some(vec![Kept::all_of(4)]), vec![]),
-            ("42.0-3h2w0w12", Some(vec![Kept::all_of(0), half]), vec![]),
+            ("42.4", Some(vec![KeptFault::all_of(4)]), vec![]),
+            ("42.0-3h2w0w12", Some(vec![KeptFault::all_of(0), half]), vec![]),
             ("42.all.calm-tasks", None, vec![Chance::Tasks]),
             ("42.none.calm-network-story", Some(vec![]), vec![Chance::Network, Chance::Story]),
         ];
@@ -223,7 +224,7 @@ mod tests {
         let quality = Quality { loss: 400_000, ..Quality::default() };
         let fault = Fault::Link { from: vec![0, 1], to: vec![2], quality };
         let timed = Timed { at: 5, until: 8_000_000_005, fault };
-        let mut kept = Kept::all_of(7);
+        let mut kept = KeptFault::all_of(7);
         let mut steps = 0;
         while let Some(less) = kept.less(&kept.applied(timed.clone())).pop() {
             kept = less;
@@ -236,7 +237,7 @@ mod tests {
             matches!(left.fault, Fault::Link { quality, .. } if quality.loss <= 2_000),
             "{left:?}"
         );
-        assert_eq!(Kept::all_of(7).applied(timed.clone()), timed);
+        assert_eq!(KeptFault::all_of(7).applied(timed.clone()), timed);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::choices::{Odds, Site};
 use crate::clock::nanos;
 use crate::fault::{Fault, Quality, Timed};
 use crate::node::{Boot, Configure, Inner, Virtual, VirtualTimer, lock};
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 
 /// How often a calm looks whether the cluster has converged.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -316,7 +316,7 @@ impl World {
     pub fn note(&self, text: &str) {
         let mut state = self.engine().state();
         let at = state.now;
-        state.trace.tell(at, None, || Told::Note { text: text.to_owned() });
+        state.trace.tell(at, None, || RecordKind::Note { text: text.to_owned() });
     }
 
     fn engine(&self) -> &Arc<Inner> {

@@ -47,7 +47,7 @@ impl Default for Search {
 
 /// What a search came to.
 #[derive(Clone, Debug, Default)]
-pub struct Found {
+pub struct ConnectionFindings {
     /// Distinct states.
     pub states: usize,
     /// Steps taken from them.
@@ -91,11 +91,11 @@ struct Graph<'a> {
     /// From, to.
     edges: Vec<(u32, u32)>,
     way: Vec<Here>,
-    found: Found,
+    found: ConnectionFindings,
 }
 
 /// Searches every order of one story. Of a mutant, to the first state in which nothing can move.
-pub fn search(story: &Story, search: &Search) -> Found {
+pub fn search(story: &Story, search: &Search) -> ConnectionFindings {
     let mut graph = Graph {
         search,
         story,
@@ -103,7 +103,7 @@ pub fn search(story: &Story, search: &Search) -> Found {
         reached: Vec::new(),
         edges: Vec::new(),
         way: Vec::new(),
-        found: Found { is_complete: true, ..Found::default() },
+        found: ConnectionFindings { is_complete: true, ..ConnectionFindings::default() },
     };
     graph.walk();
     graph.judge()
@@ -171,7 +171,7 @@ impl Graph<'_> {
     }
 
     /// Which states are stuck. Of a search that was given up, those in which nothing can move.
-    fn judge(mut self) -> Found {
+    fn judge(mut self) -> ConnectionFindings {
         self.found.states = self.reached.len();
         let mut is_good: Vec<bool> = self.reached.iter().map(|state| state.is_end).collect();
         if self.found.is_complete {

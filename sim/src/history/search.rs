@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::hash::BuildHasherDefault;
 
-use super::{Model, NotLinearizable, Operation, Outcome};
+use super::{Completion, Model, NotLinearizable, Operation};
 
 /// A hasher with no seed: whether a pair was tried does not depend on it, and nothing iterates.
 type Tried<S> = hashbrown::HashSet<(Vec<u64>, S), BuildHasherDefault<Fnv>>;
@@ -38,7 +38,7 @@ impl std::hash::Hasher for Fnv {
 pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLinearizable> {
     let mut parts: BTreeMap<u64, Vec<&Operation<M>>> = BTreeMap::new();
     for operation in
-        operations.iter().filter(|operation| !matches!(operation.outcome, Outcome::Fail))
+        operations.iter().filter(|operation| !matches!(operation.outcome, Completion::Fail))
     {
         parts.entry(M::part(&operation.op)).or_default().push(operation);
     }
@@ -108,9 +108,9 @@ fn next<M: Model>(
         let mut after = state.clone();
         let answer = M::apply(&mut after, &operation.op);
         let is_right = match &operation.outcome {
-            Outcome::Ok(told) => *told == answer,
-            Outcome::Unknown => true,
-            Outcome::Fail => false,
+            Completion::Ok(told) => *told == answer,
+            Completion::Unknown => true,
+            Completion::Fail => false,
         };
         if !is_right {
             continue;

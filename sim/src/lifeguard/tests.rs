@@ -55,9 +55,9 @@ fn the_result_does_not_depend_on_the_number_of_threads() {
 #[test]
 fn a_death_is_detected_by_the_first_and_told_by_the_last_of_the_healthy() {
     let slow = BTreeSet::from([7, 9]);
-    let burial = |at, observer, subject| Burial { at, observer, subject, life: (1, 0) };
+    let burial = |at, observer, subject| DeclaredDeath { at, observer, subject, life: (1, 0) };
     let everybody = (0..128).filter(|node| !slow.contains(node));
-    let mut burials: Vec<Burial> = vec![burial(100, 9, 7)];
+    let mut burials: Vec<DeclaredDeath> = vec![burial(100, 9, 7)];
     burials.extend((200..).zip(everybody).map(|(at, observer)| burial(at, observer, 7)));
     burials.push(burial(900, 0, 7));
     burials.push(burial(950, 1, 9));

@@ -1,7 +1,7 @@
 //! `chinwag-sim exhaustive --connections`.
 
 pub(super) use chinwag_sim::exhaustive::connections::Defect;
-use chinwag_sim::exhaustive::connections::{Found, Search, Story, search, stories};
+use chinwag_sim::exhaustive::connections::{ConnectionFindings, Search, Story, search, stories};
 use serde_json::{Value, json};
 
 use super::super::timed;
@@ -39,7 +39,7 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     holds
 }
 
-fn report(nth: usize, story: &Story, found: &Found, wall_s: f64) -> Value {
+fn report(nth: usize, story: &Story, found: &ConnectionFindings, wall_s: f64) -> Value {
     json!({
         "story": nth, "name": story.name, "states": found.states, "steps": found.steps,
         "merged": found.merged, "ends": found.ends, "deepest": found.deepest,
@@ -48,8 +48,8 @@ fn report(nth: usize, story: &Story, found: &Found, wall_s: f64) -> Value {
     })
 }
 
-fn show(nth: usize, story: &Story, found: &Found, wall_s: f64) {
-    let Found { states, steps, merged, ends, deepest, stuck, .. } = found;
+fn show(nth: usize, story: &Story, found: &ConnectionFindings, wall_s: f64) {
+    let ConnectionFindings { states, steps, merged, ends, deepest, stuck, .. } = found;
     println!("{nth}: {}", story.name);
     println!("  {states} states in {steps} steps, {merged} of them to a known one; {wall_s:.1} s");
     println!("  {ends} ends, the longest way has {deepest} steps; {stuck} stuck");

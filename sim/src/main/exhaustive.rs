@@ -3,7 +3,7 @@
 #[path = "connections.rs"]
 mod connections;
 
-use chinwag_sim::exhaustive::{Found, INVARIANTS, Search, replay, search};
+use chinwag_sim::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
 use clap::Args;
 use serde_json::json;
 
@@ -91,8 +91,8 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     found.failure.is_none() && found.is_complete
 }
 
-fn show(wanted: &Search, found: &Found, wall_s: f64) {
-    let Found { steps, merged, cut, healed, .. } = found;
+fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
+    let ClusterFindings { steps, merged, cut, healed, .. } = found;
     println!("{} states to depth {}, in {wall_s:.1} s", found.state_count(), wanted.depth);
     println!("  by depth: {:?}", found.states);
     println!("  {steps} steps, {merged} to a known state, {cut} cut at a suspicion too many");

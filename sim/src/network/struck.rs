@@ -1,8 +1,8 @@
-//! [`Struck`]: how often the network did something to a payload.
+//! [`FaultCounts`]: how often the network did something to a payload.
 
 /// How often each family has struck a payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Struck {
+pub struct FaultCounts {
     /// Lost, each by itself or in a burst.
     pub lost: u64,
     /// Lost in a burst.
@@ -36,7 +36,7 @@ pub struct Struck {
     pub planes: [u64; 4],
 }
 
-impl Struck {
+impl FaultCounts {
     /// The family that has struck since, if one has: why a payload was lost.
     pub(crate) fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());

@@ -38,14 +38,14 @@ fn with_benign_choices_every_ill_is_calm() {
     for _ in 0..100 {
         assert_eq!(network.datagram(&mut Tape::default(), 0, (0, 1), 100), calm);
     }
-    assert_eq!(network.struck, Struck::default());
+    assert_eq!(network.struck, FaultCounts::default());
     assert_eq!(CALM, nanos(LATENCY_MIN));
 }
 
 #[test]
 fn each_ill_strikes_as_often_as_it_says_and_one_way_only() {
     let tenth = 100_000;
-    type Count = fn(&Struck) -> u64;
+    type Count = fn(&FaultCounts) -> u64;
     let cases: [(Quality, Count); 5] = [
         (Quality { loss: tenth, ..Quality::default() }, |struck| struck.lost),
         (Quality { duplicate: tenth, ..Quality::default() }, |struck| struck.duplicated),

@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, Watch};
 
 use super::clear::Clear;
-use super::engine::{Engine, Turn};
+use super::engine::{Engine, EngineStep};
 use super::ledger::Ledger;
-use super::state::{Step, What};
+use super::state::{HostEvent, Step};
 use super::tasks::lock;
 use crate::checker::deaths::{Deaths, Truth};
 use crate::checker::views::{Views, id};
@@ -25,7 +25,7 @@ use crate::fault::{Fault, Plan, Return, Timed};
 use crate::host::FIRST_PORT;
 use crate::mutant::{Mutant, Mutation};
 use crate::trace::Story;
-use crate::trace::record::{Trace, What as Told};
+use crate::trace::record::{RecordKind, Trace};
 use crate::world::Tally;
 
 /// Names of machines that every node is given as seeds: the first so many.
@@ -161,7 +161,7 @@ impl Cluster {
 
     /// Has the process of `host` start at true nanosecond `at`.
     pub(crate) fn start_at(&self, at: u64, host: u32) {
-        self.engine.with(|state| state.queue.push(at, What::Step(Step::Start(host))));
+        self.engine.with(|state| state.queue.push(at, HostEvent::Step(Step::Start(host))));
     }
 
     /// One more fault, or one more thing that an operator does.
@@ -180,9 +180,9 @@ impl Cluster {
                 }
                 _ => {}
             }
-            state.queue.push(timed.at.max(state.now), What::Step(Step::Begin(number)));
+            state.queue.push(timed.at.max(state.now), HostEvent::Step(Step::Begin(number)));
             if timed.until != u64::MAX {
-                state.queue.push(timed.until.max(state.now), What::Step(Step::End(number)));
+                state.queue.push(timed.until.max(state.now), HostEvent::Step(Step::End(number)));
             }
         });
         self.plan.faults.push(timed);
@@ -204,13 +204,13 @@ impl Cluster {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
         match turn {
-            Turn::Ran(host) => self.observe(host)?,
-            Turn::Happened => {
+            EngineStep::Ran(host) => self.observe(host)?,
+            EngineStep::Happened => {
                 while let Some(step) = self.engine.with(|state| state.steps.pop_front()) {
                     self.take(step)?;
                 }
             }
-            Turn::Idle => return Ok(false),
+            EngineStep::Idle => return Ok(false),
         }
         Ok(true)
     }
@@ -243,7 +243,9 @@ impl Cluster {
         self.engine.with(|state| {
             if state.now < until {
                 state.network.flap(number);
-                state.queue.push(state.now + nanos(every).max(1), What::Step(Step::Flap(number)));
+                state
+                    .queue
+                    .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
             }
         });
     }
@@ -304,8 +306,9 @@ impl Cluster {
         let process = site.process.take();
         site.floor = process.as_ref().map(|process| process.last_stamp).unwrap_or_default();
         drop(process);
-        self.engine
-            .with(|state| state.trace.tell(state.now, host, || Told::Stop { why: "crash".into() }));
+        self.engine.with(|state| {
+            state.trace.tell(state.now, host, || RecordKind::Stop { why: "crash".into() })
+        });
         self.deaths.is(host, Truth::Down(self.engine.now()));
     }
 
@@ -328,7 +331,7 @@ impl Cluster {
             return Ok(());
         }
         if self.puts_off(number) {
-            let step = What::Step(Step::Begin(number));
+            let step = HostEvent::Step(Step::Begin(number));
             self.engine.with(|state| state.queue.push(state.now + PUTS_OFF_FOR, step));
             return Ok(());
         }
@@ -342,7 +345,9 @@ impl Cluster {
             state.tell_fault(number, &fault);
             state.begin_fault(number, &fault);
             if let Fault::Flap { every, .. } = fault {
-                state.queue.push(state.now + nanos(every).max(1), What::Step(Step::Flap(number)));
+                state
+                    .queue
+                    .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
             }
             if (is_up && fault.strikes_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
                 state.strike(fault.family());
@@ -390,7 +395,7 @@ impl Cluster {
         self.tell(|| format!("ends: {fault:?}"));
         self.engine.end_fault(number, &fault);
         self.clear.end(self.engine.now(), &self.plan.faults[number]);
-        let told = Told::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
+        let told = RecordKind::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
         self.engine.with(|state| state.trace.tell(state.now, fault.node(), || told));
         if let (Some(host), Some(how)) = (fault.node(), fault.comes_back()) {
             self.come_back(host, number, how);

@@ -35,7 +35,7 @@ impl Inner {
 
 /// What the last turn of a world was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum EngineStep {
     /// A task of this machine ran.
     Ran(u32),
     /// Time went on to something that happened.
@@ -83,7 +83,7 @@ impl Engine {
             if let Some(done) = self.poll_story(story.as_mut()) {
                 return done;
             }
-            if self.turn(u64::MAX) == Turn::Idle && !self.is_anybody_woken() {
+            if self.turn(u64::MAX) == EngineStep::Idle && !self.is_anybody_woken() {
                 self.inner.bells.wait();
             }
         }
@@ -161,7 +161,7 @@ impl Engine {
     }
 
     /// One step: a task that was woken runs, or the next thing happens that is not after `until`.
-    pub(crate) fn turn(&self, until: u64) -> Turn {
+    pub(crate) fn turn(&self, until: u64) -> EngineStep {
         let picked = {
             let state = &mut *self.inner.state();
             self.inner.bells.take(&mut state.woken);
@@ -172,14 +172,14 @@ impl Engine {
         };
         let turn = match picked {
             Some(running) => self.poll_task(running),
-            None if self.inner.state().happen(until) => Turn::Happened,
-            None => Turn::Idle,
+            None if self.inner.state().happen(until) => EngineStep::Happened,
+            None => EngineStep::Idle,
         };
         self.tidy();
         turn
     }
 
-    fn poll_task(&self, mut running: Running) -> Turn {
+    fn poll_task(&self, mut running: Running) -> EngineStep {
         let (id, host, waker) = (running.id, running.host, running.begin());
         let mut cx = Context::from_waker(&waker);
         // A future that panicked is dropped and not looked at again.
@@ -187,7 +187,7 @@ impl Engine {
         if let Ok(Poll::Pending) = polled {
             let ended = self.inner.state().tasks.keep(running);
             discard(ended);
-            return Turn::Ran(host);
+            return EngineStep::Ran(host);
         }
         discard(Some(running.future));
         let mut state = self.inner.state();
@@ -195,7 +195,7 @@ impl Engine {
         if let Err(panic) = polled {
             state.panics.push((host, message(&*panic)));
         }
-        Turn::Ran(host)
+        EngineStep::Ran(host)
     }
 
     /// Wakes who is to be woken, and drops what is to be dropped, under no lock.

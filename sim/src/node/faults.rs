@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::engine::Engine;
-use super::state::{Machine, State, What};
+use super::state::{HostEvent, Machine, State};
 use crate::choices::{Odds, Site};
 use crate::clock::nanos;
 use crate::fault::{Addresses, Fault};
@@ -116,7 +116,7 @@ impl State {
             }
             Fault::EarlyTimers(_) => {
                 machine.early_timers += 1;
-                self.queue.push(now, What::Spurious(host));
+                self.queue.push(now, HostEvent::Spurious(host));
             }
             Fault::Clock { step_ms, drift_ppm, .. } => {
                 machine.clock.step(step_ms);
@@ -181,8 +181,10 @@ impl State {
         self.wakers.extend(wakers);
         if self.machine(host).early_timers > 0 {
             let after = self.choose(Site::EarlyWake, host, 0, Odds::up_to(256));
-            self.queue
-                .push(self.now + EARLY_EVERY + u64::from(after) * 1_000_000, What::Spurious(host));
+            self.queue.push(
+                self.now + EARLY_EVERY + u64::from(after) * 1_000_000,
+                HostEvent::Spurious(host),
+            );
         }
     }
 
@@ -197,7 +199,7 @@ impl State {
         machine.stalled_until = until.max(machine.stalled_until);
         // What has a deadline may be late because of it.
         machine.pauses_begun += 1;
-        self.queue.push(until, What::GoesOn);
+        self.queue.push(until, HostEvent::GoesOn);
     }
 
     /// So many nanoseconds the thread of the process on `host` was blocked just before now: what

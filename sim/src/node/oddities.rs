@@ -16,7 +16,7 @@ use chinwag::{
 };
 
 use super::tasks::lock;
-use super::workload::{Guest, How, Manner, PATIENCE, User, Work};
+use super::workload::{CallPlan, Guest, Manner, PATIENCE, User, Work};
 use crate::checker::views::id;
 use crate::choices::Odds;
 use crate::mutant::Defect;
@@ -180,13 +180,13 @@ impl User {
         let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
         let client: Client<Work> = cx.client(cx.caller().id);
         // Whether it comes to anything is the inner call's business.
-        let _ = self.call(node, &client, caller, How { depth, ..nested(len) }).await;
+        let _ = self.call(node, &client, caller, CallPlan { depth, ..nested(len) }).await;
     }
 
     /// Everybody asks for a service that is about to be removed from `to`.
     pub(super) fn rushes(&self, node: &Node, to: u32, open: &Arc<()>) {
         for _ in 0..RUSH {
-            self.ask::<Guest>(node, to, How::new(Manner::AtOnce, 0, PATIENCE), open);
+            self.ask::<Guest>(node, to, CallPlan::new(Manner::AtOnce, 0, PATIENCE), open);
         }
     }
 
@@ -199,12 +199,12 @@ impl User {
                     log => 1 << (log - 1),
                 };
                 let depth = 1 + u8::try_from(self.choose(18, Odds::up_to(3))).unwrap_or(0);
-                self.ask::<Work>(node, to, How { depth, ..nested(len) }, open);
+                self.ask::<Work>(node, to, CallPlan { depth, ..nested(len) }, open);
             }
             2 => {
                 let time = Duration::from_millis(u64::from(self.choose(19, Odds::up_to(3_000))));
-                let how = How::new(Manner::Later, 1_000, PATIENCE);
-                self.ask::<Work>(node, to, How { unpolled: Some(time), ..how }, open);
+                let how = CallPlan::new(Manner::Later, 1_000, PATIENCE);
+                self.ask::<Work>(node, to, CallPlan { unpolled: Some(time), ..how }, open);
             }
             3 => self.drops(node, to, open),
             4 => self.bursts(node, to, open),
@@ -219,7 +219,7 @@ impl User {
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));
-            let how = How::new(Manner::CallsBack, 200_000, PATIENCE);
+            let how = CallPlan::new(Manner::CallsBack, 200_000, PATIENCE);
             // Its status is in the books.
             let call = async { drop(user.call(&on, &client, to, how).await) };
             polled_at_most(times, call).await;
@@ -247,8 +247,8 @@ impl User {
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));
-            let how = How::new(Manner::AtOnce, 64, PATIENCE);
-            let how = How { unpolled: Some(Duration::from_millis(1)), ..how };
+            let how = CallPlan::new(Manner::AtOnce, 64, PATIENCE);
+            let how = CallPlan { unpolled: Some(Duration::from_millis(1)), ..how };
             let calls = (0..count).map(|_| Box::pin(user.call(&on, &client, to, how)));
             let mut calls: Vec<_> = calls.collect();
             poll_fn(|cx| {
@@ -266,6 +266,6 @@ impl User {
 }
 
 /// A call that is asked back and forth and has no deadline.
-const fn nested(len: usize) -> How {
-    How { manner: Manner::Nests, len, depth: 0, patience: None, unpolled: None }
+const fn nested(len: usize) -> CallPlan {
+    CallPlan { manner: Manner::Nests, len, depth: 0, patience: None, unpolled: None }
 }

@@ -17,8 +17,8 @@ use crate::checker::{Check, Violation, ensure};
 use crate::choices::{Choices, Seeded};
 use crate::clock::nanos;
 use crate::mutant::Defect;
-use crate::run::{Failure, Outcome, Scenario, plan_of, unhealed};
-use crate::trace::record::What as Told;
+use crate::run::{Failure, RunOutcome, Scenario, plan_of, unhealed};
+use crate::trace::record::RecordKind;
 
 const SECOND: u64 = 1_000_000_000;
 /// How often convergence is looked for.
@@ -38,19 +38,19 @@ const QUIET_WITHIN: u64 = 300 * SECOND;
 const ENDS_WITHIN: u64 = 2 * SECOND;
 
 /// Runs a scenario at node level under its seed.
-pub fn run(scenario: &Scenario) -> Outcome {
+pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
 /// Runs a scenario at node level with other choices than those of its seed.
-pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
+pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
     let plan = plan_of(scenario, &mut *choices);
     let is_over = Arc::new(AtomicBool::new(false));
     let mut run = Run::new(scenario, plan.clone(), choices, is_over);
     let ended = run.drive(scenario);
     run.square.clear();
     if let Err(Violation { oracle, detail }) = &ended {
-        let told = Told::Fail { oracle: (*oracle).into(), detail: detail.clone() };
+        let told = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
         run.cluster.engine.with(|state| state.trace.tell(state.now, None, || told));
     }
     let Run { mut cluster, converged, healed, .. } = run;
@@ -59,7 +59,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
         at: cluster.engine.now(),
         event: cluster.tally().events,
     });
-    Outcome {
+    RunOutcome {
         hash: cluster.engine.hash(),
         virtual_nanos: cluster.engine.now(),
         failure,

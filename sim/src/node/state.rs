@@ -19,7 +19,7 @@ use crate::fault::Answers;
 use crate::network::Network;
 use crate::queue::Queue;
 use crate::trace::frames::{Frame, words};
-use crate::trace::record::{Trace, Way, What as Told};
+use crate::trace::record::{RecordKind, Trace, Way};
 use crate::trace::{TraceHash, short_digest};
 use crate::world::told::says;
 
@@ -35,7 +35,7 @@ const SCHEDULE_ODDS: u32 = 150_000;
 
 /// What can happen when its time has come.
 #[derive(Debug)]
-pub(crate) enum What {
+pub(crate) enum HostEvent {
     Datagram(Box<Datagram>),
     /// The front of what is under way on one half of a connection.
     Arrive {
@@ -132,7 +132,7 @@ pub(crate) struct Timing {
 pub(crate) struct State {
     pub(crate) now: u64,
     pub(crate) seed: u64,
-    pub(crate) queue: Queue<What>,
+    pub(crate) queue: Queue<HostEvent>,
     choices: Box<dyn Choices>,
     asked: BTreeMap<(Site, u32, u32), u32>,
     pub(crate) network: Network,
@@ -275,7 +275,7 @@ impl State {
     ) -> u64 {
         self.payloads += 1;
         let id = self.payloads;
-        self.trace.tell(self.now, host, || Told::Send {
+        self.trace.tell(self.now, host, || RecordKind::Send {
             peer,
             id,
             way,
@@ -322,14 +322,14 @@ impl State {
         self.polls_at_once = 0;
         self.events += 1;
         match what {
-            What::Datagram(datagram) => self.datagram_arrives(*datagram),
-            What::Arrive { conn, pipe } => self.packets_arrive(conn, pipe),
-            What::Timer(id) => self.timer_fires(id, at),
-            What::Spurious(host) => self.wake_early(host),
-            What::Readable { conn, end } => self.reads_again(conn, end),
-            What::Step(step) => self.steps.push_back(step),
-            What::UdpReadable(port) => self.udp_reads_again(port),
-            What::GoesOn => {}
+            HostEvent::Datagram(datagram) => self.datagram_arrives(*datagram),
+            HostEvent::Arrive { conn, pipe } => self.packets_arrive(conn, pipe),
+            HostEvent::Timer(id) => self.timer_fires(id, at),
+            HostEvent::Spurious(host) => self.wake_early(host),
+            HostEvent::Readable { conn, end } => self.reads_again(conn, end),
+            HostEvent::Step(step) => self.steps.push_back(step),
+            HostEvent::UdpReadable(port) => self.udp_reads_again(port),
+            HostEvent::GoesOn => {}
         }
         true
     }
@@ -384,7 +384,7 @@ impl State {
         let at = clock.true_time(timing.deadline).max(self.now);
         if timing.deadline != Instant::FAR_FUTURE && at < timing.queued_at.min(NEVER) {
             timing.queued_at = at;
-            self.queue.push(at, What::Timer(id));
+            self.queue.push(at, HostEvent::Timer(id));
         }
     }
 

@@ -54,7 +54,7 @@ impl Talk {
 
 /// Its one answer.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-pub(super) struct Outcome {
+pub(super) struct StreamReply {
     id: u64,
     /// The handler's clock.
     stamp: u64,
@@ -74,7 +74,7 @@ macro_rules! shapes {
         pub(super) struct $name;
         impl Method for $name {
             type Request = Talk;
-            type Reply = Outcome;
+            type Reply = StreamReply;
             const NAME: &'static str = $wire;
         }
         impl Streaming for $name {
@@ -89,7 +89,7 @@ macro_rules! shapes {
                 talk: View<Talk>,
                 incoming: Incoming<$into>,
                 outgoing: Outgoing<$out>,
-            ) -> Result<Outcome, Status> {
+            ) -> Result<StreamReply, Status> {
                 self.0.talk(cx, &talk, incoming, outgoing).await
             }
         }
@@ -221,7 +221,7 @@ impl Here {
         asked: &View<Talk>,
         mut incoming: Incoming<I>,
         mut outgoing: Outgoing<O>,
-    ) -> Result<Outcome, Status> {
+    ) -> Result<StreamReply, Status> {
         let talk = Talk {
             id: asked.id.to_native(),
             stamp: asked.stamp.to_native(),
@@ -249,7 +249,7 @@ impl Here {
         let ((), taken) = both(send_all(&mut outgoing, &talk, talk.out), takes).await;
         taken?;
         let stamp = node.clock().now().get();
-        Ok(Outcome { id: talk.id, stamp, taken: pieces.taken() })
+        Ok(StreamReply { id: talk.id, stamp, taken: pieces.taken() })
     }
 }
 
@@ -315,7 +315,7 @@ impl User {
         talk: Talk,
         patience: Option<Duration>,
     ) where
-        M: Method<Request = Talk, Reply = Outcome> + Streaming<In: Piece, Out: Piece>,
+        M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
         let ticket = self.ledger.begin(self.host, to);
@@ -345,7 +345,7 @@ impl User {
         talk: &Talk,
     ) -> Result<(), Status>
     where
-        M: Method<Request = Talk, Reply = Outcome> + Streaming<In: Piece, Out: Piece>,
+        M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
         let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();

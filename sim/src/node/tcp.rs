@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::task::Waker;
 
-use super::state::{State, What};
+use super::state::{HostEvent, State};
 use crate::choices::{Odds, Site};
 use crate::trace::digest;
 use crate::trace::frames::Frames;
@@ -247,7 +247,7 @@ impl State {
         let room = if tells { std::mem::take(&mut pipe.read) } else { 0 };
         if let Some(every) = slow {
             conn.ends[end].is_resting = true;
-            self.queue.push(self.now + every, What::Readable { conn: id, end });
+            self.queue.push(self.now + every, HostEvent::Readable { conn: id, end });
             self.strike("slow_reader");
         }
         if room > 0 {

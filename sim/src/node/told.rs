@@ -5,13 +5,13 @@ use chinwag::{Member, State as Life};
 use super::state::State;
 use crate::clock::WALL_START;
 use crate::fault::Fault;
-use crate::trace::record::{Belief, What as Told};
+use crate::trace::record::{Belief, RecordKind};
 
 impl State {
     pub(super) fn tell_fault(&mut self, number: usize, fault: &Fault) {
         self.trace.tell(self.now, fault.node(), || {
             let (from, to) = fault.sides();
-            Told::Begin {
+            RecordKind::Begin {
                 fault: u32::try_from(number).unwrap_or(u32::MAX),
                 family: fault.family().into(),
                 from,
@@ -27,7 +27,7 @@ impl State {
         self.trace.tell(at, host, || {
             let wall = clock.read(at).wall.as_nanos();
             let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
-            Told::Clock {
+            RecordKind::Clock {
                 ahead_ns: i64::try_from(ahead).unwrap_or(i64::MAX),
                 drift_ppm: clock.drift_ppm(),
             }
@@ -42,7 +42,7 @@ impl State {
                 Life::Dead => Belief::Dead,
                 Life::Left => Belief::Left,
             };
-            Told::View {
+            RecordKind::View {
                 peer,
                 state,
                 epoch: member.epoch.get(),

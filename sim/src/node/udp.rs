@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::task::Waker;
 
-use super::state::{Port, State, What};
+use super::state::{HostEvent, Port, State};
 use crate::host::INBOX_LEN_MAX;
 use crate::trace::digest;
-use crate::trace::record::{Way, What as Told};
+use crate::trace::record::{RecordKind, Way};
 
 /// The largest payload of a datagram over IPv4.
 const DATAGRAM_LEN_MAX: usize = 65_507;
@@ -80,7 +80,7 @@ impl State {
         udp.inbox_len -= bytes.len();
         if let Some(every) = slow {
             udp.is_resting = true;
-            self.queue.push(self.now + every, What::UdpReadable((host, port)));
+            self.queue.push(self.now + every, HostEvent::UdpReadable((host, port)));
             self.strike("slow_reader");
         }
         let len = bytes.len().min(buf.len());
@@ -147,7 +147,7 @@ impl State {
         if to_host == host {
             let datagram =
                 Datagram { id: 0, from_host: host, from, to_host, to, bytes: bytes.to_vec() };
-            self.queue.push(self.now + LOOPBACK, What::Datagram(Box::new(datagram)));
+            self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
             return;
         }
         let id = self.tell_send(host, to_host, Way::Datagram, bytes, Vec::new());
@@ -156,7 +156,7 @@ impl State {
         let fates = network.datagram(choices, now, (host, to_host), bytes.len());
         if fates == [None; 2] {
             let why = network.struck.since(&before);
-            self.trace.tell(now, host, || Told::Drop { peer: to_host, id, why: why.into() });
+            self.trace.tell(now, host, || RecordKind::Drop { peer: to_host, id, why: why.into() });
         }
         for fate in fates.into_iter().flatten() {
             let mut copy = bytes.to_vec();
@@ -165,7 +165,7 @@ impl State {
             }
             copy.truncate(fate.cut_to.unwrap_or(usize::MAX));
             let datagram = Datagram { id, from_host: host, from, to_host, to, bytes: copy };
-            self.queue.push(self.now + fate.takes, What::Datagram(Box::new(datagram)));
+            self.queue.push(self.now + fate.takes, HostEvent::Datagram(Box::new(datagram)));
         }
     }
 
@@ -183,7 +183,8 @@ impl State {
         if is_mapped {
             self.strike("mapped");
         }
-        let lost = |why: &'static str| move || Told::Drop { peer: to_host, id, why: why.into() };
+        let lost =
+            |why: &'static str| move || RecordKind::Drop { peer: to_host, id, why: why.into() };
         let Some(udp) = self.udp.get_mut(&(to_host, to.port())) else {
             self.trace.tell(self.now, from_host, lost("nobody"));
             return;
@@ -199,7 +200,7 @@ impl State {
         }
         udp.inbox_len += bytes.len();
         let waker = udp.reader.take();
-        self.trace.tell(self.now, to_host, || Told::Arrive { peer: from_host, id });
+        self.trace.tell(self.now, to_host, || RecordKind::Arrive { peer: from_host, id });
         self.hash.add(
             self.now,
             0x14 << 32 | u64::from(to_host),

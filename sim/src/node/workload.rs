@@ -61,7 +61,7 @@ impl Manner {
 
 /// What a call is to be.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct How {
+pub(super) struct CallPlan {
     pub(super) manner: Manner,
     /// Bytes that go there and come back.
     pub(super) len: usize,
@@ -73,7 +73,7 @@ pub(super) struct How {
     pub(super) unpolled: Option<Duration>,
 }
 
-impl How {
+impl CallPlan {
     pub(super) const fn new(manner: Manner, len: usize, patience: Duration) -> Self {
         Self { manner, len, depth: 0, patience: Some(patience), unpolled: None }
     }
@@ -192,7 +192,7 @@ impl Here {
                 let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
                 let client: Client<Work> = cx.client(cx.caller().id);
                 // Whether it comes to anything is the inner call's business.
-                let how = How::new(Manner::AtOnce, 0, PATIENCE);
+                let how = CallPlan::new(Manner::AtOnce, 0, PATIENCE);
                 let _ = self.user.call(&node, &client, caller, how).await;
             }
             Manner::Blocks => self.user.blocks(ask.id.to_native()),
@@ -320,11 +320,11 @@ impl User {
             };
             let hurries = self.choose(4, Odds::chance(150_000)) > 0 || manner == Manner::Hangs;
             let patience = if hurries { HURRY } else { PATIENCE };
-            let how = How::new(manner, len, patience);
+            let how = CallPlan::new(manner, len, patience);
             match self.choose(5, Odds { per_million: 300_000, most: 3 }) {
                 1 => self.one_way(&node, to, len),
                 2 => self.ask::<Guest>(&node, to, how, &open),
-                3 => self.gives_up(&node, to, How { patience: Some(PATIENCE), ..how }, &open),
+                3 => self.gives_up(&node, to, CallPlan { patience: Some(PATIENCE), ..how }, &open),
                 _ => self.ask::<Work>(&node, to, how, &open),
             }
         }
@@ -333,7 +333,7 @@ impl User {
         }
     }
 
-    pub(super) fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: How, open: &Arc<()>) {
+    pub(super) fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
         node.spawn(async move {
             let _held = held;
@@ -344,7 +344,7 @@ impl User {
     }
 
     /// A call that its caller drops after a moment.
-    fn gives_up(&self, node: &Node, to: u32, how: How, open: &Arc<()>) {
+    fn gives_up(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
         let wait = Duration::from_micros(u64::from(self.choose(6, Odds::up_to(20_000))));
         node.spawn(async move {
@@ -358,14 +358,14 @@ impl User {
 
     pub(super) fn one_way(&self, node: &Node, to: u32, len: usize) {
         let ticket = self.ledger.begin(self.host, to);
-        let ask = self.question(node, &ticket, How::new(Manner::Later, len, PATIENCE));
+        let ask = self.question(node, &ticket, CallPlan::new(Manner::Later, len, PATIENCE));
         match node.client::<Work>(id(to)).one_way(&ask) {
             Ok(()) => ticket.leaves(),
             Err(status) => ticket.ends(Err(&status)),
         }
     }
 
-    fn question(&self, node: &Node, ticket: &Ticket, how: How) -> Ask {
+    fn question(&self, node: &Node, ticket: &Ticket, how: CallPlan) -> Ask {
         let byte = u8::try_from(ticket.id % 251).unwrap_or(0);
         let early = if self.has(Defect::AsksFromTomorrow) { TOMORROW } else { 0 };
         Ask {
@@ -383,7 +383,7 @@ impl User {
         node: &Node,
         client: &Client<S>,
         to: u32,
-        how: How,
+        how: CallPlan,
     ) -> Result<(), Status> {
         let ticket = self.ledger.begin(self.host, to);
         let ask = self.question(node, &ticket, how);
@@ -465,6 +465,6 @@ impl User {
     /// Whether a call to `to` is answered now.
     pub(super) async fn reaches(&self, node: &Node, to: u32) -> bool {
         let client = node.client::<Work>(id(to));
-        self.call(node, &client, to, How::new(Manner::AtOnce, 100, PATIENCE)).await.is_ok()
+        self.call(node, &client, to, CallPlan::new(Manner::AtOnce, 100, PATIENCE)).await.is_ok()
     }
 }

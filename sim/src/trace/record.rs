@@ -2,7 +2,7 @@
 //! drawn as a timeline.
 //!
 //! Nothing here knows what kind of world it was: the protocol level and the node level tell the
-//! same records. `docs/simulation.md` shows the lines; [`What`] is their schema.
+//! same records. `docs/simulation.md` shows the lines; [`RecordKind`] is their schema.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -25,7 +25,7 @@ pub struct Record {
     pub node: Option<u32>,
     /// What it was.
     #[serde(flatten)]
-    pub what: What,
+    pub what: RecordKind,
 }
 
 /// Which way a payload goes.
@@ -56,7 +56,7 @@ pub enum Belief {
 /// it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum What {
+pub enum RecordKind {
     /// The process of the node starts.
     Start {
         /// Which run of it.
@@ -179,7 +179,12 @@ impl Trace {
 
     /// Adds a record at true nanosecond `at`; `what` is only asked if records are kept.
     #[inline]
-    pub fn tell(&mut self, at: u64, node: impl Into<Option<u32>>, what: impl FnOnce() -> What) {
+    pub fn tell(
+        &mut self,
+        at: u64,
+        node: impl Into<Option<u32>>,
+        what: impl FnOnce() -> RecordKind,
+    ) {
         if self.is_on {
             self.add(Record { at, node: node.into(), what: what() });
         }
@@ -218,12 +223,16 @@ mod tests {
     #[test]
     fn a_line_is_an_object_with_time_node_and_kind() {
         let records = [
-            Record { at: 1_500_000_250, node: Some(2), what: What::Arrive { peer: 0, id: 7 } },
-            Record { at: 2_000_000_000, node: None, what: What::End { fault: 3 } },
+            Record {
+                at: 1_500_000_250,
+                node: Some(2),
+                what: RecordKind::Arrive { peer: 0, id: 7 },
+            },
+            Record { at: 2_000_000_000, node: None, what: RecordKind::End { fault: 3 } },
             Record {
                 at: 3_000_000_000,
                 node: Some(1),
-                what: What::View {
+                what: RecordKind::View {
                     peer: 0,
                     state: Belief::Suspect,
                     epoch: 5,
@@ -252,7 +261,7 @@ mod tests {
         trace.tell(1, 0, || unreachable!("not asked"));
         assert!(trace.into_records().is_empty());
         let mut trace = Trace::new(true);
-        trace.tell(1, None, || What::Note { text: "kept".into() });
+        trace.tell(1, None, || RecordKind::Note { text: "kept".into() });
         assert_eq!(trace.into_records().len(), 1);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::frames::Frame;
-use super::record::{Belief, Record, Way, What};
+use super::record::{Belief, Record, RecordKind, Way};
 
 const PAGE: &str = include_str!("timeline.html");
 /// Where the data goes into the page.
@@ -82,17 +82,17 @@ impl Tables {
     fn add(&mut self, record: &Record) {
         let (at, node) = (at(record), json!(record.node));
         match &record.what {
-            What::Start { .. } => {
+            RecordKind::Start { .. } => {
                 self.running.insert(record.node.unwrap_or(0), self.lives.len());
                 self.lives.push([at, Value::Null, node, Value::Null]);
             }
-            What::Stop { why } => {
+            RecordKind::Stop { why } => {
                 if let Some(life) = self.running.remove(&record.node.unwrap_or(0)) {
                     self.lives[life][1] = at;
                     self.lives[life][3] = json!(why);
                 }
             }
-            What::Send { peer, id, way, len, says, frames, .. } => {
+            RecordKind::Send { peer, id, way, len, says, frames, .. } => {
                 self.by_id.insert(*id, (self.sends.len(), false));
                 let way = u8::from(*way == Way::Stream);
                 let frames = frames.iter().map(|frame| self.frame(frame)).collect();
@@ -108,9 +108,9 @@ impl Tables {
                     frames,
                 ]);
             }
-            What::Arrive { id, .. } => self.arrived(*id, at),
-            What::Drop { id, why, .. } => self.lost(*id, at, why),
-            What::View { peer, state, epoch, incarnation, why } => {
+            RecordKind::Arrive { id, .. } => self.arrived(*id, at),
+            RecordKind::Drop { id, why, .. } => self.lost(*id, at, why),
+            RecordKind::View { peer, state, epoch, incarnation, why } => {
                 let state = match state {
                     Belief::Alive => 1,
                     Belief::Suspect => 2,
@@ -119,10 +119,10 @@ impl Tables {
                 };
                 self.views.push(json!([at, node, peer, state, epoch, incarnation, why]));
             }
-            What::Clock { ahead_ns, drift_ppm } => {
+            RecordKind::Clock { ahead_ns, drift_ppm } => {
                 self.clocks.push(json!([at, node, ahead_ns / 1_000, drift_ppm]));
             }
-            What::Begin { fault, family, from, to, text } => {
+            RecordKind::Begin { fault, family, from, to, text } => {
                 self.by_fault.insert(*fault, self.faults.len());
                 self.faults.push([
                     at,
@@ -133,13 +133,13 @@ impl Tables {
                     json!(text),
                 ]);
             }
-            What::End { fault } => {
+            RecordKind::End { fault } => {
                 if let Some(place) = self.by_fault.remove(fault) {
                     self.faults[place][1] = at;
                 }
             }
-            What::Note { text } => self.notes.push(json!([at, node, text])),
-            What::Fail { oracle, detail } => self.fail = Some(json!([at, oracle, detail])),
+            RecordKind::Note { text } => self.notes.push(json!([at, node, text])),
+            RecordKind::Fail { oracle, detail } => self.fail = Some(json!([at, oracle, detail])),
         }
     }
 
@@ -189,13 +189,13 @@ mod tests {
     use super::*;
     use crate::trace::frames::{Kind, words};
 
-    fn record(at: u64, node: u32, what: What) -> Record {
+    fn record(at: u64, node: u32, what: RecordKind) -> Record {
         Record { at: at * 1_000, node: Some(node), what }
     }
 
     #[test]
     fn payloads_lives_and_faults_are_put_together() {
-        let send = |id| What::Send {
+        let send = |id| RecordKind::Send {
             peer: 1,
             id,
             way: Way::Datagram,
@@ -204,7 +204,7 @@ mod tests {
             says: "ping".into(),
             frames: vec![],
         };
-        let begin = What::Begin {
+        let begin = RecordKind::Begin {
             fault: 4,
             family: "partition".into(),
             from: vec![0],
@@ -212,15 +212,15 @@ mod tests {
             text: "cut".into(),
         };
         let records = [
-            record(0, 0, What::Start { epoch: 9 }),
+            record(0, 0, RecordKind::Start { epoch: 9 }),
             record(1, 0, send(1)),
             record(2, 0, send(2)),
             record(2, 0, begin),
-            record(2, 0, What::Drop { peer: 1, id: 2, why: "loss".into() }),
-            record(3, 1, What::Arrive { peer: 0, id: 1 }),
-            record(5, 1, What::Arrive { peer: 0, id: 1 }),
-            record(6, 0, What::End { fault: 4 }),
-            record(7, 0, What::Stop { why: "crash".into() }),
+            record(2, 0, RecordKind::Drop { peer: 1, id: 2, why: "loss".into() }),
+            record(3, 1, RecordKind::Arrive { peer: 0, id: 1 }),
+            record(5, 1, RecordKind::Arrive { peer: 0, id: 1 }),
+            record(6, 0, RecordKind::End { fault: 4 }),
+            record(7, 0, RecordKind::Stop { why: "crash".into() }),
         ];
         let data = data(&Heading::default(), &records);
         assert_eq!(data["lives"], json!([[0, 7, 0, "crash"]]));
@@ -242,7 +242,7 @@ mod tests {
             error: error.map(Into::into),
             len: 3,
         };
-        let send = |frames: Vec<Frame>| What::Send {
+        let send = |frames: Vec<Frame>| RecordKind::Send {
             peer: 1,
             id: 1,
             way: Way::Stream,
@@ -267,7 +267,8 @@ mod tests {
     #[test]
     fn no_text_ends_the_script_and_nothing_is_fetched() {
         let heading = Heading { title: "a <b>".into(), nodes: vec!["node 0".into()], replay: None };
-        let page = page(&heading, &[record(1, 0, What::Note { text: "</script><script>".into() })]);
+        let page =
+            page(&heading, &[record(1, 0, RecordKind::Note { text: "</script><script>".into() })]);
         assert_eq!(page.matches("</script>").count(), PAGE.matches("</script>").count());
         assert!(!page.contains(DATA_AT) && page.contains("a &lt;b>"));
         for outside in ["http://", "https://", "src=", "@import", "url("] {

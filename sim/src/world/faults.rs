@@ -6,7 +6,7 @@ use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::membership::{Local, Membership, Metadata};
 use chinwag_core::rng::mix;
 
-use super::{What, World};
+use super::{World, WorldEvent};
 use crate::checker::Check;
 use crate::checker::deaths::Truth;
 use crate::checker::views::id;
@@ -14,7 +14,7 @@ use crate::choices::{Odds, Site};
 use crate::clock::nanos;
 use crate::fault::{Fault, Impostor, Return, Timed};
 use crate::host::Payload;
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 
 impl World {
     /// The process of `node` starts.
@@ -46,7 +46,7 @@ impl World {
         machine.join(now);
         host.machine = Some(machine);
         let epoch = host.epoch(self.now).get();
-        self.trace.tell(self.now, node, || Told::Start { epoch });
+        self.trace.tell(self.now, node, || RecordKind::Start { epoch });
         self.tell_clock(node);
         if impostor.is_none() {
             if self.setup.checks {
@@ -68,7 +68,7 @@ impl World {
         self.deaths.fault(&fault, self.plan.is_mild());
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
-            self.queue.push(at + nanos(every).max(1), What::Flap(number));
+            self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
         }
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
@@ -132,7 +132,7 @@ impl World {
         host.stop();
         self.timers.clear(node);
         self.deaths.is(node, Truth::Down(self.now));
-        self.trace.tell(self.now, node, || Told::Stop { why: "crash".into() });
+        self.trace.tell(self.now, node, || RecordKind::Stop { why: "crash".into() });
     }
 
     /// A cut that comes and goes turns, until its fault has ended.
@@ -142,7 +142,7 @@ impl World {
         };
         if self.now < until {
             self.network.flap(number);
-            self.queue.push(self.now + nanos(every).max(1), What::Flap(number));
+            self.queue.push(self.now + nanos(every).max(1), WorldEvent::Flap(number));
         }
     }
 
@@ -152,7 +152,7 @@ impl World {
         self.story.tell(|| {
             format!("{:>12.6} ends: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
         });
-        self.trace.tell(at, fault.node(), || Told::End {
+        self.trace.tell(at, fault.node(), || RecordKind::End {
             fault: u32::try_from(number).unwrap_or(u32::MAX),
         });
         self.network.end(number);
@@ -301,7 +301,7 @@ impl World {
         let is_slow = !host.slow.is_empty();
         let (from, to, number) = (payload.from, node, payload.number);
         if !host.hold(payload) {
-            self.trace.tell(self.now, from, || Told::Drop {
+            self.trace.tell(self.now, from, || RecordKind::Drop {
                 peer: to,
                 id: number,
                 why: "buffer full".into(),
@@ -321,7 +321,7 @@ impl World {
             return;
         };
         host.is_reading = true;
-        self.queue.push(self.now + every, What::Read(node));
+        self.queue.push(self.now + every, WorldEvent::Read(node));
     }
 
     pub(super) fn read_one(&mut self, node: u32) -> Check {

@@ -10,7 +10,7 @@ use super::World;
 use crate::checker::Check;
 use crate::fault::{Fault, Impostor};
 use crate::host::Payload;
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 
 impl World {
     /// Another process begins to run in the place of `node`, which has just died, if the fault is
@@ -32,7 +32,7 @@ impl World {
         self.close_connections(node);
         self.hosts[node as usize].stop();
         self.timers.clear(node);
-        self.trace.tell(self.now, node, || Told::Stop { why: "not its own process".into() });
+        self.trace.tell(self.now, node, || RecordKind::Stop { why: "not its own process".into() });
     }
 
     /// What the process that runs on the host of `node` says of itself, for those who hear it.

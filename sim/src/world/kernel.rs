@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use chinwag_core::membership::{Dialed, StreamPeer};
 
-use super::{What, World};
+use super::{World, WorldEvent};
 use crate::checker::Check;
 use crate::checker::views::id;
 use crate::choices::{Odds, Site};
@@ -23,11 +23,11 @@ pub(super) struct Notice {
     node: u32,
     /// Of which run of it.
     generation: u32,
-    said: Said,
+    said: KernelNotice,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Said {
+enum KernelNotice {
     /// The connection with this peer has ended without a goodbye.
     Broken(StreamPeer),
     /// What came of dialling this address.
@@ -43,7 +43,7 @@ impl World {
             let dialed = self.dial(node, addr);
             let takes =
                 if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * nanos(LATENCY_MIN) };
-            self.notify(node, takes, Said::Dialed(addr, dialed));
+            self.notify(node, takes, KernelNotice::Dialed(addr, dialed));
         }
     }
 
@@ -97,13 +97,13 @@ impl World {
         let addr = self.network.addresses.home(node, host.port);
         let local = machine.local();
         let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
-        self.notify(other, nanos(LATENCY_MIN), Said::Broken(peer));
+        self.notify(other, nanos(LATENCY_MIN), KernelNotice::Broken(peer));
     }
 
-    fn notify(&mut self, node: u32, takes: u64, said: Said) {
+    fn notify(&mut self, node: u32, takes: u64, said: KernelNotice) {
         let generation = self.hosts[node as usize].generation;
         let notice = Notice { node, generation, said };
-        self.queue.push(self.now + takes, What::Notice(Box::new(notice)));
+        self.queue.push(self.now + takes, WorldEvent::Notice(Box::new(notice)));
     }
 
     pub(super) fn take_notice(&mut self, notice: Box<Notice>) -> Check {
@@ -113,7 +113,7 @@ impl World {
             return Ok(());
         }
         if !host.reads() {
-            self.queue.push(self.now + LATER, What::Notice(notice));
+            self.queue.push(self.now + LATER, WorldEvent::Notice(notice));
             return Ok(());
         }
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
@@ -121,8 +121,8 @@ impl World {
         let Some(machine) = &mut host.machine else { return Ok(()) };
         self.tally.events += 1;
         match said {
-            Said::Broken(peer) => machine.handle_lost(now, peer),
-            Said::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
+            KernelNotice::Broken(peer) => machine.handle_lost(now, peer),
+            KernelNotice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
         }
         self.settle(node).map(|_| ())
     }

@@ -7,7 +7,7 @@ use chinwag_core::rng::mix;
 use chinwag_core::time::Now;
 use chinwag_core::wire::datagram::STAMP_AT;
 
-use super::{Burial, SNAPSHOT_EVERY_UP_TO, StreamFailed, What, World};
+use super::{DeclaredDeath, SNAPSHOT_EVERY_UP_TO, StreamFailed, World, WorldEvent};
 use crate::checker::clocks::Receipt;
 use crate::checker::deaths::Truth;
 use crate::checker::machine::POLLS_MAX;
@@ -18,7 +18,7 @@ use crate::host::Payload;
 use crate::mutant::Defect;
 use crate::network::{Fate, StreamFate};
 use crate::trace::digest;
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 
 impl World {
     /// The machine of `node` takes a payload in.
@@ -260,7 +260,7 @@ impl World {
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
             if is_stream {
                 let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
-                self.queue.push(self.now + 1_000_000, What::StreamFailed(Box::new(failed)));
+                self.queue.push(self.now + 1_000_000, WorldEvent::StreamFailed(Box::new(failed)));
             }
             return self.spares.give(payload);
         };
@@ -277,11 +277,11 @@ impl World {
                 self.break_connection(to, node);
             }
             match fate {
-                StreamFate::Arrives(at) => self.queue.push(at, What::Arrive(payload)),
+                StreamFate::Arrives(at) => self.queue.push(at, WorldEvent::Arrive(payload)),
                 StreamFate::Vanishes(until) => {
                     let (generation, to) = (payload.generation, transmit.to);
                     let failed = StreamFailed { node, generation, to, is_refused: false };
-                    self.queue.push(until, What::StreamFailed(Box::new(failed)));
+                    self.queue.push(until, WorldEvent::StreamFailed(Box::new(failed)));
                     self.tell_drop(&payload, "half_open");
                     self.spares.give(payload);
                 }
@@ -318,7 +318,7 @@ impl World {
         if fate.cut_to.is_some() || fate.flips.is_some() {
             payload.digest = digest(bytes);
         }
-        self.queue.push(self.now + fate.takes, What::Arrive(payload));
+        self.queue.push(self.now + fate.takes, WorldEvent::Arrive(payload));
     }
 
     fn tell(&mut self, node: u32, event: &Event) -> Check {
@@ -347,7 +347,7 @@ impl World {
         }
         if let (Some(burials), Event::Died(member)) = (&mut self.burials, event) {
             let life = (member.epoch.get(), member.incarnation.get());
-            burials.extend(index(member.id, self.setup.nodes).map(|subject| Burial {
+            burials.extend(index(member.id, self.setup.nodes).map(|subject| DeclaredDeath {
                 at: now,
                 observer: node,
                 subject,
@@ -402,7 +402,7 @@ impl World {
                 self.deaths.is(node, Truth::Left);
             }
             self.hosts[node as usize].stop();
-            self.trace.tell(self.now, node, || Told::Stop { why: "left".into() });
+            self.trace.tell(self.now, node, || RecordKind::Stop { why: "left".into() });
         }
     }
 
@@ -440,7 +440,7 @@ impl World {
             self.network.reset_stream(from, node);
         }
         let failed = StreamFailed { node: from, generation, to: transmit.to, is_refused };
-        self.queue.push(self.now + 500_000, What::StreamFailed(Box::new(failed)));
+        self.queue.push(self.now + 500_000, WorldEvent::StreamFailed(Box::new(failed)));
         Ok(())
     }
 }

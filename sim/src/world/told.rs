@@ -9,7 +9,7 @@ use crate::checker::views::index;
 use crate::clock::WALL_START;
 use crate::fault::Fault;
 use crate::host::{Payload, node_at};
-use crate::trace::record::{Belief, Way, What as Told};
+use crate::trace::record::{Belief, RecordKind, Way};
 use crate::trace::short_digest;
 
 impl World {
@@ -23,7 +23,7 @@ impl World {
     ) {
         self.trace.tell(self.now, node, || {
             let way = if transmit.plane == Plane::Stream { Way::Stream } else { Way::Datagram };
-            Told::Send {
+            RecordKind::Send {
                 peer,
                 id,
                 way,
@@ -37,13 +37,13 @@ impl World {
 
     pub(super) fn tell_arrival(&mut self, node: u32, payload: &Payload) {
         let Payload { from, number, .. } = *payload;
-        self.trace.tell(self.now, node, || Told::Arrive { peer: from, id: number });
+        self.trace.tell(self.now, node, || RecordKind::Arrive { peer: from, id: number });
     }
 
     pub(super) fn tell_drop(&mut self, payload: &Payload, why: &str) {
         let Payload { from, number, transmit, .. } = *payload;
         let peer = node_at(transmit.to.addr).unwrap_or(from);
-        self.trace.tell(self.now, from, || Told::Drop { peer, id: number, why: why.into() });
+        self.trace.tell(self.now, from, || RecordKind::Drop { peer, id: number, why: why.into() });
     }
 
     pub(super) fn tell_clock(&mut self, node: u32) {
@@ -52,7 +52,7 @@ impl World {
         let wall = host.now(at).wall.as_nanos();
         self.trace.tell(at, node, || {
             let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
-            Told::Clock { ahead_ns: i64::try_from(ahead).unwrap_or(i64::MAX), drift_ppm }
+            RecordKind::Clock { ahead_ns: i64::try_from(ahead).unwrap_or(i64::MAX), drift_ppm }
         });
     }
 
@@ -60,7 +60,7 @@ impl World {
         self.trace.tell(self.now, fault.node(), || {
             let (from, to) = fault.sides();
             let fault_number = u32::try_from(number).unwrap_or(u32::MAX);
-            Told::Begin {
+            RecordKind::Begin {
                 fault: fault_number,
                 family: fault.family().into(),
                 from,
@@ -72,7 +72,7 @@ impl World {
 
     pub(super) fn tell_event(&mut self, node: u32, event: &Event) {
         let Some(member) = event.member() else {
-            self.trace.tell(self.now, node, || Told::Note { text: format!("{event:?}") });
+            self.trace.tell(self.now, node, || RecordKind::Note { text: format!("{event:?}") });
             return;
         };
         let Some(peer) = index(member.id, self.setup.nodes) else { return };
@@ -83,7 +83,7 @@ impl World {
                 State::Dead => Belief::Dead,
                 State::Left => Belief::Left,
             };
-            Told::View {
+            RecordKind::View {
                 peer,
                 state,
                 epoch: member.epoch.get(),

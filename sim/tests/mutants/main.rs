@@ -6,7 +6,7 @@ mod protocol;
 
 use chinwag_sim::fault::Fault;
 use chinwag_sim::mutant::{Defect, Mutant};
-use chinwag_sim::run::{Outcome, Scenario, run};
+use chinwag_sim::run::{RunOutcome, Scenario, run};
 use chinwag_sim::world::TOLD;
 
 const SECOND: u64 = 1_000_000_000;
@@ -26,7 +26,7 @@ const fn impostor(defect: Defect) -> Option<Fault> {
 }
 
 /// Runs the scenario without a defect: nothing is caught, and what a defect can show in is reached.
-fn sound(scenario: &Scenario) -> Outcome {
+fn sound(scenario: &Scenario) -> RunOutcome {
     let outcome = run(scenario);
     assert_eq!(outcome.failure, None);
     for told in ["joined", "suspected", "recovered", "died", "updated"] {

@@ -51,7 +51,7 @@ impl StreamHandler<Follow> for Guests {
     ) -> Result<Raw, Status> {
         let board = &cx.shared().board;
         loop {
-            let mut telling = Telling::new(board);
+            let mut telling = GuestFeed::new(board);
             for chunk in whole(telling.watch.members()) {
                 outgoing.send(&chunk.into()).await?;
             }
@@ -73,7 +73,7 @@ impl StreamHandler<Follow> for Guests {
 }
 
 /// What one guest has been told, and what is new since.
-struct Telling<'a> {
+struct GuestFeed<'a> {
     board: &'a Board,
     watch: Watch,
     local: Member,
@@ -81,7 +81,7 @@ struct Telling<'a> {
     has_left: bool,
 }
 
-impl<'a> Telling<'a> {
+impl<'a> GuestFeed<'a> {
     fn new(board: &'a Board) -> Self {
         let watch = board.watch();
         let local = watch.members().local().clone();

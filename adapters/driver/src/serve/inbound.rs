@@ -25,14 +25,14 @@ use crate::link::streams::RemoteEnd;
 use crate::message::answer::Response;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::registry::{Endpoint, Known, shaped};
+use crate::serve::registry::{Endpoint, MethodCache, shaped};
 use crate::serve::shared::Shared;
 
 struct InboundCalls {
     shared: Arc<Shared>,
     link: Arc<Link>,
     /// Methods of this node that the peer has named.
-    known: Known,
+    known: MethodCache,
     replies: Vec<Reply>,
     /// Methods whose handlers ran in place in this batch, by the peer's numbers. Few are in it
     /// twice.
@@ -78,7 +78,7 @@ impl Inbound for InboundCalls {
 
 impl InboundCalls {
     fn new(shared: Arc<Shared>, link: Arc<Link>) -> Self {
-        let (known, replies) = (Known::default(), Vec::new());
+        let (known, replies) = (MethodCache::default(), Vec::new());
         Self {
             shared,
             link,

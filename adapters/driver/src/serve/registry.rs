@@ -288,14 +288,14 @@ impl Registry {
 /// one number and indexes. It is as long as the peer's table of names, which is limited. It does
 /// not keep a service alive.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct MethodCache {
     version: u64,
     methods: Vec<Option<Met>>,
 }
 
 type Met = (Weak<dyn Endpoint>, Arc<Meter>);
 
-impl Known {
+impl MethodCache {
     /// Forgets what may have changed. To be called before each batch of calls, and not within one:
     /// what is known stays known until the next.
     pub(crate) fn refresh(&mut self, registry: &Registry) {

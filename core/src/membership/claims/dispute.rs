@@ -1,8 +1,8 @@
 //! Claims that name another run of a known member, or another address of its run
 //! (`docs/protocol.md` §4.9).
 
-use crate::membership::claims::holder::{Answers, Case, Decision, Held, Voice, decide};
-use crate::membership::claims::{Changed, Claims, Effect, Outcome};
+use crate::membership::claims::holder::{Answers, Case, Decision, IdHolder, Voice, decide};
+use crate::membership::claims::{Changed, ClaimOutcome, Claims, Effect};
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::{Via, rank};
 use crate::wire::update::Update;
@@ -22,9 +22,9 @@ impl Claims {
         let record = slot.map(|slot| self.table.get(slot));
         let details = update.details.as_ref();
         let held = match record {
-            None => Held::Nobody,
-            Some(record) if record.state.is_live() => Held::Live,
-            Some(_) => Held::Gone,
+            None => IdHolder::Nobody,
+            Some(record) if record.state.is_live() => IdHolder::Live,
+            Some(_) => IdHolder::Gone,
         };
         Case {
             held,
@@ -64,7 +64,7 @@ impl Claims {
             let is_greater = rank(update) > self.table.get(slot).rank();
             let is_moved = update.epoch == self.table.get(slot).epoch && is_greater;
             if is_moved {
-                changed.outcome = Outcome::Refused;
+                changed.outcome = ClaimOutcome::Refused;
             }
             return is_moved;
         }
@@ -73,10 +73,10 @@ impl Claims {
             None => false,
         };
         if is_sound && decision == Decision::Ask {
-            changed.outcome = Outcome::Other;
+            changed.outcome = ClaimOutcome::Other;
             changed.effects.push(Effect::Ask(via));
         } else {
-            changed.outcome = Outcome::Refused;
+            changed.outcome = ClaimOutcome::Refused;
         }
         true
     }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{Changed, Claims, Effect, Given, Outcome};
+use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::state::member::Rank;
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::Via;
@@ -34,7 +34,7 @@ pub enum Origin {
 
 /// What a claim did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct ClaimReport {
     /// Whether it changed a record of another member, or brought an accuser.
     pub is_applied: bool,
     /// Whether it is kept aside until addresses have answered.
@@ -69,7 +69,7 @@ impl Machine {
     }
 
     /// The body of an Update message (§2.5); `None` if it cannot be read.
-    pub fn hear(&mut self, now: Instant, update: &[u8], origin: Origin) -> Option<Heard> {
+    pub fn hear(&mut self, now: Instant, update: &[u8], origin: Origin) -> Option<ClaimReport> {
         let update = Update::decode(&mut Reader::new(update))?;
         let via = match origin {
             Origin::Gossip => Via::Gossip,
@@ -80,13 +80,13 @@ impl Machine {
             Origin::Decided => Via::Decided,
         };
         let mut changed = Changed::default();
-        let mut given = Given { now, config: &self.config, rng: &mut self.rng };
-        self.claims.apply(&mut given, &update, via, &mut changed);
+        let mut inputs = ClaimInputs { now, config: &self.config, rng: &mut self.rng };
+        self.claims.apply(&mut inputs, &update, via, &mut changed);
         let has = |wanted: fn(&Effect) -> bool| changed.effects.iter().any(wanted);
-        Some(Heard {
-            is_applied: changed.outcome == Outcome::Applied,
+        Some(ClaimReport {
+            is_applied: changed.outcome == ClaimOutcome::Applied,
             waits: has(|effect| matches!(effect, Effect::Ask(_))),
-            is_refuted: changed.outcome != Outcome::Refused
+            is_refuted: changed.outcome != ClaimOutcome::Refused
                 && has(|effect| matches!(effect, Effect::Refuted)),
             event: changed.event,
         })
@@ -96,16 +96,16 @@ impl Machine {
     /// change of the view.
     pub fn accuse(&mut self, now: Instant, id: NodeId, witnesses: &[NodeId]) -> Option<Event> {
         let slot = self.claims.table().find(id)?;
-        let mut given = Given { now, config: &self.config, rng: &mut self.rng };
-        self.claims.accuse(&mut given, slot, witnesses).event
+        let mut inputs = ClaimInputs { now, config: &self.config, rng: &mut self.rng };
+        self.claims.accuse(&mut inputs, slot, witnesses).event
     }
 
     /// Ends what is over at `now`: suspicions, then tombstones. Answers the changes of the view.
     pub fn pass(&mut self, now: Instant) -> Vec<Event> {
         let mut events = Vec::new();
         while let Some(changed) = {
-            let mut given = Given { now, config: &self.config, rng: &mut self.rng };
-            self.claims.expire(&mut given)
+            let mut inputs = ClaimInputs { now, config: &self.config, rng: &mut self.rng };
+            self.claims.expire(&mut inputs)
         } {
             events.extend(changed.event);
         }

@@ -8,7 +8,7 @@ use core::cmp::Ordering;
 
 /// What is known here of the id that a claim is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Held {
+pub(crate) enum IdHolder {
     Nobody,
     /// The run is dead or has left.
     Gone,
@@ -28,7 +28,7 @@ pub(crate) enum Voice {
 /// A claim beside what is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
-    pub(crate) held: Held,
+    pub(crate) held: IdHolder,
     /// The claimed epoch, against the held one.
     pub(crate) order: Ordering,
     /// Whether the claimed address is the held one.
@@ -93,13 +93,15 @@ pub(crate) enum Decision {
 pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
     let Case { held, order, is_same_address, is_live, is_later_word, voice } = case;
     let is_elsewhere = !is_same_address;
-    if held != Held::Nobody && is_live && answers.claimed.is_missing() {
+    if held != IdHolder::Nobody && is_live && answers.claimed.is_missing() {
         return Decision::Refuse;
     }
     match (held, order) {
-        (Held::Nobody, _) | (Held::Gone, Ordering::Less | Ordering::Greater) => Decision::Merge,
+        (IdHolder::Nobody, _) | (IdHolder::Gone, Ordering::Less | Ordering::Greater) => {
+            Decision::Merge
+        }
         (_, Ordering::Equal | Ordering::Less) if is_same_address => Decision::Merge,
-        (Held::Gone, Ordering::Equal) if !is_later_word => Decision::Merge,
+        (IdHolder::Gone, Ordering::Equal) if !is_later_word => Decision::Merge,
         (_, Ordering::Equal) if !is_later_word && voice != Voice::Claimant => Decision::Merge,
         (_, Ordering::Equal) if !is_live => Decision::Refuse,
         (_, Ordering::Less) if voice == Voice::Anybody || !is_live => Decision::Merge,

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::id::NodeId;
-use crate::membership::claims::{Changed, Claims, Effect, Given, Outcome};
+use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::state::death::is_own_word;
 use crate::membership::state::member::Rank;
 use crate::membership::state::ring::Slot;
@@ -19,14 +19,14 @@ impl Claims {
     #[inline]
     pub(super) fn merge(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         update: &Update<'_>,
         via: Via,
         changed: &mut Changed,
     ) {
         let (claim, known) = (rank(update), self.table.get(slot).rank());
-        changed.outcome = Outcome::Stale;
+        changed.outcome = ClaimOutcome::Stale;
         if via != Via::Decided
             && self.is_disputed(slot, update)
             && self.dispute(slot, update, via, changed)
@@ -36,7 +36,7 @@ impl Claims {
         // A run that has been decided for replaces any other (§4.9.2).
         let is_decided = via == Via::Decided && claim.epoch != known.epoch;
         if claim <= known && !is_decided {
-            self.merge_lesser(given, slot, update, via, changed);
+            self.merge_lesser(inputs, slot, update, via, changed);
             return;
         }
         if claim.epoch != known.epoch && update.details.is_none() {
@@ -53,10 +53,10 @@ impl Claims {
         let is_told_death =
             claim.state == State::Dead && known.state.is_live() && !claim.is_eviction();
         if is_told_death
-            && self.is_doubted(given.config, update, via)
-            && !self.suspicions.has_heard_out(slot, claim.life(), given.now)
+            && self.is_doubted(inputs.config, update, via)
+            && !self.suspicions.has_heard_out(slot, claim.life(), inputs.now)
         {
-            self.doubt(given, slot, claim, details, changed);
+            self.doubt(inputs, slot, claim, details, changed);
             if let Some(suspicion) = self.suspicions.get_mut(slot) {
                 suspicion.told = suspicion.told.take().or(update.death().map(Arc::new));
                 if update.cause == Some(Cause::Refused) {
@@ -66,23 +66,23 @@ impl Claims {
             return;
         }
         changed.ended = self.ended(known, claim, slot);
-        self.adopt(given, slot, claim, details);
-        changed.outcome = Outcome::Applied;
+        self.adopt(inputs, slot, claim, details);
+        changed.outcome = ClaimOutcome::Applied;
         if claim.state == State::Dead {
             let death = update.death().map_or_else(|| self.suspected_death(slot), Arc::new);
             self.table.set_death(slot, death);
         }
         if claim.state == State::Suspect {
-            self.begin_suspicion(given, slot, update);
+            self.begin_suspicion(inputs, slot, update);
         } else {
             self.suspicions.cancel(slot);
         }
         if let (false, Some(age)) = (claim.state.is_live(), update.age) {
             // Not before now: a deadline in the past would look like a pause (§4.4.1).
-            let age = Duration::from_secs(u64::from(age)).min(given.config.tombstone_lifetime);
-            self.table.backdate(slot, Since::ago(given.now, age));
+            let age = Duration::from_secs(u64::from(age)).min(inputs.config.tombstone_lifetime);
+            self.table.backdate(slot, Since::ago(inputs.now, age));
         }
-        self.settle(given, slot, known, via, changed);
+        self.settle(inputs, slot, known, via, changed);
         if is_told_death && update.cause == Some(Cause::Refused) {
             changed.effects.push(Effect::PassOn(update.id));
         }
@@ -93,7 +93,7 @@ impl Claims {
     #[inline]
     fn merge_lesser(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         update: &Update<'_>,
         via: Via,
@@ -119,8 +119,8 @@ impl Claims {
             return;
         }
         let is_confirmed = is_accused && self.suspicions.confirm(slot, update.id, &update.accusers);
-        if self.learn(given, slot, later, changed) || is_confirmed {
-            changed.outcome = Outcome::Applied;
+        if self.learn(inputs, slot, later, changed) || is_confirmed {
+            changed.outcome = ClaimOutcome::Applied;
             self.spread_via(slot, via, changed);
         }
     }
@@ -129,7 +129,7 @@ impl Claims {
     /// becomes of the claim that brings it (§4.2). Answers whether there was any such.
     fn learn(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         details: Option<(&Details<'_>, Metadata)>,
         changed: &mut Changed,
@@ -139,7 +139,7 @@ impl Claims {
         if details.as_ref().is_none_or(|(said, _)| said.incarnation <= record.details) {
             return false;
         }
-        self.adopt(given, slot, known, details);
+        self.adopt(inputs, slot, known, details);
         if known.state.is_live() {
             changed.event = Some(Event::Updated(self.table.member(slot)));
         }
@@ -155,7 +155,7 @@ impl Claims {
     ) -> Option<Metadata> {
         let metadata = self.metadata_read.decode(details.metadata);
         if metadata.is_none() {
-            changed.outcome = Outcome::Refused;
+            changed.outcome = ClaimOutcome::Refused;
         }
         metadata
     }
@@ -167,7 +167,7 @@ impl Claims {
     /// breath.
     fn doubt(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         claim: Rank,
         details: Option<(&Details<'_>, Metadata)>,
@@ -176,8 +176,8 @@ impl Claims {
         let is_running =
             self.suspicions.get(slot).is_some_and(|running| running.life == claim.life());
         if is_running {
-            if self.learn(given, slot, details, changed) {
-                changed.outcome = Outcome::Applied;
+            if self.learn(inputs, slot, details, changed) {
+                changed.outcome = ClaimOutcome::Applied;
                 self.spread(slot, changed);
             }
             if self.suspicions.shorten(slot) {
@@ -186,27 +186,32 @@ impl Claims {
             return;
         }
         let known = self.table.get(slot).rank();
-        let suspicion = Suspicion::of_told_death(claim.life(), given.config, given.now);
+        let suspicion = Suspicion::of_told_death(claim.life(), inputs.config, inputs.now);
         let claim = Rank { state: State::Suspect, ..claim };
         changed.ended = self.ended(known, claim, slot);
-        self.adopt(given, slot, claim, details);
+        self.adopt(inputs, slot, claim, details);
         self.suspicions.start(slot, suspicion);
-        changed.outcome = Outcome::Applied;
-        self.settle(given, slot, known, Via::Gossip, changed);
+        changed.outcome = ClaimOutcome::Applied;
+        self.settle(inputs, slot, known, Via::Gossip, changed);
         changed.effects.push(Effect::Warn(slot));
     }
 
-    pub(super) fn begin_suspicion(&mut self, given: &Given<'_>, slot: Slot, update: &Update<'_>) {
+    pub(super) fn begin_suspicion(
+        &mut self,
+        inputs: &ClaimInputs<'_>,
+        slot: Slot,
+        update: &Update<'_>,
+    ) {
         let life = (update.epoch, update.incarnation);
-        let (members, config) = (self.cluster_size(), given.config);
+        let (members, config) = (self.cluster_size(), inputs.config);
         // Nobody's probe has failed: it is a doubt that a told death has begun elsewhere (§4.5.1),
         // and told on. Were it taken for an accusation, the same death told here would end
         // it at once.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         let suspicion = if is_doubt {
-            Suspicion::of_told_death(life, config, given.now)
+            Suspicion::of_told_death(life, config, inputs.now)
         } else {
-            Suspicion::new(life, update.id, &update.accusers, members, config, given.now)
+            Suspicion::new(life, update.id, &update.accusers, members, config, inputs.now)
         };
         self.suspicions.start(slot, suspicion);
     }
@@ -214,7 +219,7 @@ impl Claims {
     /// The local node's own probe of a member went unanswered, and so did those of `witnesses`.
     pub(crate) fn accuse(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         witnesses: &[NodeId],
     ) -> Changed {
@@ -226,14 +231,14 @@ impl Claims {
         match known.state {
             State::Alive => {
                 let members = self.cluster_size();
-                let (life, config) = (known.life(), given.config);
+                let (life, config) = (known.life(), inputs.config);
                 let suspicion =
-                    Suspicion::new(life, subject, &accusers, members, config, given.now);
-                self.table.update(slot, given.rng, given.now, |record| {
+                    Suspicion::new(life, subject, &accusers, members, config, inputs.now);
+                self.table.update(slot, inputs.rng, inputs.now, |record| {
                     record.state = State::Suspect;
                 });
                 self.suspicions.start(slot, suspicion);
-                self.settle(given, slot, known, Via::Gossip, &mut changed);
+                self.settle(inputs, slot, known, Via::Gossip, &mut changed);
             }
             State::Suspect if self.suspicions.confirm(slot, subject, &accusers) => {
                 self.spread(slot, &mut changed);
@@ -244,40 +249,46 @@ impl Claims {
     }
 
     /// Declares the run in `slot` dead for good (§4.9.8).
-    pub(crate) fn evict(&mut self, given: &mut Given<'_>, slot: Slot) -> Changed {
+    pub(crate) fn evict(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot) -> Changed {
         let evicted = Rank::eviction(self.table.get(slot).epoch);
         let own = self.table.local().id;
-        self.end(given, slot, evicted, Arc::new(Death::new(Cause::Evicted, [own])))
+        self.end(inputs, slot, evicted, Arc::new(Death::new(Cause::Evicted, [own])))
     }
 
     /// Ends the first suspicion that has run out: its member is dead. `None` if none has.
-    pub(crate) fn expire(&mut self, given: &mut Given<'_>) -> Option<Changed> {
-        let slot = self.suspicions.expired(given.now)?;
+    pub(crate) fn expire(&mut self, inputs: &mut ClaimInputs<'_>) -> Option<Changed> {
+        let slot = self.suspicions.expired(inputs.now)?;
         let death = self.suspected_death(slot);
-        Some(self.declare_dead(given, slot, death))
+        Some(self.declare_dead(inputs, slot, death))
     }
 
     /// The member in `slot`, which is live, is dead (§4.14).
     pub(crate) fn declare_dead(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         death: Arc<Death>,
     ) -> Changed {
         let dead = Rank { state: State::Dead, ..self.table.get(slot).rank() };
-        self.end(given, slot, dead, death)
+        self.end(inputs, slot, dead, death)
     }
 
     /// The run in `slot` ends in `dead`, a rank of its own epoch.
-    fn end(&mut self, given: &mut Given<'_>, slot: Slot, dead: Rank, death: Arc<Death>) -> Changed {
+    fn end(
+        &mut self,
+        inputs: &mut ClaimInputs<'_>,
+        slot: Slot,
+        dead: Rank,
+        death: Arc<Death>,
+    ) -> Changed {
         let mut changed = Changed::default();
         let known = self.table.get(slot).rank();
         self.suspicions.cancel(slot);
-        self.table.update(slot, given.rng, given.now, |record| {
+        self.table.update(slot, inputs.rng, inputs.now, |record| {
             (record.incarnation, record.state) = (dead.incarnation, dead.state);
         });
         self.table.set_death(slot, death);
-        self.settle(given, slot, known, Via::Gossip, &mut changed);
+        self.settle(inputs, slot, known, Via::Gossip, &mut changed);
         changed
     }
 
@@ -318,7 +329,7 @@ impl Claims {
     #[inline]
     fn adopt(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         slot: Slot,
         claim: Rank,
         details: Option<(&Details<'_>, Metadata)>,
@@ -329,7 +340,7 @@ impl Claims {
         if let Some((details, _)) = &newer {
             self.table.set_addr(slot, details.addr);
         }
-        self.table.update(slot, given.rng, given.now, |record| {
+        self.table.update(slot, inputs.rng, inputs.now, |record| {
             if let Some((details, metadata)) = newer {
                 record.details = details.incarnation;
                 record.versions = details.versions;
@@ -366,7 +377,7 @@ impl Claims {
     #[inline]
     fn settle(
         &mut self,
-        given: &Given<'_>,
+        inputs: &ClaimInputs<'_>,
         slot: Slot,
         known: Rank,
         via: Via,
@@ -383,7 +394,7 @@ impl Claims {
         }
         self.spread_via(slot, via, changed);
         changed.effects.push(Effect::Reconnect);
-        self.trim_tombstones(given.config, changed);
+        self.trim_tombstones(inputs.config, changed);
     }
 
     /// Whether the told death of a live member is no verdict yet (§4.5.1). One whose host says so

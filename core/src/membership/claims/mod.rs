@@ -9,9 +9,9 @@
 //! ```
 //!
 //! [`Claims`] knows neither sockets nor timers nor its parent. It gets the time, the configuration
-//! and the generator with each input ([`Given`]), changes its tables, and answers with what has to
-//! happen outside them ([`Changed`]). So its rules are tested by tables, and `fuzz/` holds this
-//! type itself to a second implementation of the text.
+//! and the generator with each input ([`ClaimInputs`]), changes its tables, and answers with what
+//! has to happen outside them ([`Changed`]). So its rules are tested by tables, and `fuzz/` holds
+//! this type itself to a second implementation of the text.
 
 mod dispute;
 #[cfg(feature = "fuzzing")]
@@ -45,7 +45,7 @@ use crate::time::Instant;
 use crate::wire::update::Update;
 
 /// What [`Claims`] is given with each input: it has no clock, configuration or chance of its own.
-pub(crate) struct Given<'a> {
+pub(crate) struct ClaimInputs<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
     pub(crate) rng: &'a mut Rng,
@@ -55,7 +55,7 @@ pub(crate) struct Given<'a> {
 /// hands it in empty: to build and drop one for each claim would cost more than to judge the claim.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changed {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: ClaimOutcome,
     /// The run or the member whose place another one takes, as it ended: it goes before the event
     /// of that one.
     pub(crate) ended: Option<Member>,
@@ -75,7 +75,7 @@ impl Changed {
 
 /// What became of a claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ClaimOutcome {
     /// It was no claim about another member, or waits for an answer.
     #[default]
     Other,
@@ -215,37 +215,37 @@ impl Claims {
     #[inline]
     pub(crate) fn apply(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         update: &Update<'_>,
         via: Via,
         changed: &mut Changed,
     ) {
         debug_assert!(changed.is_empty(), "what the last claim asked for has been carried out");
         if update.id == self.table.local().id {
-            self.hear_of_self(given, update, via, changed);
+            self.hear_of_self(inputs, update, via, changed);
         } else if let Some(slot) = self.table.find(update.id) {
-            self.merge(given, slot, update, via, changed);
+            self.merge(inputs, slot, update, via, changed);
         } else {
-            self.meet(given, update, via, changed);
+            self.meet(inputs, update, via, changed);
         }
     }
 
     /// A claim about somebody unknown.
     fn meet(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         update: &Update<'_>,
         via: Via,
         changed: &mut Changed,
     ) {
-        changed.outcome = Outcome::Stale;
+        changed.outcome = ClaimOutcome::Stale;
         // Without details there is nowhere to put it; a table transfer will bring them.
         let Some(details) = &update.details else { return };
         let age = Duration::from_secs(u64::from(update.age.unwrap_or(0)));
         let is_live = update.state.is_live();
         // By its age and not by the instant, which saturates where the clock is younger than the
         // tombstone.
-        let is_long_gone = !is_live && age >= given.config.tombstone_lifetime;
+        let is_long_gone = !is_live && age >= inputs.config.tombstone_lifetime;
         if is_long_gone || (!is_live && update.age.is_none()) {
             return;
         }
@@ -256,17 +256,17 @@ impl Claims {
             is_full || self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten);
         if is_live && is_doubtful && !matches!(via, Via::FirstHand | Via::Decided) {
             if update.state == State::Alive {
-                changed.outcome = Outcome::Other;
+                changed.outcome = ClaimOutcome::Other;
                 changed.effects.push(Effect::Ask(via));
             }
             return;
         }
-        changed.outcome = Outcome::Refused;
+        changed.outcome = ClaimOutcome::Refused;
         let Some(metadata) = self.metadata_read.decode(details.metadata) else { return };
-        if is_full && !(is_live && self.drop_phantom(given, changed)) {
+        if is_full && !(is_live && self.drop_phantom(inputs, changed)) {
             return;
         }
-        let since = if is_live { Since::at(given.now) } else { Since::ago(given.now, age) };
+        let since = if is_live { Since::at(inputs.now) } else { Since::ago(inputs.now, age) };
         let entry = Entry {
             id: update.id,
             rank: rank(update),
@@ -276,10 +276,10 @@ impl Claims {
             versions: details.versions,
             since,
         };
-        let slot = self.table.insert(entry, given.rng);
-        changed.outcome = Outcome::Applied;
+        let slot = self.table.insert(entry, inputs.rng);
+        changed.outcome = ClaimOutcome::Applied;
         if update.state == State::Suspect {
-            self.begin_suspicion(given, slot, update);
+            self.begin_suspicion(inputs, slot, update);
         }
         if let Some(death) = update.death() {
             self.table.set_death(slot, Arc::new(death));
@@ -289,17 +289,17 @@ impl Claims {
             changed.effects.push(Effect::EndSolitude);
             self.spread_via(slot, via, changed);
         }
-        self.trim_tombstones(given.config, changed);
+        self.trim_tombstones(inputs.config, changed);
     }
 
     /// Drops a live member that has never answered a probe of this node, if one is drawn (§4.1.1).
-    fn drop_phantom(&mut self, given: &mut Given<'_>, changed: &mut Changed) -> bool {
-        let mut drawn = (0..PHANTOMS_DRAWN).filter_map(|_| self.table.random_live(given.rng));
+    fn drop_phantom(&mut self, inputs: &mut ClaimInputs<'_>, changed: &mut Changed) -> bool {
+        let mut drawn = (0..PHANTOMS_DRAWN).filter_map(|_| self.table.random_live(inputs.rng));
         let Some(slot) = drawn.find(|&slot| self.table.member(slot).rtt.is_none()) else {
             return false;
         };
         self.suspicions.cancel(slot);
-        self.table.update(slot, given.rng, given.now, |record| record.state = State::Dead);
+        self.table.update(slot, inputs.rng, inputs.now, |record| record.state = State::Dead);
         let death = Death::new(Cause::Silence, [self.table.local().id]);
         self.table.set_death(slot, Arc::new(death));
         changed.ended = Some(self.table.member(slot));

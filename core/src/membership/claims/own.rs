@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation};
-use crate::membership::claims::{Changed, Claims, Effect, Given, Outcome};
+use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::state::member::Rank;
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::{Via, rank};
@@ -20,14 +20,14 @@ impl Claims {
     /// A claim about the local node.
     pub(super) fn hear_of_self(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         update: &Update<'_>,
         via: Via,
         changed: &mut Changed,
     ) {
         let (claim, own) = (rank(update), self.table.local().rank());
         if own.state == State::Left {
-            changed.outcome = Outcome::Stale;
+            changed.outcome = ClaimOutcome::Stale;
             return;
         }
         if let (true, Some(details)) = (claim.state.is_live(), &update.details)
@@ -45,7 +45,7 @@ impl Claims {
             // D7 of other implementations: an accusation of an earlier life is answered, not
             // ignored, or the accuser would never learn that it is refuted. In quarantine (§4.16)
             // so is a claim that the node lives.
-            changed.outcome = Outcome::Stale;
+            changed.outcome = ClaimOutcome::Stale;
             let is_wrong = claim.state != State::Alive || own.state == State::Dead;
             if is_wrong && claim != own && self.table.local().rumor == NOWHERE {
                 self.spread(LOCAL, changed);
@@ -53,13 +53,13 @@ impl Claims {
             return;
         }
         if claim.is_eviction() && claim.epoch == own.epoch {
-            self.depart(given);
+            self.depart(inputs);
             changed.effects.push(Effect::Evicted);
             return;
         }
         changed.effects.push(Effect::Refuted);
-        if !self.raise(given, claim) {
-            changed.outcome = Outcome::Refused;
+        if !self.raise(inputs, claim) {
+            changed.outcome = ClaimOutcome::Refused;
         }
         self.spread(LOCAL, changed);
     }
@@ -67,7 +67,7 @@ impl Claims {
     /// Moves the local node past `claim`: to the next incarnation of its epoch, or past a later
     /// epoch (§4.2). A claim at the end of all epochs cannot be passed and is left standing;
     /// only a forger makes one. Answers whether the node has moved.
-    fn raise(&mut self, given: &mut Given<'_>, claim: Rank) -> bool {
+    fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank) -> bool {
         let own = self.table.local().rank();
         let accused = if claim.epoch == own.epoch {
             claim.incarnation.max(own.incarnation)
@@ -83,7 +83,7 @@ impl Claims {
             }
         };
         let Some((epoch, incarnation)) = next else { return false };
-        self.table.update(LOCAL, given.rng, given.now, |record| {
+        self.table.update(LOCAL, inputs.rng, inputs.now, |record| {
             record.epoch = epoch;
             record.incarnation = incarnation;
             record.details = incarnation;
@@ -92,7 +92,7 @@ impl Claims {
     }
 
     /// Moves the local node past an earlier run of its own that its clock is behind of (§4.9.3).
-    pub(crate) fn pass(&mut self, given: &mut Given<'_>, epoch: Epoch) -> Changed {
+    pub(crate) fn pass(&mut self, inputs: &mut ClaimInputs<'_>, epoch: Epoch) -> Changed {
         let mut changed = Changed::default();
         let own = self.table.local().rank();
         if own.state != State::Left && epoch >= own.epoch {
@@ -100,8 +100,8 @@ impl Claims {
             // The end of this run's incarnations, so that the next epoch begins also if the two are
             // the same.
             let incarnation = Incarnation::new(u32::MAX);
-            if !self.raise(given, Rank { epoch, incarnation, state: State::Dead }) {
-                changed.outcome = Outcome::Refused;
+            if !self.raise(inputs, Rank { epoch, incarnation, state: State::Dead }) {
+                changed.outcome = ClaimOutcome::Refused;
             }
             self.spread(LOCAL, &mut changed);
         }
@@ -109,12 +109,16 @@ impl Claims {
     }
 
     /// Says other metadata of the local node, under the next incarnation.
-    pub(crate) fn set_metadata(&mut self, given: &mut Given<'_>, metadata: Metadata) -> Changed {
+    pub(crate) fn set_metadata(
+        &mut self,
+        inputs: &mut ClaimInputs<'_>,
+        metadata: Metadata,
+    ) -> Changed {
         let mut changed = Changed::default();
-        if !self.raise(given, self.table.local().rank()) {
-            changed.outcome = Outcome::Refused;
+        if !self.raise(inputs, self.table.local().rank()) {
+            changed.outcome = ClaimOutcome::Refused;
         }
-        self.table.update(LOCAL, given.rng, given.now, |record| record.metadata = metadata);
+        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.metadata = metadata);
         self.spread(LOCAL, &mut changed);
         changed
     }
@@ -122,20 +126,20 @@ impl Claims {
     /// Says that the local node is at another address, under the next incarnation.
     pub(crate) fn relocate(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         addr: SocketAddr,
         versions: u8,
     ) -> Changed {
         let mut changed = Changed::default();
-        if !self.raise(given, self.table.local().rank()) {
-            changed.outcome = Outcome::Refused;
+        if !self.raise(inputs, self.table.local().rank()) {
+            changed.outcome = ClaimOutcome::Refused;
         }
         if self.homes_before.len() == HOMES_KEPT {
             self.homes_before.remove(0);
         }
         self.homes_before.push(self.table.addr(LOCAL));
         self.table.set_addr(LOCAL, addr);
-        self.table.update(LOCAL, given.rng, given.now, |record| record.versions = versions);
+        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.versions = versions);
         self.spread(LOCAL, &mut changed);
         changed
     }
@@ -143,40 +147,40 @@ impl Claims {
     /// The local node holds itself dead from now on, in a life past `claim` (§4.16).
     pub(crate) fn withdraw(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         claim: Rank,
         death: Arc<Death>,
     ) -> Changed {
-        let death = Some((Since::at(given.now), death));
-        self.turn(given, claim, State::Dead, death)
+        let death = Some((Since::at(inputs.now), death));
+        self.turn(inputs, claim, State::Dead, death)
     }
 
     /// The local node lives again.
-    pub(crate) fn come_back(&mut self, given: &mut Given<'_>) -> Changed {
-        self.turn(given, self.table.local().rank(), State::Alive, None)
+    pub(crate) fn come_back(&mut self, inputs: &mut ClaimInputs<'_>) -> Changed {
+        self.turn(inputs, self.table.local().rank(), State::Alive, None)
     }
 
     /// Puts the local node into `state`, in a life past `claim`.
     fn turn(
         &mut self,
-        given: &mut Given<'_>,
+        inputs: &mut ClaimInputs<'_>,
         claim: Rank,
         state: State,
         death: Option<(Since, Arc<Death>)>,
     ) -> Changed {
         let mut changed = Changed::default();
-        if !self.raise(given, claim) {
-            changed.outcome = Outcome::Refused;
+        if !self.raise(inputs, claim) {
+            changed.outcome = ClaimOutcome::Refused;
         }
-        self.table.update(LOCAL, given.rng, given.now, |record| record.state = state);
+        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = state);
         self.table.set_own_death(death);
         self.spread(LOCAL, &mut changed);
         changed
     }
 
     /// The local node's record becomes left (§4.9.8, §4.11).
-    pub(crate) fn depart(&mut self, given: &mut Given<'_>) {
-        self.table.update(LOCAL, given.rng, given.now, |record| record.state = State::Left);
+    pub(crate) fn depart(&mut self, inputs: &mut ClaimInputs<'_>) {
+        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = State::Left);
         self.table.set_own_death(None);
     }
 }

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use smallvec::smallvec;
 
-use super::{Changed, Claims, Effect, Given, Outcome};
+use super::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::state::member::Rank;
 use crate::membership::state::since::Since;
@@ -68,9 +68,9 @@ impl Bench {
     }
 
     fn hear(&mut self, update: &Update<'_>, via: Via) -> Changed {
-        let mut given = Given { now: self.now, config: &self.config, rng: &mut self.rng };
+        let mut inputs = ClaimInputs { now: self.now, config: &self.config, rng: &mut self.rng };
         let mut changed = Changed::default();
-        self.claims.apply(&mut given, update, via, &mut changed);
+        self.claims.apply(&mut inputs, update, via, &mut changed);
         changed
     }
 
@@ -83,10 +83,10 @@ impl Bench {
 
 #[test]
 fn the_greater_claim_holds_and_every_change_says_what_it_asks_for() {
-    use Outcome::{Applied, Other, Stale};
+    use ClaimOutcome::{Applied, Other, Stale};
     use State::{Alive, Dead, Left, Suspect};
     // Held, claimed, outcome, event, and what is held afterwards.
-    type Row = (Option<Said>, Said, Outcome, Option<&'static str>, Option<(u64, u32, State)>);
+    type Row = (Option<Said>, Said, ClaimOutcome, Option<&'static str>, Option<(u64, u32, State)>);
     let alive = Some((3, 1, Alive, true));
     let suspect = Some((3, 1, Suspect, true));
     let dead = Some((3, 1, Dead, true));
@@ -165,10 +165,10 @@ fn a_claim_about_the_node_itself_is_refuted_answered_or_asked_about() {
     }
     // §4.2: after a leave a node refutes nothing.
     let mut bench = Bench::new();
-    let mut given = Given { now: bench.now, config: &bench.config, rng: &mut bench.rng };
-    bench.claims.depart(&mut given);
+    let mut inputs = ClaimInputs { now: bench.now, config: &bench.config, rng: &mut bench.rng };
+    bench.claims.depart(&mut inputs);
     let changed = bench.hear(&claim(OWN, (5, 0, Suspect, false)), Via::Gossip);
-    assert_eq!((changed.outcome, changed.effects.len()), (Outcome::Stale, 0));
+    assert_eq!((changed.outcome, changed.effects.len()), (ClaimOutcome::Stale, 0));
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn what_is_decided_replaces_the_record() {
         bench.hear(&claim(SUBJECT, (3, 1, State::Alive, true)), Via::Gossip);
         let is_new_run = update.epoch != Epoch::new(3);
         let changed = bench.hear(&update, Via::Decided);
-        assert_eq!(changed.outcome, Outcome::Applied, "row {at}");
+        assert_eq!(changed.outcome, ClaimOutcome::Applied, "row {at}");
         let name = changed.event.as_ref().map(crate::membership::Event::name);
         assert_eq!(name, Some(if is_new_run { "joined" } else { "updated" }), "row {at}");
         assert_eq!(bench.rank(SUBJECT), Some(after), "row {at}");
@@ -224,14 +224,14 @@ fn accusations_and_their_end_are_changes_like_claims() {
     let mut bench = Bench::new();
     bench.hear(&claim(SUBJECT, (3, 0, State::Alive, true)), Via::Gossip);
     let slot = bench.claims.table().find(NodeId::new(SUBJECT)).unwrap();
-    let mut given = Given { now: bench.now, config: &bench.config, rng: &mut bench.rng };
-    let changed = bench.claims.accuse(&mut given, slot, &[]);
+    let mut inputs = ClaimInputs { now: bench.now, config: &bench.config, rng: &mut bench.rng };
+    let changed = bench.claims.accuse(&mut inputs, slot, &[]);
     assert_eq!(changed.event.unwrap().name(), "suspected");
-    let mut given = Given { now: bench.now, config: &bench.config, rng: &mut bench.rng };
-    assert_eq!(bench.claims.expire(&mut given), None, "it has just begun");
+    let mut inputs = ClaimInputs { now: bench.now, config: &bench.config, rng: &mut bench.rng };
+    assert_eq!(bench.claims.expire(&mut inputs), None, "it has just begun");
     let later = bench.now + Duration::from_secs(3_600);
-    let mut given = Given { now: later, config: &bench.config, rng: &mut bench.rng };
-    let changed = bench.claims.expire(&mut given).unwrap();
+    let mut inputs = ClaimInputs { now: later, config: &bench.config, rng: &mut bench.rng };
+    let changed = bench.claims.expire(&mut inputs).unwrap();
     assert_eq!(changed.event.unwrap().name(), "died");
     assert!(changed.effects.contains(&Effect::Isolate));
     let lifetime = bench.config.tombstone_lifetime;
@@ -303,5 +303,5 @@ fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
     }
     slots.iter().for_each(|&slot| answer(&mut bench, slot));
     let refused = bench.hear(&claim(last + 30, alive), Via::Decided);
-    assert_eq!((refused.outcome, refused.ended), (Outcome::Refused, None));
+    assert_eq!((refused.outcome, refused.ended), (ClaimOutcome::Refused, None));
 }

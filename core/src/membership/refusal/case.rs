@@ -6,7 +6,9 @@ use core::net::SocketAddr;
 
 use smallvec::SmallVec;
 
-use super::{ACCEPTED_AGAIN, AGAIN_AFTER, Dialed, Effect, Given, Juror, Jury, OTHERS_MAX, PINGS};
+use super::{
+    ACCEPTED_AGAIN, AGAIN_AFTER, Dialed, Effect, Juror, Jury, OTHERS_MAX, PINGS, RefusalInputs,
+};
 use crate::id::NodeId;
 use crate::membership::{ACCUSERS_MAX, Cause, Death};
 use crate::time::Instant;
@@ -74,7 +76,7 @@ impl Case {
     }
 
     /// The node's own connection with the member was lost.
-    pub(super) fn lose(&mut self, given: Given, jury: Jury, out: &mut Vec<Effect>) {
+    pub(super) fn lose(&mut self, inputs: RefusalInputs, jury: Jury, out: &mut Vec<Effect>) {
         self.has_lost = true;
         match jury {
             Jury::Nobody => self.is_alone = true,
@@ -86,12 +88,12 @@ impl Case {
                 }
             }
         }
-        self.seek_proof(given, out);
+        self.seek_proof(inputs, out);
     }
 
     /// Once the node has reason to accuse: dials another member, to see that its own network is
     /// well, or the accused once more if there is nobody else.
-    fn seek_proof(&mut self, given: Given, out: &mut Vec<Effect>) {
+    fn seek_proof(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         if !self.has_lost || !self.is_refused() {
             return;
         }
@@ -99,7 +101,7 @@ impl Case {
             self.dial_other(out);
         }
         if self.is_alone && self.refusals == 1 {
-            self.again_at = self.again_at.or(Some(given.now + AGAIN_AFTER));
+            self.again_at = self.again_at.or(Some(inputs.now + AGAIN_AFTER));
         }
     }
 
@@ -153,7 +155,7 @@ impl Case {
     /// A dial has come to something. Answers whether the case goes on.
     pub(super) fn take_dial(
         &mut self,
-        given: Given,
+        inputs: RefusalInputs,
         (addr, dialed): (SocketAddr, Dialed),
         is_network_sound: bool,
         out: &mut Vec<Effect>,
@@ -166,7 +168,7 @@ impl Case {
             // The kernel may close the listener of a killed process after its connections.
             Dialed::Connected if !self.is_accepted && !self.is_refused() => {
                 self.is_accepted = true;
-                self.again_at = Some(given.now + ACCEPTED_AGAIN);
+                self.again_at = Some(inputs.now + ACCEPTED_AGAIN);
                 return true;
             }
             // Something listens there: whoever it is, the host does not say that the run is over.
@@ -178,10 +180,10 @@ impl Case {
             Dialed::Failed => self.has_lost = false,
         }
         if self.stage == Stage::Dialing {
-            self.stage = Stage::Pinging { next_at: given.now, left: PINGS };
-            self.pass(given, out);
+            self.stage = Stage::Pinging { next_at: inputs.now, left: PINGS };
+            self.pass(inputs, out);
         }
-        self.seek_proof(given, out);
+        self.seek_proof(inputs, out);
         true
     }
 
@@ -204,28 +206,28 @@ impl Case {
     }
 
     /// Does what is due: pings, or dials once more.
-    pub(super) fn pass(&mut self, given: Given, out: &mut Vec<Effect>) {
+    pub(super) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         if let Stage::Pinging { next_at, left } = self.stage
-            && next_at <= given.now
+            && next_at <= inputs.now
         {
             self.stage = match left {
                 0 => Stage::Silent,
                 _ => {
                     out.push(Effect::Ping(self.subject, self.addr));
                     // The last one has the whole time to be answered.
-                    let wait = given.ping_wait / if left == 1 { 1 } else { 2 * PINGS };
-                    Stage::Pinging { next_at: given.now + wait, left: left - 1 }
+                    let wait = inputs.ping_wait / if left == 1 { 1 } else { 2 * PINGS };
+                    Stage::Pinging { next_at: inputs.now + wait, left: left - 1 }
                 }
             };
             if self.stage == Stage::Silent && !self.has_lost {
                 self.answer(Vote::Unknown, out);
             }
         }
-        if self.again_at.is_some_and(|at| at <= given.now) {
+        if self.again_at.is_some_and(|at| at <= inputs.now) {
             self.again_at = None;
             out.push(Effect::Dial(self.addr));
         }
-        if self.votes_until.is_some_and(|at| at <= given.now) {
+        if self.votes_until.is_some_and(|at| at <= inputs.now) {
             // Whoever is silent knows nothing.
             self.jury.iter_mut().for_each(|(_, vote)| _ = vote.get_or_insert(Vote::Unknown));
         }
@@ -233,7 +235,7 @@ impl Case {
 
     /// Accuses once there is reason to, and decides once that is possible. Answers whether the case
     /// is over.
-    pub(super) fn judge(&mut self, given: Given, out: &mut Vec<Effect>) -> bool {
+    pub(super) fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) -> bool {
         if self.stage != Stage::Silent || !self.is_refused() {
             return false;
         }
@@ -247,7 +249,7 @@ impl Case {
         if self.is_alone {
             let is_dead = self.refusals >= 2;
             if is_dead {
-                out.push(self.declare_dead(given, core::iter::empty()));
+                out.push(self.declare_dead(inputs, core::iter::empty()));
             }
             return is_dead;
         }
@@ -255,7 +257,7 @@ impl Case {
             return false;
         }
         if self.votes_until.is_none() {
-            self.votes_until = Some(given.now + given.vote_wait);
+            self.votes_until = Some(inputs.now + inputs.vote_wait);
             self.vote(Vote::Dead, |_| true, out);
         }
         if self.jury.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
@@ -265,18 +267,18 @@ impl Case {
             return false;
         }
         // Two on one host share its firewall, unless there is no other host to ask.
-        let own = given.own.host;
+        let own = inputs.own.host;
         let is_one_host = self.jury.iter().all(|(juror, _)| juror.host == own);
         let accusers = || self.jury.iter().filter(|(_, vote)| *vote == Some(Vote::Dead));
         let is_dead = accusers().any(|(juror, _)| is_one_host || juror.host != own);
         if is_dead {
-            out.push(self.declare_dead(given, accusers().map(|(juror, _)| juror.id)));
+            out.push(self.declare_dead(inputs, accusers().map(|(juror, _)| juror.id)));
         }
         is_dead
     }
 
-    fn declare_dead(&self, given: Given, others: impl Iterator<Item = NodeId>) -> Effect {
-        let observers = core::iter::once(given.own.id).chain(others).take(ACCUSERS_MAX);
+    fn declare_dead(&self, inputs: RefusalInputs, others: impl Iterator<Item = NodeId>) -> Effect {
+        let observers = core::iter::once(inputs.own.id).chain(others).take(ACCUSERS_MAX);
         Effect::DeclareDead(self.subject, Arc::new(Death::new(Cause::Refused, observers)))
     }
 

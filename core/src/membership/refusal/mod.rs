@@ -89,7 +89,7 @@ pub enum Dialed {
 
 /// What the time is, and how long things take at present.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Given {
+pub(crate) struct RefusalInputs {
     pub(crate) now: Instant,
     /// How long a member has to answer its pings.
     pub(crate) ping_wait: Duration,
@@ -261,14 +261,20 @@ impl Refusals {
     }
 
     /// A connection with `run`, which is at `addr`, has ended without a goodbye (§4.15.2).
-    pub(crate) fn lost(&mut self, given: Given, run: Run, jury: Jury, out: &mut Vec<Effect>) {
+    pub(crate) fn lost(
+        &mut self,
+        inputs: RefusalInputs,
+        run: Run,
+        jury: Jury,
+        out: &mut Vec<Effect>,
+    ) {
         let subject = self.subjects.iter().find(|subject| subject.run == run);
         let is_heard = |subject: &&Subject| {
-            subject.heard.is_some_and(|heard| given.now.since(heard) <= HEARD_FOR)
+            subject.heard.is_some_and(|heard| inputs.now.since(heard) <= HEARD_FOR)
         };
         let Some(addr) = subject.filter(is_heard).map(|subject| subject.addr) else { return };
-        if let Some(case) = self.case(given, run, addr, out) {
-            case.lose(given, jury, out);
+        if let Some(case) = self.case(inputs, run, addr, out) {
+            case.lose(inputs, jury, out);
         }
         self.refresh();
     }
@@ -276,13 +282,13 @@ impl Refusals {
     /// Somebody tells that `run` has died like this, in a way that has to be looked into (§4.15.5).
     pub(crate) fn told(
         &mut self,
-        given: Given,
+        inputs: RefusalInputs,
         run: Run,
         addr: SocketAddr,
         death: Arc<Death>,
         out: &mut Vec<Effect>,
     ) {
-        if let Some(case) = self.case(given, run, addr, out) {
+        if let Some(case) = self.case(inputs, run, addr, out) {
             case.told.get_or_insert(death);
         }
         self.refresh();
@@ -291,7 +297,7 @@ impl Refusals {
     /// Another observer says what it knows of `run` (§4.15.3).
     pub(crate) fn voted(
         &mut self,
-        given: Given,
+        inputs: RefusalInputs,
         (run, addr): (Run, SocketAddr),
         juror: Juror,
         vote: Vote,
@@ -301,15 +307,15 @@ impl Refusals {
         if !is_known && vote != Vote::Dead {
             return;
         }
-        let Some(case) = self.case(given, run, addr, out) else { return };
+        let Some(case) = self.case(inputs, run, addr, out) else { return };
         case.take_vote(juror, vote, out);
-        self.judge(given, out);
+        self.judge(inputs, out);
     }
 
     /// The case of `run`: a new one begins with a dial.
     fn case(
         &mut self,
-        given: Given,
+        inputs: RefusalInputs,
         run: Run,
         addr: SocketAddr,
         out: &mut Vec<Effect>,
@@ -319,7 +325,7 @@ impl Refusals {
             Some(at) => at,
             None if self.cases.len() >= CASES_MAX => return None,
             None => {
-                self.cases.push(Case::new(run, addr, given.now + CASE_LIFETIME));
+                self.cases.push(Case::new(run, addr, inputs.now + CASE_LIFETIME));
                 out.push(Effect::Dial(addr));
                 self.cases.len() - 1
             }
@@ -330,7 +336,7 @@ impl Refusals {
     /// What became of a dial.
     pub(crate) fn dialed(
         &mut self,
-        given: Given,
+        inputs: RefusalInputs,
         addr: SocketAddr,
         dialed: Dialed,
         out: &mut Vec<Effect>,
@@ -339,11 +345,11 @@ impl Refusals {
             if self.dials.len() >= DIALS_MAX {
                 self.dials.pop_front();
             }
-            self.dials.push_back((given.now, addr.ip(), dialed == Dialed::Connected));
+            self.dials.push_back((inputs.now, addr.ip(), dialed == Dialed::Connected));
         }
-        let is_sound = self.is_network_sound(given.now);
-        self.cases.retain_mut(|case| case.take_dial(given, (addr, dialed), is_sound, out));
-        self.judge(given, out);
+        let is_sound = self.is_network_sound(inputs.now);
+        self.cases.retain_mut(|case| case.take_dial(inputs, (addr, dialed), is_sound, out));
+        self.judge(inputs, out);
     }
 
     /// Whether no more hosts have refused the node lately than have not.
@@ -372,20 +378,20 @@ impl Refusals {
     }
 
     /// Time has passed.
-    pub(crate) fn pass(&mut self, given: Given, out: &mut Vec<Effect>) {
+    pub(crate) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         for subject in &mut self.subjects {
-            if subject.ping_at <= given.now {
-                subject.ping_at = given.now + PING_AGAIN;
+            if subject.ping_at <= inputs.now {
+                subject.ping_at = inputs.now + PING_AGAIN;
                 out.push(Effect::Ping(subject.run, subject.addr));
             }
         }
-        self.cases.iter_mut().for_each(|case| case.pass(given, out));
-        self.judge(given, out);
+        self.cases.iter_mut().for_each(|case| case.pass(inputs, out));
+        self.judge(inputs, out);
     }
 
     /// Ends what can be decided, and what has taken too long.
-    fn judge(&mut self, given: Given, out: &mut Vec<Effect>) {
-        self.cases.retain_mut(|case| !case.judge(given, out) && given.now < case.ends);
+    fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
+        self.cases.retain_mut(|case| !case.judge(inputs, out) && inputs.now < case.ends);
         self.refresh();
     }
 

@@ -44,9 +44,9 @@ impl Bench {
         Self { machine, now, said: Vec::new() }
     }
 
-    fn given(&self) -> Given {
+    fn inputs(&self) -> RefusalInputs {
         let ping_wait = Duration::from_millis(20);
-        Given { now: self.now, ping_wait, vote_wait: VOTED, own: juror(1) }
+        RefusalInputs { now: self.now, ping_wait, vote_wait: VOTED, own: juror(1) }
     }
 
     fn lost(&mut self) -> &mut Self {
@@ -54,20 +54,20 @@ impl Bench {
     }
 
     fn lost_with(&mut self, jury: Jury) -> &mut Self {
-        let given = self.given();
-        self.machine.lost(given, SUBJECT, jury, &mut self.said);
+        let inputs = self.inputs();
+        self.machine.lost(inputs, SUBJECT, jury, &mut self.said);
         self
     }
 
     fn dialed(&mut self, id: u8, dialed: Dialed) -> &mut Self {
-        let given = self.given();
-        self.machine.dialed(given, home(id), dialed, &mut self.said);
+        let inputs = self.inputs();
+        self.machine.dialed(inputs, home(id), dialed, &mut self.said);
         self
     }
 
     fn voted(&mut self, id: u8, vote: Vote) -> &mut Self {
-        let given = self.given();
-        self.machine.voted(given, (SUBJECT, home(9)), juror(id), vote, &mut self.said);
+        let inputs = self.inputs();
+        self.machine.voted(inputs, (SUBJECT, home(9)), juror(id), vote, &mut self.said);
         self
     }
 
@@ -82,8 +82,8 @@ impl Bench {
         while let Some(due) = self.machine.due().filter(|&due| due <= end) {
             assert!(due >= self.now, "a deadline is not in the past");
             self.now = due;
-            let given = self.given();
-            self.machine.pass(given, &mut self.said);
+            let inputs = self.inputs();
+            self.machine.pass(inputs, &mut self.said);
             assert!(self.machine.due().is_none_or(|next| next > due), "a deadline moves on");
         }
         self.now = end;
@@ -196,8 +196,8 @@ fn accusers_are_on_two_hosts_if_there_are_two() {
         let mut bench = Bench::new();
         bench.lost_with(Jury::Members(others.into_iter().collect()));
         bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
-        let given = bench.given();
-        bench.machine.voted(given, (SUBJECT, home(9)), neighbour, Vote::Dead, &mut bench.said);
+        let inputs = bench.inputs();
+        bench.machine.voted(inputs, (SUBJECT, home(9)), neighbour, Vote::Dead, &mut bench.said);
         bench.pass(VOTED * 2);
         assert_eq!(bench.death().is_some(), dies, "{others:?}");
     }
@@ -250,8 +250,8 @@ fn a_death_that_is_told_needs_a_refusal_and_silence() {
         [(Dialed::Refused, true), (Dialed::Failed, false), (Dialed::Connected, false)]
     {
         let mut bench = Bench::new();
-        let given = bench.given();
-        bench.machine.told(given, SUBJECT, home(9), death.clone(), &mut bench.said);
+        let inputs = bench.inputs();
+        bench.machine.told(inputs, SUBJECT, home(9), death.clone(), &mut bench.said);
         bench.dialed(9, dialed).pass(PINGED);
         assert_eq!(bench.death(), dies.then(|| Death::clone(&death)), "{dialed:?}");
     }

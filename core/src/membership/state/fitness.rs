@@ -38,7 +38,7 @@ const FORGIVEN_AFTER: u32 = 3_600;
 
 /// What the time is, how large the cluster, and how long things take in it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Given {
+pub(crate) struct FitnessInputs {
     pub(crate) now: Instant,
     /// Live members, the node itself included.
     pub(crate) members: usize,
@@ -96,33 +96,33 @@ impl Fitness {
     }
 
     /// What is due now.
-    pub(crate) fn next(&mut self, given: Given) -> Option<Step> {
+    pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
-            if given.members >= MEMBERS_MIN && check.goes_on(given.now) {
+            if inputs.members >= MEMBERS_MIN && check.goes_on(inputs.now) {
                 return Some(Step::Ping);
             }
-            let verdict = check.verdict(given.members);
+            let verdict = check.verdict(inputs.members);
             self.check = None;
-            return verdict.filter(|_| given.members >= MEMBERS_MIN).map(Step::Withdraw);
+            return verdict.filter(|_| inputs.members >= MEMBERS_MIN).map(Step::Withdraw);
         }
-        self.is_left_alone(given).then_some(Step::ComeBack)
+        self.is_left_alone(inputs).then_some(Step::ComeBack)
     }
 
     /// Whether there is no cluster left whose members could answer (§4.16.3). If not, it is asked
     /// again later.
-    fn is_left_alone(&mut self, given: Given) -> bool {
-        if self.missed_at.is_none_or(|at| given.now < at) {
+    fn is_left_alone(&mut self, inputs: FitnessInputs) -> bool {
+        if self.missed_at.is_none_or(|at| inputs.now < at) {
             return false;
         }
-        let heard_live = *self.heard_live.get_or_insert(given.now);
-        let (short, long) = (given.probe_interval * ANSWERS, given.probe_interval * SILENCE_MAX);
-        let silence = given.now.since(heard_live);
+        let heard_live = *self.heard_live.get_or_insert(inputs.now);
+        let (short, long) = (inputs.probe_interval * ANSWERS, inputs.probe_interval * SILENCE_MAX);
+        let silence = inputs.now.since(heard_live);
         if silence < short {
             self.missed_at = Some(heard_live + short);
             return false;
         }
-        self.missed_at = Some(given.now + short);
-        given.members == 1 || self.heard > self.heard_live || silence >= long
+        self.missed_at = Some(inputs.now + short);
+        inputs.members == 1 || self.heard > self.heard_live || silence >= long
     }
 
     /// A payload of a member has been read; `is_live` says whether the member is alive.
@@ -152,26 +152,26 @@ impl Fitness {
 
     /// Whether the node had heard nothing for a long time until a moment ago: it may hear of others
     /// before it hears of itself.
-    pub(crate) fn was_silent(&self, given: Given) -> bool {
-        self.is_silent(given.now, given.pause_forgiven)
-            || self.silent_until.is_some_and(|at| given.now.since(at) < given.probe_interval)
+    pub(crate) fn was_silent(&self, inputs: FitnessInputs) -> bool {
+        self.is_silent(inputs.now, inputs.pause_forgiven)
+            || self.silent_until.is_some_and(|at| inputs.now.since(at) < inputs.probe_interval)
     }
 
     /// These members accuse the node, and `is_news` says whether it has to refute that.
-    pub(crate) fn accused(&mut self, given: Given, is_news: bool, accusers: &[NodeId]) {
+    pub(crate) fn accused(&mut self, inputs: FitnessInputs, is_news: bool, accusers: &[NodeId]) {
         if is_news {
-            self.check_link(given);
+            self.check_link(inputs);
         }
         if let Some(check) = &mut self.check {
             check.accused(accusers);
         }
     }
 
-    fn check_link(&mut self, given: Given) {
-        let is_wanted = given.members >= MEMBERS_MIN && !self.is_in_quarantine();
+    fn check_link(&mut self, inputs: FitnessInputs) {
+        let is_wanted = inputs.members >= MEMBERS_MIN && !self.is_in_quarantine();
         if self.check.is_none() && is_wanted {
-            let (span, wait) = (given.suspicion_min, given.probe_timeout_min);
-            self.check = Some(Box::new(LinkCheck::new(given.now, span, wait)));
+            let (span, wait) = (inputs.suspicion_min, inputs.probe_timeout_min);
+            self.check = Some(Box::new(LinkCheck::new(inputs.now, span, wait)));
         }
     }
 
@@ -213,30 +213,30 @@ impl Fitness {
     /// Why the node goes into quarantine when it hears that it has died, if it does (§4.16.2).
     pub(crate) fn judge_death(
         &mut self,
-        given: Given,
+        inputs: FitnessInputs,
         cause: Option<Cause>,
         observers: &[NodeId],
     ) -> Option<Cause> {
-        if self.is_in_quarantine() || !self.was_silent(given) || observers.len() < WITNESSES {
+        if self.is_in_quarantine() || !self.was_silent(inputs) || observers.len() < WITNESSES {
             return None;
         }
         if cause == Some(Cause::OneWay) {
             return Some(Cause::OneWay);
         }
-        let before = self.died.replace(given.now);
-        let within = given.probe_interval * FLAPS_WITHIN;
-        before.filter(|&at| given.now.since(at) < within).map(|_| Cause::Flapping)
+        let before = self.died.replace(inputs.now);
+        let within = inputs.probe_interval * FLAPS_WITHIN;
+        before.filter(|&at| inputs.now.since(at) < within).map(|_| Cause::Flapping)
     }
 
     /// A quarantine begins (§4.16.3).
-    pub(crate) fn begin(&mut self, given: Given) {
-        let forgiven = given.probe_interval * FORGIVEN_AFTER;
-        let is_again = self.ended.is_some_and(|ended| given.now.since(ended) < forgiven);
+    pub(crate) fn begin(&mut self, inputs: FitnessInputs) {
+        let forgiven = inputs.probe_interval * FORGIVEN_AFTER;
+        let is_again = self.ended.is_some_and(|ended| inputs.now.since(ended) < forgiven);
         let doubled = (self.wanted * 2).min(ANSWERS << DOUBLINGS_MAX);
         self.wanted = if is_again { doubled } else { ANSWERS };
         self.missing = Some(self.wanted);
         self.check = None;
-        self.missed_at = Some(given.now + given.probe_interval * ANSWERS);
+        self.missed_at = Some(inputs.now + inputs.probe_interval * ANSWERS);
     }
 
     /// A probe of this node was answered. Whether its quarantine is over with that.
@@ -249,11 +249,11 @@ impl Fitness {
     /// A probe of this node was not answered, which began at `since`. In quarantine the count
     /// begins anew. Else the link is checked, unless the node has heard nothing meanwhile: its
     /// pings would keep others from accusing it, who alone know that it is heard (§4.3.6).
-    pub(crate) fn missed(&mut self, given: Given, since: Instant) {
+    pub(crate) fn missed(&mut self, inputs: FitnessInputs, since: Instant) {
         if let Some(missing) = &mut self.missing {
             *missing = self.wanted;
         } else if self.heard.is_some_and(|heard| heard > since) {
-            self.check_link(given);
+            self.check_link(inputs);
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct Broadcast {
 
 /// What an entry stands for, in a word: payloads stand elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum What {
+enum RumorKey {
     /// Nothing: it is on the free list, which runs through `next`.
     Free,
     Member(Slot),
@@ -49,7 +49,7 @@ enum What {
 
 #[derive(Debug)]
 struct Entry {
-    what: What,
+    what: RumorKey,
     sent_count: u32,
     previous: u32,
     next: u32,
@@ -103,8 +103,8 @@ impl Rumors {
     pub(crate) fn push(&mut self, rumor: Rumor) -> u32 {
         self.len += 1;
         let what = match rumor {
-            Rumor::Member(slot) => What::Member(slot),
-            Rumor::Broadcast(broadcast) => What::Broadcast(self.keep(broadcast)),
+            Rumor::Member(slot) => RumorKey::Member(slot),
+            Rumor::Broadcast(broadcast) => RumorKey::Broadcast(self.keep(broadcast)),
         };
         let entry = Entry { what, sent_count: 0, previous: NIL, next: NIL };
         let at = self.free;
@@ -147,16 +147,16 @@ impl Rumors {
     fn take(&mut self, at: u32) -> Option<Rumor> {
         self.unlink(at);
         let entry = &mut self.entries[at as usize];
-        let what = core::mem::replace(&mut entry.what, What::Free);
+        let what = core::mem::replace(&mut entry.what, RumorKey::Free);
         entry.next = core::mem::replace(&mut self.free, at);
         self.len -= 1;
         if self.len == 0 && self.entries.capacity() > ENTRIES_KEPT {
             (self.entries, self.free) = (Vec::new(), NIL);
         }
         match what {
-            What::Free => None,
-            What::Member(slot) => Some(Rumor::Member(slot)),
-            What::Broadcast(index) => {
+            RumorKey::Free => None,
+            RumorKey::Member(slot) => Some(Rumor::Member(slot)),
+            RumorKey::Broadcast(index) => {
                 self.free_broadcasts.push(index);
                 self.broadcasts[index as usize].take().map(Rumor::Broadcast)
             }
@@ -166,16 +166,16 @@ impl Rumors {
     /// The member that an entry stands for, if it is one.
     pub(crate) fn member(&self, at: u32) -> Option<Slot> {
         match self.entries.get(at as usize)?.what {
-            What::Member(slot) => Some(slot),
-            What::Free | What::Broadcast(_) => None,
+            RumorKey::Member(slot) => Some(slot),
+            RumorKey::Free | RumorKey::Broadcast(_) => None,
         }
     }
 
     /// The broadcast that an entry stands for, if it is one.
     pub(crate) fn broadcast(&self, at: u32) -> Option<&Broadcast> {
         match self.entries.get(at as usize)?.what {
-            What::Broadcast(index) => self.broadcasts.get(index as usize)?.as_ref(),
-            What::Free | What::Member(_) => None,
+            RumorKey::Broadcast(index) => self.broadcasts.get(index as usize)?.as_ref(),
+            RumorKey::Free | RumorKey::Member(_) => None,
         }
     }
 

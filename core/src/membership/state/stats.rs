@@ -1,6 +1,6 @@
 //! What a node has counted since it started.
 
-use crate::membership::claims::Outcome;
+use crate::membership::claims::ClaimOutcome;
 use crate::membership::state::outbox::Plane;
 
 /// Counters since the start; they only rise.
@@ -95,12 +95,12 @@ impl Stats {
 
     /// Counts a claim.
     #[inline]
-    pub(crate) fn count_claim(&mut self, outcome: Outcome) {
+    pub(crate) fn count_claim(&mut self, outcome: ClaimOutcome) {
         match outcome {
-            Outcome::Other => {}
-            Outcome::Applied => self.updates_applied += 1,
-            Outcome::Stale => self.updates_stale += 1,
-            Outcome::Refused => self.updates_refused += 1,
+            ClaimOutcome::Other => {}
+            ClaimOutcome::Applied => self.updates_applied += 1,
+            ClaimOutcome::Stale => self.updates_stale += 1,
+            ClaimOutcome::Refused => self.updates_refused += 1,
         }
     }
 }

@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{Changed, Claims, Given};
+use crate::membership::claims::{Changed, ClaimInputs, Claims};
 use crate::membership::state::context::Context;
 use crate::membership::state::member::Rank;
 use crate::membership::state::outbox::Outbox;
@@ -54,8 +54,8 @@ impl Bench {
                 age: None,
                 details: Some(details),
             };
-            let mut given = Given { now: Instant::ZERO, config: &config, rng: &mut rng };
-            claims.apply(&mut given, &update, Via::FirstHand, &mut Changed::default());
+            let mut inputs = ClaimInputs { now: Instant::ZERO, config: &config, rng: &mut rng };
+            claims.apply(&mut inputs, &update, Via::FirstHand, &mut Changed::default());
         }
         let out = Outbox::new(config.planes, 0);
         Self { config, rng, claims, out }

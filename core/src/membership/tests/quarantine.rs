@@ -91,14 +91,14 @@ fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
         net.inject(BAD, addr(1), &death);
         let now = net.clock();
         let machine = &mut net.hosts[BAD].machine;
-        let given = machine.fitness_given(now);
+        let inputs = machine.fitness_inputs(now);
         // No ping of the check is answered, but others are heard.
         let step = loop {
-            let step = machine.fitness.next(given);
+            let step = machine.fitness.next(inputs);
             if step != Some(Step::Ping) {
                 break step;
             }
-            machine.fitness.heard(now.mono, true, true, given.pause_forgiven);
+            machine.fitness.heard(now.mono, true, true, inputs.pause_forgiven);
         };
         assert_eq!(step, cause.map(Step::Withdraw), "{observer}");
     }

@@ -28,7 +28,7 @@ fn s5_12_7_what_nobody_takes_is_dropped_once_the_window_is_widest() {
     assert_eq!(answers.next_at(), Some(at(1_000)));
     assert_eq!(answers.make_room(at(1_000), None), Some(CallId { slot: 0, serial: 1 }));
     let charges = [first, second].map(|held| match held.0 {
-        What::Answer { serial, .. } => answers.take(serial),
+        HeldKind::Answer { serial, .. } => answers.take(serial),
         _ => panic!("it is an answer"),
     });
     assert_eq!(charges, [0, charge_of_message(header)], "what was dropped is not given back twice");

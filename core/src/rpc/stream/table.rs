@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::halves::{Reader, Reading, Sending, Stream, WindowCharge, reserve_of};
-use super::types::{Held, Shape, StreamError, StreamRef, What};
+use super::types::{Held, HeldKind, Shape, StreamError, StreamRef};
 use crate::rpc::budget::{ALL_OF_IT, Budget};
 use crate::rpc::charges::charge_of_message;
 use crate::rpc::config::Config;
@@ -283,7 +283,7 @@ impl Streams {
     /// What the application holds of a chunk until it takes it.
     pub(in crate::rpc) fn hold(&mut self, stream: StreamRef, charge: u32) -> Option<Held> {
         let window = self.reader(stream)?.window.clone();
-        Some(Held(What::Chunk { stream, charge, _window: window }))
+        Some(Held(HeldKind::Chunk { stream, charge, _window: window }))
     }
 
     /// A chunk has been taken: its sender may send as much again. A window that is used up fast is

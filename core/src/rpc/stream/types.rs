@@ -76,11 +76,11 @@ impl StreamRef {
 /// nothing is given back twice.
 #[must_use = "what is held must be released, or the peer stops sending"]
 #[derive(Debug)]
-pub struct Held(pub(in crate::rpc) What);
+pub struct Held(pub(in crate::rpc) HeldKind);
 
 /// What is held.
 #[derive(Debug)]
-pub(in crate::rpc) enum What {
+pub(in crate::rpc) enum HeldKind {
     Nothing,
     /// A chunk.
     Chunk {
@@ -98,18 +98,18 @@ pub(in crate::rpc) enum What {
 
 impl Held {
     /// Nothing: releasing it does nothing, and needs no call.
-    pub const NOTHING: Self = Self(What::Nothing);
+    pub const NOTHING: Self = Self(HeldKind::Nothing);
 
     /// Whether there is nothing to release.
     pub const fn is_nothing(&self) -> bool {
-        matches!(self.0, What::Nothing)
+        matches!(self.0, HeldKind::Nothing)
     }
 
     /// What it counts against its window, in bytes.
     pub const fn charge(&self) -> u32 {
         match self.0 {
-            What::Nothing => 0,
-            What::Chunk { charge, .. } | What::Answer { charge, .. } => charge,
+            HeldKind::Nothing => 0,
+            HeldKind::Chunk { charge, .. } | HeldKind::Answer { charge, .. } => charge,
         }
     }
 }

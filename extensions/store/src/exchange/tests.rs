@@ -4,7 +4,7 @@ use chinwag_sim::{check, secs};
 
 use super::*;
 use crate::claims::later;
-use crate::wire::{Compared, Doc, Fetched, OriginClaim, RootsReply, Ticket, Turn};
+use crate::wire::{Compared, Doc, Fetched, OriginClaim, ReadTurn, RootsReply, Ticket};
 use crate::{Consistency, MemoryStorage, StoreExtension};
 
 /// How a peer answers wrongly.
@@ -91,7 +91,7 @@ impl Handler<Fetch> for Liar {
             _ => None,
         };
         let documents = vec![Doc { key: vec![1], stamp: stamp.into(), node: 1, value: None }];
-        let turn = Turn { epoch: 1, count: 1 }.into();
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
         let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         Ok(Fetched { origin, documents, more })
     }
@@ -153,7 +153,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
         };
         let (one, two) = (open(&nodes[0]).await, open(&nodes[1]).await);
         world.run_for(secs(20)).await;
-        let turn = Turn { epoch: nodes[2].epoch().get(), count: 1 };
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
             OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
@@ -177,7 +177,7 @@ fn a_document_of_tomorrow_waits_alone() {
         };
         let one = open(&nodes[0]).await;
         world.run_for(secs(5)).await;
-        let turn = Turn { epoch: nodes[2].epoch().get(), count: 1 };
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
             OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let tomorrow = later(nodes[0].now().wall, crate::limits::STAMP_AHEAD_MAX);
@@ -226,7 +226,7 @@ impl Handler<Fetch> for Dripping {
             (0..1_000_u64).map(|key| place(key.into())).filter(|it| Some(it) > after.as_ref());
         let key = next.min().expect("there are enough").1.as_bytes().to_vec();
         self.0.sleep(chinwag_sim::millis(50)).await;
-        let turn = Turn { epoch: 1, count: 1 }.into();
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
         let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
         Ok(Fetched { origin, documents: vec![doc], more: Some((0, Some(key))) })

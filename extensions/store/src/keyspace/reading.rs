@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::peers;
 use crate::replica::Failure;
 use crate::service::StoreService;
-use crate::wire::{self, Invalid, Named, Origin, Read, Taken};
+use crate::wire::{self, Invalid, MergeReply, Named, Origin, Read};
 
 impl Keyspace {
     pub(super) async fn read(
@@ -110,9 +110,9 @@ impl Keyspace {
         let replica = &self.shared.replica;
         replica.counters.repaired.add(documents.len());
         match replica.take(peer, origin, &self.name, documents).await? {
-            Taken::Kept { .. } => Ok(()),
+            MergeReply::Kept { .. } => Ok(()),
             // The answer was under way during a purge, or comes from one that may not give any.
-            Taken::Stale { .. } | Taken::Forgotten | Taken::Full => {
+            MergeReply::Stale { .. } | MergeReply::Forgotten | MergeReply::Full => {
                 Err(refused("its answer may not be taken in"))
             }
         }

@@ -16,7 +16,7 @@ use crate::peers;
 use crate::replica::{Failure, Written as WrittenHere};
 use crate::roster::Roster;
 use crate::service::StoreService;
-use crate::wire::{ArchivedTaken, Doc, OriginClaim, Replicate, Ticket};
+use crate::wire::{ArchivedMergeReply, Doc, OriginClaim, Replicate, Ticket};
 
 /// A write that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,21 +165,21 @@ impl Sending<'_> {
         loop {
             let taken = peers::call(replica, client, &message).await?;
             match *taken {
-                ArchivedTaken::Kept { newer } => {
+                ArchivedMergeReply::Kept { newer } => {
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
                 }
-                ArchivedTaken::Stale { ref ticket } if !is_again => {
+                ArchivedMergeReply::Stale { ref ticket } if !is_again => {
                     is_again = true;
                     message = self.read_again(Some(ticket.check())).await?;
                 }
-                ArchivedTaken::Stale { .. } => {
+                ArchivedMergeReply::Stale { .. } => {
                     return Err(refused("it refuses its own ticket"));
                 }
-                ArchivedTaken::Forgotten => {
+                ArchivedMergeReply::Forgotten => {
                     shared.spread.ring(client.peer());
                     return Err(refused("this replica was forgotten, and is being cleansed"));
                 }
-                ArchivedTaken::Full => {
+                ArchivedMergeReply::Full => {
                     return Err(refused("it has no room for another replica or keyspace"));
                 }
             }

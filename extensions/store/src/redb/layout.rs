@@ -21,10 +21,10 @@ pub(super) const FORMAT: u64 = 1;
 /// Keyspace and key, in this order.
 type Place = (&'static str, &'static [u8]);
 /// Stamp, node, and whether it is a tombstone.
-type Held = (u64, u64, bool);
+type StoredVersion = (u64, u64, bool);
 
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-store");
-const VERSIONS: TableDefinition<'static, Place, Held> = TableDefinition::new("versions");
+const VERSIONS: TableDefinition<'static, Place, StoredVersion> = TableDefinition::new("versions");
 /// Of those that are no tombstones.
 const VALUES: TableDefinition<'static, Place, &[u8]> = TableDefinition::new("values");
 const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
@@ -54,7 +54,7 @@ pub(super) fn prepare(database: &Database) -> Result<(), RedbError> {
 
 /// The file at one moment.
 pub(super) struct Reader {
-    versions: ReadOnlyTable<Place, Held>,
+    versions: ReadOnlyTable<Place, StoredVersion>,
     values: ReadOnlyTable<Place, &'static [u8]>,
     marks: ReadOnlyTable<&'static str, &'static [u8]>,
 }
@@ -128,7 +128,7 @@ impl Reader {
 
 /// The tables of a transaction that writes.
 pub(super) struct Tables<'a> {
-    versions: Table<'a, Place, Held>,
+    versions: Table<'a, Place, StoredVersion>,
     values: Table<'a, Place, &'static [u8]>,
     marks: Table<'a, &'static str, &'static [u8]>,
 }
@@ -187,6 +187,6 @@ impl<'a> Tables<'a> {
     }
 }
 
-fn version((stamp, node, is_tombstone): Held) -> (Version, bool) {
+fn version((stamp, node, is_tombstone): StoredVersion) -> (Version, bool) {
     (Version { stamp: Timestamp::from_raw(stamp), node: NodeId::new(node) }, is_tombstone)
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 
 use crate::limits::ROSTER_MAX;
-use crate::wire::{Origin, Ticket, Turn};
+use crate::wire::{Origin, ReadTurn, Ticket};
 
 /// From which turn on messages of each node are taken. In memory alone: a process that is gone has
 /// no connection that something old could come by.
 #[derive(Debug)]
 pub(crate) struct Gate {
     /// The turn, and the number of the purge that has asked for it.
-    first: BTreeMap<NodeId, (Turn, u64)>,
+    first: BTreeMap<NodeId, (ReadTurn, u64)>,
     /// Counts purges.
     purges: u64,
 }
@@ -40,7 +40,7 @@ impl Gate {
     /// Requires these turns from now on, unless there are too many.
     pub(crate) fn require(
         &mut self,
-        turns: Vec<(NodeId, Turn)>,
+        turns: Vec<(NodeId, ReadTurn)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
         if self.first.len() + turns.len() > 2 * ROSTER_MAX {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     fn origin(count: u64, ticket: Ticket) -> Origin {
-        Origin { turn: Turn { epoch: 1, count }, cleansed: 0, ticket }
+        Origin { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
     }
 
     /// docs/store.md §5.2.
@@ -74,7 +74,7 @@ mod tests {
         let ticket = |purges| Ticket { epoch: 9, purges };
         let mut gate = Gate::new(0);
         assert!(gate.admits(node, &origin(0, none), 9), "nothing was purged");
-        let last = Turn { epoch: u64::MAX, count: u64::MAX };
+        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
         assert!(gate.require(vec![(node, last)], |_| true));
         assert!(!gate.admits(node, &origin(u64::MAX, none), 9));
         assert!(gate.admits(other, &origin(0, none), 9), "another node");
@@ -82,7 +82,7 @@ mod tests {
         assert!(!gate.admits(node, &origin(1, ticket(0)), 9), "given before the purge");
         assert!(!gate.admits(node, &origin(1, ticket(2)), 9), "never given");
         assert!(!gate.admits(node, &origin(1, ticket(1)), 8), "given by another run");
-        assert!(gate.require(vec![(node, Turn { epoch: 1, count: 5 })], |_| true));
+        assert!(gate.require(vec![(node, ReadTurn { epoch: 1, count: 5 })], |_| true));
         assert!(!gate.admits(node, &origin(9, ticket(1)), 9), "a purge has come since");
         assert!(gate.admits(node, &origin(1, ticket(2)), 9));
     }
@@ -91,7 +91,7 @@ mod tests {
     fn turns_are_so_many() {
         let mut gate = Gate::new(0);
         let turns = |from: u64| {
-            let of = |id| (NodeId::new(id), Turn::default());
+            let of = |id| (NodeId::new(id), ReadTurn::default());
             (from..from + ROSTER_MAX as u64).map(of).collect::<Vec<_>>()
         };
         assert!(gate.require(turns(0), |_| true) && gate.require(turns(10_000), |_| true));

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::error::WriteError;
 use crate::limits::CLOCK_LAST;
 use crate::peers;
-use crate::roster::{ArchivedTold, Heard, Roster};
+use crate::roster::{ArchivedRosterClaim, PeerRoster, Roster};
 use crate::wire::Ticket;
 
 /// The replicas that there are, live or not (docs/store.md §3.8).
@@ -45,7 +45,11 @@ impl Expected {
 impl Replica {
     /// Takes in what `peer` has said to this replica of itself, which makes it known here
     /// (docs/store.md §1.4).
-    pub(crate) async fn listen(&self, peer: NodeId, told: &ArchivedTold) -> Result<Heard, Status> {
+    pub(crate) async fn listen(
+        &self,
+        peer: NodeId,
+        told: &ArchivedRosterClaim,
+    ) -> Result<PeerRoster, Status> {
         let now = self.node()?.now();
         // In any case: a replica with a wrong clock may refuse all else, and learns why.
         lock(&self.votes).hear_clock(peer, now.mono, told.wall.for_vote());
@@ -57,7 +61,7 @@ impl Replica {
     }
 
     /// What `peer` says about others is its vote, and no more.
-    async fn hear(&self, peer: NodeId, heard: Heard) -> Result<(), Failure> {
+    async fn hear(&self, peer: NodeId, heard: PeerRoster) -> Result<(), Failure> {
         let now = self.node()?.now().mono;
         let peers = self.peers();
         self.update_away(now)?;
@@ -274,10 +278,10 @@ mod tests {
             let (store, nodes) = store_and_others(&world, 3).await;
             let (replica, dead) = (&store.shared.replica, nodes[4].id());
             assert!(replica.meet(dead).await.expect("it works"));
-            let heard = |left: &[NodeId]| Heard {
+            let heard = |left: &[NodeId]| PeerRoster {
                 members: BTreeMap::from([(dead, crate::roster::Absence::default())]),
                 left: left.iter().copied().collect(),
-                ..Heard::default()
+                ..PeerRoster::default()
             };
             for node in &nodes[1..3] {
                 replica.hear(node.id(), heard(&[dead])).await.expect("it works");
@@ -300,9 +304,9 @@ mod tests {
         check(0..1, |world| async move {
             let (store, nodes) = store_and_others(&world, 4).await;
             let (replica, third) = (&store.shared.replica, nodes[4].id());
-            let heard = || Heard {
+            let heard = || PeerRoster {
                 members: BTreeMap::from([(third, crate::roster::Absence::default())]),
-                ..Heard::default()
+                ..PeerRoster::default()
             };
             replica.hear(nodes[1].id(), heard()).await.expect("it works");
             world.run_for(secs(2)).await;

@@ -14,7 +14,7 @@ use crate::document::{Document, Version};
 use crate::key::Key;
 use crate::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
 use crate::shelf::Shelf;
-use crate::wire::{Origin, OriginClaim, Taken, Ticket, Turn};
+use crate::wire::{MergeReply, Origin, OriginClaim, ReadTurn, Ticket};
 
 /// What became of a write of this replica.
 pub(crate) enum Written<T> {
@@ -39,7 +39,7 @@ impl Replica {
         origin: Origin,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
-    ) -> Result<Taken, Failure> {
+    ) -> Result<MergeReply, Failure> {
         let value_of = |document: &(Key, Document)| document.1.value.as_ref().map_or(0, Bytes::len);
         let room = self.room(documents.iter().map(|it| (&it.0, value_of(it)))).await?;
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
@@ -56,22 +56,22 @@ impl Replica {
         origin: Origin,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
-    ) -> Result<Taken, StorageError> {
+    ) -> Result<MergeReply, StorageError> {
         if !self.meet(from).await? {
-            return Ok(Taken::Full);
+            return Ok(MergeReply::Full);
         }
         let gate = self.enter(keyspace).await?;
         let epoch = self.node.upgrade().map_or(0, |node| node.epoch().get());
         if !gate.admits(from, &origin, epoch) {
             self.counters.stale.add(1);
-            return Ok(Taken::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
+            return Ok(MergeReply::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
         }
         if origin.cleansed < self.roster().absence(from).generation {
             self.counters.forgotten.add(1);
-            return Ok(Taken::Forgotten);
+            return Ok(MergeReply::Forgotten);
         }
         if !self.make_room(keyspace) {
-            return Ok(Taken::Full);
+            return Ok(MergeReply::Full);
         }
         let is_newer = |(key, document): &&(Key, Document)| {
             self.index(keyspace, |index| index.version(key))
@@ -79,7 +79,7 @@ impl Replica {
         };
         let newer = u32::try_from(documents.iter().filter(is_newer).count()).unwrap_or(u32::MAX);
         self.store(keyspace, &documents).await?;
-        Ok(Taken::Kept { newer })
+        Ok(MergeReply::Kept { newer })
     }
 
     /// Writes for a user of this node: chooses the versions, and keeps the documents durably
@@ -201,7 +201,7 @@ impl Replica {
         self: &Arc<Self>,
         keyspace: &str,
         tombstones: Vec<(Key, Version)>,
-        turns: Vec<(NodeId, Turn)>,
+        turns: Vec<(NodeId, ReadTurn)>,
     ) -> Result<Option<usize>, Failure> {
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
         let purged = async move {

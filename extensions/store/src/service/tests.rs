@@ -4,8 +4,8 @@ use chinwag_sim::{World, check, millis, secs};
 
 use super::*;
 use crate::limits::{KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, ROSTER_MAX, VALUE_LEN_MAX};
-use crate::roster::{AbsenceClaim, Told};
-use crate::wire::{ArchivedTaken, Named, Origin, OriginClaim, Ticket, Turn};
+use crate::roster::{AbsenceClaim, RosterClaim};
+use crate::wire::{ArchivedMergeReply, Named, Origin, OriginClaim, ReadTurn, Ticket};
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
 
@@ -27,7 +27,7 @@ impl Stranger {
     }
 
     fn origin(&self, count: u64, ticket: Ticket) -> OriginClaim {
-        let turn = Turn { epoch: self.epoch.get(), count };
+        let turn = ReadTurn { epoch: self.epoch.get(), count };
         OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket }
     }
 }
@@ -133,7 +133,7 @@ fn what_is_not_allowed_is_refused_whole() {
         for (tombstones, turns) in
             [(vec![named(b"a", 0)], 1), (vec![named(b"a", 1)], ROSTER_MAX + 2)]
         {
-            let turns = vec![(1, Turn { epoch: 1, count: 1 }.into()); turns];
+            let turns = vec![(1, ReadTurn { epoch: 1, count: 1 }.into()); turns];
             assert!(
                 stranger.call(&Purge { keyspace: "k".into(), tombstones, turns }).await.is_err()
             );
@@ -152,7 +152,7 @@ fn documents_and_the_future_are_not_purged() {
         let written = keyspace.put("here", "to stay", Consistency::None).await.expect("local");
         let (stamp, node) = (written.version.stamp.into(), written.version.node.get());
         let tombstones = vec![Named { key: b"here".to_vec(), stamp, node }];
-        let turns = vec![(1, Turn { epoch: 1, count: 1 }.into())];
+        let turns = vec![(1, ReadTurn { epoch: 1, count: 1 }.into())];
         world.run_for(millis(150)).await;
         let purge = Purge { keyspace: "k".into(), tombstones, turns };
         stranger.call(&purge).await.expect("it is allowed, and does nothing");
@@ -194,31 +194,34 @@ fn turns_order_messages_and_purges() {
         };
         let tombstone = Doc { key: b"a".to_vec(), stamp: 6.into(), node: 9, value: None };
         stranger.call(&replicate(&stranger, "k", vec![tombstone])).await.expect("taken");
-        let purge = |turn: Turn| Purge {
+        let purge = |turn: ReadTurn| Purge {
             keyspace: "k".into(),
             tombstones: vec![named(b"a", 6)],
             turns: vec![(2, turn.into())],
         };
-        let turn = Turn { epoch: stranger.epoch.get(), count: 10 };
+        let turn = ReadTurn { epoch: stranger.epoch.get(), count: 10 };
         stranger.call(&purge(turn)).await.expect("purged");
         assert_eq!(store.stats().purged, 1);
         for count in [9, 0] {
             let taken = stranger.call(&message(count, Ticket::default())).await;
-            assert!(matches!(*taken.expect("an answer"), ArchivedTaken::Stale { .. }), "{count}");
+            assert!(
+                matches!(*taken.expect("an answer"), ArchivedMergeReply::Stale { .. }),
+                "{count}"
+            );
         }
         assert_eq!((store.stats().documents, store.stats().stale), (0, 2));
         let taken = stranger.call(&message(10, Ticket::default())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedTaken::Kept { .. }));
+        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
 
-        let last = Turn { epoch: u64::MAX, count: u64::MAX };
+        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
         stranger.call(&purge(last)).await.expect("nothing to purge");
         let taken = stranger.call(&message(u64::MAX, Ticket::default())).await.expect("an answer");
-        let ArchivedTaken::Stale { ticket } = &*taken else { panic!("no turn is so late") };
+        let ArchivedMergeReply::Stale { ticket } = &*taken else { panic!("no turn is so late") };
         let taken = stranger.call(&message(11, ticket.check())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedTaken::Kept { .. }));
+        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
         let other = Ticket { purges: 99, ..ticket.check() };
         let taken = stranger.call(&message(11, other)).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedTaken::Stale { .. }), "it was never given");
+        assert!(matches!(*taken, ArchivedMergeReply::Stale { .. }), "it was never given");
     });
 }
 
@@ -228,14 +231,14 @@ fn turns_order_messages_and_purges() {
 fn a_ticket_ends_with_the_store_that_gave_it() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        let last = Turn { epoch: u64::MAX, count: u64::MAX };
+        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
         let turns = vec![(2, last.into())];
         let purge = Purge { keyspace: "k".into(), tombstones: Vec::new(), turns };
         let send = async |ticket| {
             let (origin, documents) = (stranger.origin(1, ticket), vec![doc(b"a", 5, b"old")]);
             let message = Replicate { origin, keyspace: "k".into(), documents };
             match &*stranger.call(&message).await.expect("an answer") {
-                ArchivedTaken::Stale { ticket } => Some(ticket.check()),
+                ArchivedMergeReply::Stale { ticket } => Some(ticket.check()),
                 _ => None,
             }
         };
@@ -260,7 +263,7 @@ fn the_turn_of_an_earlier_run_is_refused() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
         let message = |epoch| {
-            let turn = Turn { epoch, count: 1 }.into();
+            let turn = ReadTurn { epoch, count: 1 }.into();
             let origin = OriginClaim { turn, ..stranger.origin(1, Ticket::default()) };
             Replicate { origin, keyspace: "k".into(), documents: vec![doc(b"a", 5, b"old")] }
         };
@@ -270,12 +273,12 @@ fn the_turn_of_an_earlier_run_is_refused() {
         }
         assert_eq!((store.stats().refused, store.stats().documents), (2, 0));
         let taken = stranger.call(&message(stranger.epoch.get() + 1)).await.expect("it has moved");
-        assert!(matches!(*taken, ArchivedTaken::Kept { .. }));
+        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
     });
 }
 
 /// What a peer says of itself, with one thing that is not allowed; docs/store.md §6.2.
-fn poisoned() -> Vec<(&'static str, Told)> {
+fn poisoned() -> Vec<(&'static str, RosterClaim)> {
     let fair = || crate::roster::Roster::default().told(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
         generation: generation.into(),
@@ -284,13 +287,16 @@ fn poisoned() -> Vec<(&'static str, Told)> {
     let end = Timestamp::MAX.get();
     let many = (0..=ROSTER_MAX as u64).map(|id| (id, absence(0, 0))).collect();
     vec![
-        ("the floor", Told { floor: end.into(), ..fair() }),
-        ("an absence in the roster", Told { members: vec![(1, absence(1 << 40, 1))], ..fair() }),
-        ("an absence in the roster", Told { members: vec![(1, absence(1, end))], ..fair() }),
-        ("the absence of all others", Told { rest: absence(1 << 40, 0), ..fair() }),
-        ("the absence of all others", Told { rest: absence(1, u64::MAX), ..fair() }),
-        ("the number of nodes in the roster", Told { members: many, ..fair() }),
-        ("the generation that", Told { cleansed: u64::MAX.into(), ..fair() }),
+        ("the floor", RosterClaim { floor: end.into(), ..fair() }),
+        (
+            "an absence in the roster",
+            RosterClaim { members: vec![(1, absence(1 << 40, 1))], ..fair() },
+        ),
+        ("an absence in the roster", RosterClaim { members: vec![(1, absence(1, end))], ..fair() }),
+        ("the absence of all others", RosterClaim { rest: absence(1 << 40, 0), ..fair() }),
+        ("the absence of all others", RosterClaim { rest: absence(1, u64::MAX), ..fair() }),
+        ("the number of nodes in the roster", RosterClaim { members: many, ..fair() }),
+        ("the generation that", RosterClaim { cleansed: u64::MAX.into(), ..fair() }),
     ]
 }
 
@@ -322,7 +328,7 @@ fn a_poisoned_roster_changes_nothing() {
             };
             let fair = crate::roster::Roster::default().told(WallTime::from_nanos(0));
             let members = (1..=3).map(|id| (id, absence(7))).collect();
-            let lie = Told { members, rest: absence(9), ..fair };
+            let lie = RosterClaim { members, rest: absence(9), ..fair };
             assert_eq!(stranger.call(&Roots { roster: lie }).await.is_ok(), is_replica);
             world.run_for(secs(10)).await;
             for store in &stores {
@@ -375,7 +381,7 @@ fn keyspaces_are_so_many() {
             let taken = stranger
                 .call(&replicate(&stranger, &number.to_string(), vec![doc(b"a", 1, b"")]))
                 .await;
-            let is_full = matches!(*taken.expect("an answer"), ArchivedTaken::Full);
+            let is_full = matches!(*taken.expect("an answer"), ArchivedMergeReply::Full);
             assert_eq!(is_full, number == KEYSPACES_MAX);
         }
         let one_more = store.keyspace("one more").expect("a name");
@@ -427,7 +433,7 @@ fn a_turn_that_was_made_up_holds_back_no_purge() {
     check(0..1, |world| async move {
         let (stores, _) = stores_and_stranger(&world, 2, true).await;
         let stranger = world.node(2).expect("it runs");
-        let turns = vec![(1, Turn { epoch: u64::MAX, count: u64::MAX }.into())];
+        let turns = vec![(1, ReadTurn { epoch: u64::MAX, count: u64::MAX }.into())];
         let lie = Purge { keyspace: "k".into(), tombstones: Vec::new(), turns };
         stranger.client::<StoreService>(2).call(&lie).await.expect("it is allowed");
         stranger.leave().await.expect("in good order");
@@ -453,11 +459,11 @@ fn a_key_is_superseded_once() {
         let version = Version { stamp: crate::claims::later(wall, secs(60)), node: 2.into() };
         for store in &stores[1..] {
             let document = Document { version, value: Some("newer".into()) };
-            let turn = Turn { epoch: 1, count: 1 };
+            let turn = ReadTurn { epoch: 1, count: 1 };
             let origin = Origin { turn, cleansed: 0, ticket: Ticket::default() };
             let documents = vec![(crate::Key::from(1), document)];
             let taken = store.shared.replica.take(1.into(), origin, "k", documents).await;
-            assert!(matches!(taken, Ok(Taken::Kept { newer: 0 })));
+            assert!(matches!(taken, Ok(MergeReply::Kept { newer: 0 })));
         }
         let keyspace = stores[0].keyspace("k").expect("a name");
         let written = keyspace.put(1, "older", Consistency::All).await.expect("all are there");

@@ -30,11 +30,11 @@ pub(crate) struct Write {
     /// What was written; `None` is a delete.
     pub(crate) value: Option<Bytes>,
     pub(crate) machine: NodeId,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: Completion,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum Completion {
     /// The process died first, or the error says that it may be kept.
     Unknown,
     /// It is nowhere.
@@ -43,7 +43,7 @@ pub(crate) enum Outcome {
     Kept { version: Version, replicas: usize, is_ok: bool },
 }
 
-impl From<Result<Written, WriteError>> for Outcome {
+impl From<Result<Written, WriteError>> for Completion {
     fn from(result: Result<Written, WriteError>) -> Self {
         match result {
             Ok(written) => Self::Kept {
@@ -62,7 +62,7 @@ impl From<Result<Written, WriteError>> for Outcome {
 
 /// All that users did.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct UserLog {
     writes: Vec<Write>,
     /// Keys and values that reads gave.
     reads: BTreeSet<(u64, Bytes)>,
@@ -83,18 +83,18 @@ pub(crate) struct Past {
     pub(crate) count: usize,
 }
 
-impl Told {
+impl UserLog {
     /// A write begins; gives its number.
     pub(crate) fn begin(&mut self, key: u64, value: Option<Bytes>, machine: NodeId) -> usize {
-        self.writes.push(Write { key, value, machine, outcome: Outcome::Unknown });
+        self.writes.push(Write { key, value, machine, outcome: Completion::Unknown });
         self.writes.len() - 1
     }
 
     /// It has ended; `is_promised` if it was at `Quorum` or `All`.
-    pub(crate) fn end(&mut self, number: usize, outcome: Outcome, is_promised: bool) {
+    pub(crate) fn end(&mut self, number: usize, outcome: Completion, is_promised: bool) {
         let write = &mut self.writes[number];
         write.outcome = outcome;
-        if let Outcome::Kept { version, is_ok: true, .. } = outcome
+        if let Completion::Kept { version, is_ok: true, .. } = outcome
             && is_promised
         {
             let promised = self.promised.entry(write.key).or_insert(version);
@@ -124,10 +124,10 @@ impl Told {
         let mut counts = [0; 4];
         for write in &self.writes {
             counts[match write.outcome {
-                Outcome::Kept { is_ok: true, .. } => 0,
-                Outcome::Kept { is_ok: false, .. } => 1,
-                Outcome::Nowhere => 2,
-                Outcome::Unknown => 3,
+                Completion::Kept { is_ok: true, .. } => 0,
+                Completion::Kept { is_ok: false, .. } => 1,
+                Completion::Nowhere => 2,
+                Completion::Unknown => 3,
             }] += 1;
         }
         counts
@@ -175,9 +175,9 @@ impl Told {
 /// Whether there may have been a delete that is not older.
 fn is_deleted(writes: &[&Write], than: Version) -> bool {
     writes.iter().filter(|write| write.value.is_none()).any(|write| match write.outcome {
-        Outcome::Kept { version, .. } => version >= than,
-        Outcome::Unknown => true,
-        Outcome::Nowhere => false,
+        Completion::Kept { version, .. } => version >= than,
+        Completion::Unknown => true,
+        Completion::Nowhere => false,
     })
 }
 
@@ -189,7 +189,7 @@ fn check_key(writes: &[&Write], held: Option<&Document>, past: &Past) -> Result<
         !past.gone.contains(&write.machine) || replicas > past.gone.len()
     };
     let must_survive = |write: &&Write| match write.outcome {
-        Outcome::Kept { version, replicas, .. } if survives(write, replicas) => Some(version),
+        Completion::Kept { version, replicas, .. } if survives(write, replicas) => Some(version),
         _ => None,
     };
     let last = writes.iter().filter_map(must_survive).max();
@@ -215,8 +215,8 @@ fn is_written(
     let mut why = format!("{value:?} was never written");
     for write in writes.iter().filter(|write| write.value == *value) {
         match write.outcome {
-            Outcome::Nowhere => why = format!("{value:?} is nowhere, its user was told"),
-            Outcome::Kept { version: told, .. }
+            Completion::Nowhere => why = format!("{value:?} is nowhere, its user was told"),
+            Completion::Kept { version: told, .. }
                 if version.is_some_and(|version| version != told) =>
             {
                 why = format!("its version is {told}, its user was told");

@@ -10,7 +10,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
 
 use crate::cluster::{Disk, Disks, Stores, alike_within, quick};
-use crate::oracle::{Past, Told};
+use crate::oracle::{Past, UserLog};
 
 const MACHINES: usize = 5;
 const KEYS: u32 = 6;
@@ -45,7 +45,7 @@ async fn operate(
     node: Node,
     choice: [u32; 3],
     number: u64,
-    told: Arc<Mutex<Told>>,
+    told: Arc<Mutex<UserLog>>,
 ) {
     let [key, what, level] = choice;
     let key = u64::from(key);
@@ -80,7 +80,7 @@ async fn operate(
 
 /// Every 200 ms an operation begins on each machine that runs: at the same moment, so that stamps
 /// tie.
-async fn users_write(world: &World, stores: &Stores, told: &Arc<Mutex<Told>>) {
+async fn users_write(world: &World, stores: &Stores, told: &Arc<Mutex<UserLog>>) {
     for number in 0..TIME * 5 {
         for machine in 0..MACHINES {
             let choice = [world.choose(KEYS), world.choose(5), world.choose(5)];
@@ -171,7 +171,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let configure = if forgets { forgetful } else { quick };
     let stores = Stores::start(world, MACHINES, boot, configure).await;
     trouble(world);
-    let told = Arc::new(Mutex::new(Told::default()));
+    let told = Arc::new(Mutex::new(UserLog::default()));
     users_write(world, &stores, &told).await;
     world.calm().converges_within(secs(200)).await;
     // What was under way comes to its end, and connections that died of the faults are found out.

@@ -1,7 +1,7 @@
 //! §4.9: which run is the member, and where it is.
 
 use super::*;
-use crate::model::{Verdict, Why};
+use crate::model::{RefusalReason, Verdict};
 
 fn at(port: u16, mut claim: Claim) -> Claim {
     claim.details.as_mut().expect("a full claim").address = address(port);
@@ -12,7 +12,7 @@ fn at(port: u16, mut claim: Claim) -> Claim {
 fn known_as(state: State) -> Model {
     let mut model = model();
     let claim = Claim { age: Some(1).filter(|_| !state.is_live()), ..full(HER_EPOCH, 0, state) };
-    assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Changed);
+    assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Changed);
     model
 }
 
@@ -32,7 +32,7 @@ fn another_run_of_the_dead_is_taken_at_once() {
             for origin in [Origin::Gossip, Origin::Transfer, Origin::FirstHand] {
                 let mut model = known_as(state);
                 let claim = at(port, full(HER_EPOCH + 1, 0, State::Alive));
-                assert_eq!(model.hear(0, &claim, origin), Outcome::Changed);
+                assert_eq!(model.hear(0, &claim, origin), ModelOutcome::Changed);
                 assert_eq!(her(&model), Some((HER_EPOCH + 1, 0, State::Alive)));
                 assert_eq!(model.records()[&HER].details.address, address(port));
             }
@@ -47,7 +47,7 @@ fn another_run_of_the_living_is_kept_aside() {
         let mut model = known_as(State::Alive);
         let before = model.records().clone();
         let claim = full(HER_EPOCH + 1, 0, State::Alive);
-        assert_eq!(model.hear(0, &claim, origin), Outcome::Waits);
+        assert_eq!(model.hear(0, &claim, origin), ModelOutcome::Waits);
         assert_eq!(model.records(), &before);
         let rows: [Row; 3] = [
             (None, None, Verdict::Open),
@@ -55,7 +55,7 @@ fn another_run_of_the_living_is_kept_aside() {
             (Some(false), None, Verdict::Dropped),
         ];
         judge(&model, run, &rows);
-        assert_eq!(model.decide(0, run, Verdict::Taken), Outcome::Changed);
+        assert_eq!(model.decide(0, run, Verdict::Taken), ModelOutcome::Changed);
         assert_eq!(her(&model), Some((HER_EPOCH + 1, 0, State::Alive)));
     }
     let mut model = known_as(State::Alive);
@@ -76,7 +76,7 @@ fn another_run_of_the_living_is_kept_aside() {
         run,
         &[(Some(true), Some(false), Verdict::Again), (Some(false), Some(false), Verdict::Dropped)],
     );
-    assert_eq!(model.decide(0, run, Verdict::Again), Outcome::Changed);
+    assert_eq!(model.decide(0, run, Verdict::Again), ModelOutcome::Changed);
     assert_eq!(her(&model), Some((HER_EPOCH + 1, 0, State::Alive)));
 }
 
@@ -85,19 +85,19 @@ fn an_earlier_run_elsewhere_counts_from_members_and_claimants() {
     let run = (HER, HER_EPOCH - 1);
     let claim = at(22, full(HER_EPOCH - 1, 0, State::Alive));
     for origin in [Origin::Gossip, Origin::Transfer] {
-        assert_eq!(known_as(State::Alive).hear(0, &claim, origin), Outcome::Nothing);
+        assert_eq!(known_as(State::Alive).hear(0, &claim, origin), ModelOutcome::Nothing);
     }
     let mut model = known_as(State::Alive);
-    assert_eq!(model.hear(0, &claim, Origin::MemberTransfer), Outcome::Waits);
+    assert_eq!(model.hear(0, &claim, Origin::MemberTransfer), ModelOutcome::Waits);
     judge(
         &model,
         run,
         &[(Some(true), Some(true), Verdict::Taken), (Some(true), Some(false), Verdict::Dropped)],
     );
-    assert_eq!(model.decide(0, run, Verdict::Taken), Outcome::Changed);
+    assert_eq!(model.decide(0, run, Verdict::Taken), ModelOutcome::Changed);
     assert_eq!(her(&model), Some((HER_EPOCH - 1, 0, State::Alive)));
     let mut model = known_as(State::Alive);
-    assert_eq!(model.hear(0, &claim, Origin::FirstHand), Outcome::Waits);
+    assert_eq!(model.hear(0, &claim, Origin::FirstHand), ModelOutcome::Waits);
     judge(
         &model,
         run,
@@ -110,7 +110,7 @@ fn nothing_of_an_earlier_run_stays() {
     let mut model = known_as(State::Alive);
     model.hear(0, &full(HER_EPOCH, 8, State::Suspect), Origin::Gossip);
     let claim = at(22, full(HER_EPOCH + 1, 0, State::Alive));
-    assert_eq!(model.hear(0, &claim, Origin::Decided), Outcome::Changed);
+    assert_eq!(model.hear(0, &claim, Origin::Decided), ModelOutcome::Changed);
     let record = &model.records()[&HER];
     assert_eq!(
         (record.incarnation, record.details.incarnation, record.details.address),
@@ -126,7 +126,7 @@ fn a_run_moves_by_its_own_later_word() {
         let mut model = known_as(State::Alive);
         let before = model.records().clone();
         let claim = at(22, full(HER_EPOCH, 5, State::Alive));
-        assert_eq!(model.hear(0, &claim, origin), Outcome::Waits);
+        assert_eq!(model.hear(0, &claim, origin), ModelOutcome::Waits);
         assert_eq!(model.records(), &before);
         judge(
             &model,
@@ -137,14 +137,17 @@ fn a_run_moves_by_its_own_later_word() {
                 (Some(false), Some(false), Verdict::Dropped),
             ],
         );
-        assert_eq!(model.decide(0, run, Verdict::Taken), Outcome::Changed);
+        assert_eq!(model.decide(0, run, Verdict::Taken), ModelOutcome::Changed);
         assert_eq!(model.records()[&HER].details.address, address(22));
     }
     for state in [State::Dead, State::Left] {
         let mut model = known_as(State::Alive);
         let before = model.records().clone();
         let claim = at(22, full(HER_EPOCH, 5, state));
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Refused(Why::Elsewhere));
+        assert_eq!(
+            model.hear(0, &claim, Origin::Gossip),
+            ModelOutcome::Refused(RefusalReason::Elsewhere)
+        );
         assert_eq!(model.records(), &before);
     }
 }

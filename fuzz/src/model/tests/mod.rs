@@ -13,7 +13,7 @@ mod words;
 
 use std::net::SocketAddr;
 
-use super::{Claim, Config, Details, Model, Nanos, Origin, Outcome, Own, SECOND, State};
+use super::{Claim, Config, Details, Model, ModelOutcome, Nanos, Origin, Own, SECOND, State};
 
 const ME: u64 = 1;
 const MY_EPOCH: u64 = 1_000;
@@ -72,7 +72,7 @@ fn bare(epoch: u64, incarnation: u32, state: State) -> Claim {
 fn introduce(model: &mut Model, incarnation: u32) {
     assert_eq!(
         model.hear(0, &full(HER_EPOCH, incarnation, State::Alive), Origin::Gossip),
-        Outcome::Changed
+        ModelOutcome::Changed
     );
 }
 
@@ -80,7 +80,7 @@ fn introduce(model: &mut Model, incarnation: u32) {
 fn crowd(model: &mut Model, count: u64) {
     for id in 100..100 + count {
         let claim = Claim { id, ..full(HER_EPOCH, 0, State::Alive) };
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Changed);
+        assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Changed);
     }
 }
 

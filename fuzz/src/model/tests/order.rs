@@ -1,7 +1,7 @@
 //! §4.2: the order of claims, and what a claim that is not greater may bring.
 
 use super::*;
-use crate::model::Why;
+use crate::model::RefusalReason;
 
 /// All lives of one run that the tables use, in the order of §4.2.
 fn lives() -> Vec<(u32, State)> {
@@ -19,9 +19,9 @@ fn the_greater_claim_holds() {
             assert_eq!(her(&model), Some((HER_EPOCH, known.0, known.1)));
             let outcome = model.hear(0, &full(HER_EPOCH, claimed.0, claimed.1), Origin::Gossip);
             let (expected, greatest) = if claimed_at > known_at {
-                (Outcome::Changed, claimed)
+                (ModelOutcome::Changed, claimed)
             } else {
-                (Outcome::Nothing, known)
+                (ModelOutcome::Nothing, known)
             };
             assert_eq!(outcome, expected, "{known:?} {claimed:?}");
             assert_eq!(
@@ -41,7 +41,7 @@ fn an_earlier_run_is_no_news() {
         let before = model.records().clone();
         assert_eq!(
             model.hear(0, &full(HER_EPOCH - 1, 7, state), Origin::Gossip),
-            Outcome::Nothing,
+            ModelOutcome::Nothing,
             "{state:?}"
         );
         assert_eq!(model.records(), &before, "{state:?}");
@@ -54,7 +54,7 @@ fn details_are_needed_of_strangers_and_of_later_runs() {
         let of_stranger = Claim { age: Some(1), ..bare(HER_EPOCH, 0, state) };
         assert_eq!(
             model().hear(0, &of_stranger, Origin::Gossip),
-            Outcome::Refused(Why::NoDetails),
+            ModelOutcome::Refused(RefusalReason::NoDetails),
             "{state:?}"
         );
         let mut knows = model();
@@ -62,7 +62,7 @@ fn details_are_needed_of_strangers_and_of_later_runs() {
         let later = bare(HER_EPOCH + 1, 0, state);
         assert_eq!(
             knows.hear(0, &later, Origin::Gossip),
-            Outcome::Refused(Why::NoDetails),
+            ModelOutcome::Refused(RefusalReason::NoDetails),
             "{state:?}"
         );
         assert_eq!(her(&knows), Some((HER_EPOCH, 0, State::Alive)));
@@ -75,22 +75,28 @@ fn a_later_life_without_details_keeps_those_known() {
     introduce(&mut model, 3);
     assert_eq!(
         model.hear(0, &bare(HER_EPOCH, 5, State::Suspect), Origin::Gossip),
-        Outcome::Changed
+        ModelOutcome::Changed
     );
     assert_eq!(model.records()[&HER].details, details(3));
 
     // What it said in 4 is later than what is known, although 4 is over.
-    assert_eq!(model.hear(0, &full(HER_EPOCH, 4, State::Alive), Origin::Gossip), Outcome::Changed);
+    assert_eq!(
+        model.hear(0, &full(HER_EPOCH, 4, State::Alive), Origin::Gossip),
+        ModelOutcome::Changed
+    );
     assert_eq!(her(&model), Some((HER_EPOCH, 5, State::Suspect)));
     assert_eq!(model.records()[&HER].details, details(4));
 
     // What it said in 3 is not.
-    assert_eq!(model.hear(0, &full(HER_EPOCH, 3, State::Left), Origin::Gossip), Outcome::Nothing);
+    assert_eq!(
+        model.hear(0, &full(HER_EPOCH, 3, State::Left), Origin::Gossip),
+        ModelOutcome::Nothing
+    );
     assert_eq!(model.records()[&HER].details, details(4));
 
     // A greater claim with earlier details does not bring those back.
     let left = Claim { details: Some(details(3)), ..bare(HER_EPOCH, 5, State::Left) };
-    assert_eq!(model.hear(0, &left, Origin::Gossip), Outcome::Changed);
+    assert_eq!(model.hear(0, &left, Origin::Gossip), ModelOutcome::Changed);
     assert_eq!(model.records()[&HER].details, details(4));
 }
 
@@ -103,13 +109,13 @@ fn new_accusers_of_the_same_suspicion_are_news() {
     let mut model = model();
     crowd(&mut model, 8);
     introduce(&mut model, 3);
-    let table: [(u32, &[u64], Outcome, &[u64]); 6] = [
-        (3, &[20], Outcome::Changed, &[20]),
-        (3, &[20], Outcome::Nothing, &[20]),
-        (3, &[21, 20], Outcome::Changed, &[20, 21]),
-        (3, &[HER], Outcome::Nothing, &[20, 21]),
-        (2, &[22], Outcome::Nothing, &[20, 21]),
-        (4, &[23], Outcome::Changed, &[23]),
+    let table: [(u32, &[u64], ModelOutcome, &[u64]); 6] = [
+        (3, &[20], ModelOutcome::Changed, &[20]),
+        (3, &[20], ModelOutcome::Nothing, &[20]),
+        (3, &[21, 20], ModelOutcome::Changed, &[20, 21]),
+        (3, &[HER], ModelOutcome::Nothing, &[20, 21]),
+        (2, &[22], ModelOutcome::Nothing, &[20, 21]),
+        (4, &[23], ModelOutcome::Changed, &[23]),
     ];
     for (incarnation, accusers, outcome, expected) in table {
         assert_eq!(
@@ -137,7 +143,7 @@ fn only_as_many_accusers_are_kept_as_count() {
         {
             let claim = Claim { accusers, ..bare(HER_EPOCH, 0, State::Suspect) };
             let outcome = model.hear(0, &claim, Origin::Gossip);
-            assert_eq!(outcome == Outcome::Changed, is_news, "{others}");
+            assert_eq!(outcome == ModelOutcome::Changed, is_news, "{others}");
         }
         let accusers = model.records()[&HER]
             .suspicion

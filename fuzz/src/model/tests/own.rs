@@ -1,7 +1,7 @@
 //! §1.3, §4.2, §4.9.3: claims about the node itself.
 
 use super::*;
-use crate::model::{EPOCH_MAX, Why};
+use crate::model::{EPOCH_MAX, RefusalReason};
 
 const INCARNATION: u32 = 5;
 /// How far a run goes past an epoch (§4.2).
@@ -24,12 +24,12 @@ fn me(epoch: u64, incarnation: u32) -> Model {
 #[test]
 fn what_is_not_less_is_moved_past() {
     let table = [
-        (4, State::Dead, Outcome::Answered, INCARNATION),
-        (4, State::Suspect, Outcome::Answered, INCARNATION),
-        (5, State::Suspect, Outcome::Refuted, 6),
-        (5, State::Dead, Outcome::Refuted, 6),
-        (5, State::Left, Outcome::Refuted, 6),
-        (8, State::Suspect, Outcome::Refuted, 9),
+        (4, State::Dead, ModelOutcome::Answered, INCARNATION),
+        (4, State::Suspect, ModelOutcome::Answered, INCARNATION),
+        (5, State::Suspect, ModelOutcome::Refuted, 6),
+        (5, State::Dead, ModelOutcome::Refuted, 6),
+        (5, State::Left, ModelOutcome::Refuted, 6),
+        (8, State::Suspect, ModelOutcome::Refuted, 9),
     ];
     for (incarnation, state, outcome, expected) in table {
         let mut model = me(MY_EPOCH, INCARNATION);
@@ -37,16 +37,18 @@ fn what_is_not_less_is_moved_past() {
         assert_eq!(model.hear(0, &claim, Origin::Gossip), outcome, "{claim:?}");
         assert_eq!((model.own().epoch, model.own().incarnation), (MY_EPOCH, expected), "{claim:?}");
         // Once moved past it, the same claim is of an earlier life.
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Answered, "{claim:?}");
+        assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Answered, "{claim:?}");
         assert!(model.records().is_empty());
     }
 }
 
 #[test]
 fn ones_own_record_heard_back_is_no_accusation() {
-    for (incarnation, outcome, expected) in
-        [(4, Outcome::Nothing, 5), (5, Outcome::Nothing, 5), (6, Outcome::Refuted, 7)]
-    {
+    for (incarnation, outcome, expected) in [
+        (4, ModelOutcome::Nothing, 5),
+        (5, ModelOutcome::Nothing, 5),
+        (6, ModelOutcome::Refuted, 7),
+    ] {
         let mut model = me(MY_EPOCH, INCARNATION);
         let claim = of_me_at(1, of_me(MY_EPOCH, incarnation, State::Alive));
         assert_eq!(model.hear(0, &claim, Origin::Gossip), outcome);
@@ -59,7 +61,7 @@ fn past_the_end_of_incarnations_is_the_next_epoch() {
     let mut model = me(MY_EPOCH, INCARNATION);
     assert_eq!(
         model.hear(0, &of_me(MY_EPOCH, u32::MAX, State::Suspect), Origin::Gossip),
-        Outcome::MovedOn
+        ModelOutcome::MovedOn
     );
     assert_eq!((model.own().epoch, model.own().incarnation), (MY_EPOCH + STEP, 0));
 }
@@ -70,7 +72,7 @@ fn a_later_epoch_of_oneself_is_moved_past() {
         let claims = [of_me(MY_EPOCH + 7, 3, state), of_me_at(1, of_me(MY_EPOCH + 7, 3, state))];
         for claim in claims.into_iter().filter(|claim| !claim.malformed()) {
             let mut model = me(MY_EPOCH, INCARNATION);
-            assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::MovedOn, "{claim:?}");
+            assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::MovedOn, "{claim:?}");
             assert_eq!(
                 (model.own().epoch, model.own().incarnation),
                 (MY_EPOCH + 7 + STEP, 0),
@@ -83,9 +85,9 @@ fn a_later_epoch_of_oneself_is_moved_past() {
 #[test]
 fn a_rival_elsewhere_is_asked_about_and_not_refuted() {
     for (epoch, alive, dead) in [
-        (MY_EPOCH - 1, Outcome::Nothing, Outcome::Answered),
-        (MY_EPOCH, Outcome::Waits, Outcome::Refuted),
-        (MY_EPOCH + 1, Outcome::Waits, Outcome::MovedOn),
+        (MY_EPOCH - 1, ModelOutcome::Nothing, ModelOutcome::Answered),
+        (MY_EPOCH, ModelOutcome::Waits, ModelOutcome::Refuted),
+        (MY_EPOCH + 1, ModelOutcome::Waits, ModelOutcome::MovedOn),
     ] {
         let mut model = me(MY_EPOCH, INCARNATION);
         let before = model.own().clone();
@@ -103,7 +105,10 @@ fn the_end_of_all_epochs_is_left_standing() {
     for (epoch, incarnation) in [(MY_EPOCH, 0), (EPOCH_MAX, INCARNATION)] {
         let mut model = me(epoch, incarnation);
         let claim = of_me(EPOCH_MAX, u32::MAX, State::Suspect);
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Refused(Why::EndOfEpochs));
+        assert_eq!(
+            model.hear(0, &claim, Origin::Gossip),
+            ModelOutcome::Refused(RefusalReason::EndOfEpochs)
+        );
         assert_eq!((model.own().epoch, model.own().incarnation), (epoch, incarnation));
     }
 }
@@ -118,7 +123,7 @@ fn who_has_left_refutes_nothing() {
         of_me(MY_EPOCH + 1, 0, State::Suspect),
         of_me(1, 0, State::Dead),
     ] {
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Nothing);
+        assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Nothing);
     }
     assert!(!model.set_metadata(Vec::new()));
     assert_eq!(model.own(), &before);
@@ -142,8 +147,8 @@ fn a_change_of_metadata_is_an_incarnation() {
 fn an_eviction_ends_this_run_and_no_other() {
     let mut model = me(MY_EPOCH, INCARNATION);
     let earlier = of_me(MY_EPOCH - 1, u32::MAX, State::Dead);
-    assert_eq!(model.hear(0, &earlier, Origin::Gossip), Outcome::Answered);
+    assert_eq!(model.hear(0, &earlier, Origin::Gossip), ModelOutcome::Answered);
     let eviction = of_me(MY_EPOCH, u32::MAX, State::Dead);
-    assert_eq!(model.hear(0, &eviction, Origin::Gossip), Outcome::Nothing);
+    assert_eq!(model.hear(0, &eviction, Origin::Gossip), ModelOutcome::Nothing);
     assert_eq!(model.own().state, State::Left);
 }

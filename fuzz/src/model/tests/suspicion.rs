@@ -39,7 +39,7 @@ fn the_length_follows_the_formula() {
         crowd(&mut model, others);
         introduce(&mut model, 3);
         let accusers: Vec<u64> = (100..100 + accusers).collect();
-        assert_eq!(model.hear(0, &accused_by(3, &accusers), Origin::Gossip), Outcome::Changed);
+        assert_eq!(model.hear(0, &accused_by(3, &accusers), Origin::Gossip), ModelOutcome::Changed);
         assert_deadline(&model, expected);
     }
 }
@@ -49,13 +49,13 @@ fn confirmations_shorten_and_count_from_the_beginning() {
     let mut model = ten();
     model.hear(0, &accused_by(3, &[100]), Origin::Gossip);
     assert_deadline(&model, 24.0);
-    assert_eq!(model.accuse(seconds(3.0), (HER, HER_EPOCH, 3), &[]), Outcome::Changed);
+    assert_eq!(model.accuse(seconds(3.0), (HER, HER_EPOCH, 3), &[]), ModelOutcome::Changed);
     assert_deadline(&model, 14.0);
     // D6: saying it again confirms nothing.
-    assert_eq!(model.accuse(seconds(4.0), (HER, HER_EPOCH, 3), &[]), Outcome::Nothing);
+    assert_eq!(model.accuse(seconds(4.0), (HER, HER_EPOCH, 3), &[]), ModelOutcome::Nothing);
     assert_eq!(
         model.hear(seconds(4.0), &accused_by(3, &[100, ME]), Origin::Gossip),
-        Outcome::Nothing
+        ModelOutcome::Nothing
     );
     assert_deadline(&model, 14.0);
 }
@@ -71,7 +71,7 @@ fn it_ends_in_death_or_with_a_later_life() {
     let mut refuted = model.clone();
     assert_eq!(
         refuted.hear(seconds(23.99), &full(HER_EPOCH, 4, State::Alive), Origin::Gossip),
-        Outcome::Changed
+        ModelOutcome::Changed
     );
     refuted.pass(seconds(60.0), 0);
     assert_eq!(her(&refuted), Some((HER_EPOCH, 4, State::Alive)));
@@ -97,17 +97,17 @@ fn it_ends_in_death_or_with_a_later_life() {
 #[test]
 fn a_verdict_is_about_the_life_that_was_probed() {
     let table = [
-        (HER_EPOCH, 3, Outcome::Changed),
-        (HER_EPOCH, 2, Outcome::Nothing),
-        (HER_EPOCH - 1, 3, Outcome::Nothing),
+        (HER_EPOCH, 3, ModelOutcome::Changed),
+        (HER_EPOCH, 2, ModelOutcome::Nothing),
+        (HER_EPOCH - 1, 3, ModelOutcome::Nothing),
     ];
     for (epoch, incarnation, outcome) in table {
         assert_eq!(ten().accuse(0, (HER, epoch, incarnation), &[]), outcome);
     }
-    assert_eq!(ten().accuse(0, (77, HER_EPOCH, 0), &[]), Outcome::Nothing);
+    assert_eq!(ten().accuse(0, (77, HER_EPOCH, 0), &[]), ModelOutcome::Nothing);
     let mut left = ten();
     left.hear(0, &bare(HER_EPOCH, 3, State::Left), Origin::Gossip);
-    assert_eq!(left.accuse(0, (HER, HER_EPOCH, 3), &[]), Outcome::Nothing);
+    assert_eq!(left.accuse(0, (HER, HER_EPOCH, 3), &[]), ModelOutcome::Nothing);
 }
 
 /// n is the live members when it begins, herself among them: of three, one can confirm.
@@ -139,7 +139,7 @@ fn the_number_of_members_is_taken_once() {
     crowd(&mut stranger, 1);
     assert_eq!(
         stranger.hear(0, &full(HER_EPOCH, 3, State::Suspect), Origin::Gossip),
-        Outcome::Changed
+        ModelOutcome::Changed
     );
     assert_deadline(&stranger, 24.0);
 }
@@ -152,7 +152,7 @@ fn witnesses_of_a_failed_probe_accuse_too() {
     for (witnesses, expected) in table {
         let mut model = ten();
         let outcome = model.accuse(0, (HER, HER_EPOCH, 3), witnesses);
-        assert_eq!(outcome, Outcome::Changed);
+        assert_eq!(outcome, ModelOutcome::Changed);
         assert_deadline(&model, expected);
     }
 }
@@ -165,12 +165,12 @@ fn a_told_death_of_the_alive_is_doubted() {
         [(dead(3), (HER_EPOCH, 3)), (dead(6), (HER_EPOCH, 6)), (later_run, (HER_EPOCH + 1, 0))]
     {
         let mut model = ten();
-        assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Changed);
+        assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Changed);
         assert_eq!(her(&model), Some((life.0, life.1, State::Suspect)));
         assert!(model.records()[&HER].suspicion.as_ref().is_some_and(|it| it.accusers.is_empty()));
         assert_deadline(&model, 4.0);
         // D11: a repetition does not end it.
-        assert_eq!(model.hear(seconds(3.9), &claim, Origin::Gossip), Outcome::Nothing);
+        assert_eq!(model.hear(seconds(3.9), &claim, Origin::Gossip), ModelOutcome::Nothing);
         assert_eq!(her(&model), Some((life.0, life.1, State::Suspect)));
         // Nor do accusers make it longer.
         model.hear(
@@ -187,7 +187,7 @@ fn a_told_death_of_the_alive_is_doubted() {
 #[test]
 fn a_suspicion_without_accusers_begins_the_same_at_whoever_hears_it() {
     let mut model = ten();
-    assert_eq!(model.hear(0, &accused_by(3, &[]), Origin::Gossip), Outcome::Changed);
+    assert_eq!(model.hear(0, &accused_by(3, &[]), Origin::Gossip), ModelOutcome::Changed);
     assert_deadline(&model, 4.0);
 }
 
@@ -195,10 +195,10 @@ fn a_suspicion_without_accusers_begins_the_same_at_whoever_hears_it() {
 fn a_told_death_ends_a_ripe_suspicion_and_shortens_a_young_one() {
     // (when the claim comes, outcome, state)
     let table = [
-        (1.0, Outcome::Shortened, State::Suspect),
-        (3.9, Outcome::Shortened, State::Suspect),
-        (4.1, Outcome::Changed, State::Dead),
-        (20.0, Outcome::Changed, State::Dead),
+        (1.0, ModelOutcome::Shortened, State::Suspect),
+        (3.9, ModelOutcome::Shortened, State::Suspect),
+        (4.1, ModelOutcome::Changed, State::Dead),
+        (20.0, ModelOutcome::Changed, State::Dead),
     ];
     for (at, outcome, state) in table {
         let mut model = ten();
@@ -214,7 +214,7 @@ fn a_told_death_ends_a_ripe_suspicion_and_shortens_a_young_one() {
     // Of another life it is a doubt of that life.
     let mut model = ten();
     model.hear(0, &accused_by(3, &[100]), Origin::Gossip);
-    assert_eq!(model.hear(seconds(20.0), &dead(4), Origin::Gossip), Outcome::Changed);
+    assert_eq!(model.hear(seconds(20.0), &dead(4), Origin::Gossip), ModelOutcome::Changed);
     assert_eq!(her(&model), Some((HER_EPOCH, 4, State::Suspect)));
     assert_deadline(&model, 24.0);
 }
@@ -224,7 +224,7 @@ fn undoubted_deaths_count_at_once_but_in_a_transfer() {
     for (origin, state) in [(Origin::Gossip, State::Dead), (Origin::Transfer, State::Suspect)] {
         let mut model = model_with(Config { told_deaths_doubted: false, ..config() });
         introduce(&mut model, 3);
-        assert_eq!(model.hear(0, &dead(3), origin), Outcome::Changed);
+        assert_eq!(model.hear(0, &dead(3), origin), ModelOutcome::Changed);
         assert_eq!(her(&model), Some((HER_EPOCH, 3, state)));
     }
 }
@@ -269,7 +269,7 @@ fn whether_a_told_death_ends_it_is_open_around_the_minimum_and_sleep_does_not_co
         assert_eq!(model.open().get(&HER).is_some(), is_open, "{slept} {at}");
         assert_eq!(
             outcome,
-            if is_ripe { Outcome::Changed } else { Outcome::Shortened },
+            if is_ripe { ModelOutcome::Changed } else { ModelOutcome::Shortened },
             "{slept} {at}"
         );
         assert_eq!(
@@ -292,10 +292,13 @@ fn whether_a_told_death_ends_it_is_open_around_the_minimum_and_sleep_does_not_co
 fn a_doubt_that_has_run_out_may_end_by_its_repetition() {
     let mut model = ten();
     model.hear(0, &dead(3), Origin::Gossip);
-    assert_eq!(model.hear(seconds(4.0), &dead(3), Origin::Gossip), Outcome::Nothing);
+    assert_eq!(model.hear(seconds(4.0), &dead(3), Origin::Gossip), ModelOutcome::Nothing);
     assert_eq!(model.open().get(&HER), Some(&Choice::Dies));
     // What is not settled did not happen.
-    assert_eq!(model.hear(seconds(4.0), &accused_by(2, &[100]), Origin::Gossip), Outcome::Nothing);
+    assert_eq!(
+        model.hear(seconds(4.0), &accused_by(2, &[100]), Origin::Gossip),
+        ModelOutcome::Nothing
+    );
     assert!(model.open().is_empty());
     assert_eq!(her(&model), Some((HER_EPOCH, 3, State::Suspect)));
 }

@@ -2,7 +2,7 @@
 //! forgotten.
 
 use super::*;
-use crate::model::{Choice, Why};
+use crate::model::{Choice, RefusalReason};
 
 const LIFETIME: Nanos = 100 * SECOND;
 
@@ -17,17 +17,17 @@ fn dead(id: u64, age: u64) -> Claim {
 #[test]
 fn a_strangers_tombstone_is_taken_with_an_age_within_the_lifetime() {
     let table = [
-        (Some(0), Outcome::Changed),
-        (Some(99), Outcome::Changed),
-        (Some(100), Outcome::Refused(Why::TooOld)),
-        (None, Outcome::Refused(Why::NoAge)),
+        (Some(0), ModelOutcome::Changed),
+        (Some(99), ModelOutcome::Changed),
+        (Some(100), ModelOutcome::Refused(RefusalReason::TooOld)),
+        (None, ModelOutcome::Refused(RefusalReason::NoAge)),
     ];
     for state in [State::Dead, State::Left] {
         for (age, outcome) in table {
             let mut model = model_with(short());
             let claim = Claim { age, ..full(HER_EPOCH, 0, state) };
             assert_eq!(model.hear(0, &claim, Origin::Gossip), outcome, "{age:?}");
-            assert_eq!(her(&model).is_some(), outcome == Outcome::Changed, "{age:?}");
+            assert_eq!(her(&model).is_some(), outcome == ModelOutcome::Changed, "{age:?}");
             assert_eq!(model.live(), 1);
         }
     }
@@ -51,7 +51,7 @@ fn an_age_travels() {
 fn a_repetition_does_not_change_the_age() {
     let mut model = model_with(short());
     model.hear(0, &dead(HER, 60), Origin::Gossip);
-    assert_eq!(model.hear(30 * SECOND, &dead(HER, 0), Origin::Gossip), Outcome::Nothing);
+    assert_eq!(model.hear(30 * SECOND, &dead(HER, 0), Origin::Gossip), ModelOutcome::Nothing);
     model.pass(40 * SECOND, 0);
     assert_eq!(her(&model), None);
 }
@@ -63,12 +63,12 @@ fn old_news_does_not_revive_and_a_refutation_does() {
         model.hear(0, &Claim { age: Some(1), ..full(HER_EPOCH, 3, state) }, Origin::Gossip);
         for incarnation in 0..=3 {
             let alive = full(HER_EPOCH, incarnation, State::Alive);
-            assert_eq!(model.hear(0, &alive, Origin::Gossip), Outcome::Nothing);
+            assert_eq!(model.hear(0, &alive, Origin::Gossip), ModelOutcome::Nothing);
             assert_eq!(her(&model), Some((HER_EPOCH, 3, state)));
         }
         assert_eq!(
             model.hear(0, &full(HER_EPOCH, 4, State::Alive), Origin::Gossip),
-            Outcome::Changed
+            ModelOutcome::Changed
         );
         assert_eq!(her(&model), Some((HER_EPOCH, 4, State::Alive)));
         model.pass(2 * LIFETIME, 0);
@@ -80,7 +80,10 @@ fn old_news_does_not_revive_and_a_refutation_does() {
 fn a_tombstone_takes_a_higher_incarnation_undoubted() {
     let mut model = model_with(short());
     model.hear(0, &Claim { age: Some(1), ..full(HER_EPOCH, 3, State::Left) }, Origin::Gossip);
-    assert_eq!(model.hear(0, &bare(HER_EPOCH, 4, State::Dead), Origin::Gossip), Outcome::Changed);
+    assert_eq!(
+        model.hear(0, &bare(HER_EPOCH, 4, State::Dead), Origin::Gossip),
+        ModelOutcome::Changed
+    );
     assert_eq!(her(&model), Some((HER_EPOCH, 4, State::Dead)));
 }
 
@@ -162,19 +165,24 @@ fn after_a_forgotten_tombstone_strangers_need_a_sign_of_life() {
     assert_eq!(forgot.watermark(), Some(HER_EPOCH));
 
     let first_hand = full(HER_EPOCH, 0, State::Alive);
-    let suspect = Outcome::Refused(Why::Forgotten);
+    let suspect = ModelOutcome::Refused(RefusalReason::Forgotten);
     let table = [
-        ("told, no later", full(HER_EPOCH, 0, State::Alive), Origin::Gossip, Outcome::Waits),
+        ("told, no later", full(HER_EPOCH, 0, State::Alive), Origin::Gossip, ModelOutcome::Waits),
         ("told, suspect", full(HER_EPOCH, 0, State::Suspect), Origin::Gossip, suspect),
-        ("in a transfer", full(HER_EPOCH - 1, 0, State::Alive), Origin::Transfer, Outcome::Waits),
-        ("later", full(HER_EPOCH + 1, 0, State::Alive), Origin::Gossip, Outcome::Changed),
-        ("asking for the table", first_hand.clone(), Origin::FirstHand, Outcome::Changed),
-        ("a tombstone", dead(HER, 1), Origin::Gossip, Outcome::Changed),
+        (
+            "in a transfer",
+            full(HER_EPOCH - 1, 0, State::Alive),
+            Origin::Transfer,
+            ModelOutcome::Waits,
+        ),
+        ("later", full(HER_EPOCH + 1, 0, State::Alive), Origin::Gossip, ModelOutcome::Changed),
+        ("asking for the table", first_hand.clone(), Origin::FirstHand, ModelOutcome::Changed),
+        ("a tombstone", dead(HER, 1), Origin::Gossip, ModelOutcome::Changed),
     ];
     for (name, claim, origin, outcome) in table {
         let mut model = forgot.clone();
         assert_eq!(model.hear(0, &claim, origin), outcome, "{name}");
-        assert_eq!(her(&model).is_some(), outcome == Outcome::Changed, "{name}");
+        assert_eq!(her(&model).is_some(), outcome == ModelOutcome::Changed, "{name}");
     }
 
     // The first of what was heard of a run is taken when the member has answered, and nothing if it

@@ -1,7 +1,7 @@
 //! §1.2, §2.5: which claims are claims. §4.12: the preset.
 
 use super::*;
-use crate::model::{EPOCH_MAX, Why, metadata};
+use crate::model::{EPOCH_MAX, RefusalReason, metadata};
 
 #[test]
 fn a_malformed_claim_is_none() {
@@ -54,7 +54,7 @@ fn a_malformed_claim_is_none() {
     for (name, claim, expected) in table {
         assert_eq!(claim.malformed(), expected, "{name}");
         let outcome = model().hear(0, &claim, Origin::Gossip);
-        assert_eq!(outcome == Outcome::Malformed, expected, "{name}: {outcome:?}");
+        assert_eq!(outcome == ModelOutcome::Malformed, expected, "{name}: {outcome:?}");
     }
 }
 
@@ -77,7 +77,11 @@ fn metadata_is_rising_pairs_of_text() {
         assert_eq!(metadata::pairs(&bytes).is_some(), is_metadata, "{name}");
         let mut claim = full(HER_EPOCH, 0, State::Alive);
         claim.details.as_mut().expect("full").metadata = bytes;
-        let expected = if is_metadata { Outcome::Changed } else { Outcome::Refused(Why::Metadata) };
+        let expected = if is_metadata {
+            ModelOutcome::Changed
+        } else {
+            ModelOutcome::Refused(RefusalReason::Metadata)
+        };
         assert_eq!(model().hear(0, &claim, Origin::Gossip), expected, "{name}");
     }
     assert_eq!(

@@ -11,7 +11,7 @@ use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Fault, Return};
 use crate::mutant::Defect;
 use crate::node::tasks::lock;
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 use crate::world::told_as;
 
 /// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
@@ -72,7 +72,7 @@ impl Cluster {
             });
             self.engine.with(|state| {
                 state.tell_clock(host);
-                state.trace.tell(state.now, host, || Told::Start { epoch });
+                state.trace.tell(state.now, host, || RecordKind::Start { epoch });
             });
             self.deaths.is(host, Truth::Up);
             (self.setup.boot)(&node, host).map_err(|error| Violation {
@@ -95,7 +95,7 @@ impl Cluster {
             if self.engine.with(|state| state.machine(host).process) == run {
                 self.deaths.is(host, Truth::Left);
                 self.engine.with(|state| {
-                    state.trace.tell(state.now, host, || Told::Stop { why: "left".into() });
+                    state.trace.tell(state.now, host, || RecordKind::Stop { why: "left".into() });
                 });
                 self.has_new_nodes = true;
                 self.sites[host as usize].process = None;
@@ -109,7 +109,9 @@ impl Cluster {
             if self.engine.with(|state| state.machine(host).process) == run {
                 self.deaths.is(host, Truth::Down(self.engine.now()));
                 self.engine.with(|state| {
-                    state.trace.tell(state.now, host, || Told::Stop { why: "shut down".into() });
+                    state
+                        .trace
+                        .tell(state.now, host, || RecordKind::Stop { why: "shut down".into() });
                 });
                 self.has_new_nodes = true;
                 self.sites[host as usize].process = None;

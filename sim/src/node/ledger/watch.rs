@@ -18,7 +18,7 @@ const DRAIN_TIMEOUT: u64 = 30_000_000_000;
 type Moment = u64;
 
 /// Since when a node has held this epoch of another one, or no run of it.
-type Held = (Moment, Option<u64>);
+type HeldSince = (Moment, Option<u64>);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub(super) struct Watched {
     unpolled: BTreeSet<u64>,
     /// The epochs that a node's membership has held of another one, and since when; none while it
     /// held no run.
-    held: BTreeMap<(u32, u32), Vec<Held>>,
+    held: BTreeMap<(u32, u32), Vec<HeldSince>>,
     /// The epochs that the present process of a node has had.
     own: BTreeMap<u32, BTreeSet<u64>>,
     /// The moment at which each call that is open was begun.

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use super::{Conn, Packet, Phase};
-use crate::node::state::{State, What};
+use crate::node::state::{HostEvent, State};
 use crate::node::udp::LOOPBACK;
-use crate::trace::record::What as Told;
+use crate::trace::record::RecordKind;
 
 /// Connections that wait to be accepted at most (Linux's `SOMAXCONN` was as many for long).
 const BACKLOG_MAX: usize = 128;
@@ -46,7 +46,7 @@ impl State {
         pipe_of.last_at = at;
         pipe_of.under_way.push_back((at, packet));
         if !std::mem::replace(&mut pipe_of.is_scheduled, true) {
-            self.queue.push(at, What::Arrive { conn: id, pipe });
+            self.queue.push(at, HostEvent::Arrive { conn: id, pipe });
         }
     }
 
@@ -71,7 +71,7 @@ impl State {
                     return;
                 }
                 let again = self.now + if is_open { OPEN_AGAIN } else { SEND_AGAIN };
-                self.queue.push(again, What::Arrive { conn: id, pipe });
+                self.queue.push(again, HostEvent::Arrive { conn: id, pipe });
                 return;
             }
             let packet =
@@ -84,7 +84,7 @@ impl State {
             return;
         };
         match pipe_of.under_way.front() {
-            Some(&(at, _)) => self.queue.push(at, What::Arrive { conn: id, pipe }),
+            Some(&(at, _)) => self.queue.push(at, HostEvent::Arrive { conn: id, pipe }),
             None => pipe_of.is_scheduled = false,
         }
     }
@@ -117,7 +117,7 @@ impl State {
             }
             Packet::Data(number, bytes) => {
                 let peer = conn.ends[1 - end].host;
-                self.trace.tell(self.now, host, || Told::Arrive { peer, id: number });
+                self.trace.tell(self.now, host, || RecordKind::Arrive { peer, id: number });
                 conn.pipes[1 - end].unread.extend(bytes);
                 let waker = conn.ends[end].reader.take();
                 self.wake(waker);

@@ -2,12 +2,12 @@
 
 use core::cmp::Ordering::{self, Equal, Greater, Less};
 
-use super::{Answer, Answers, Case, Decision, Held, Voice, decide};
+use super::{Answer, Answers, Case, Decision, IdHolder, Voice, decide};
 
 extern crate std;
 use std::vec::Vec;
 
-const HELD: [Held; 3] = [Held::Nobody, Held::Gone, Held::Live];
+const HELD: [IdHolder; 3] = [IdHolder::Nobody, IdHolder::Gone, IdHolder::Live];
 const ORDERS: [Ordering; 3] = [Less, Equal, Greater];
 const VOICES: [Voice; 3] = [Voice::Claimant, Voice::Member, Voice::Anybody];
 const ANSWERS: [Answer; 4] = [Answer::Open, Answer::Alive, Answer::Silent, Answer::Refused];
@@ -52,18 +52,19 @@ fn is_missing(answer: Answer) -> bool {
 
 /// A live claim of `order` at another address than that of the live run.
 fn rivals(case: Case, order: Ordering) -> bool {
-    case.held == Held::Live && case.order == order && !case.is_same_address && case.is_live
+    case.held == IdHolder::Live && case.order == order && !case.is_same_address && case.is_live
 }
 
 #[test]
 fn an_id_without_a_live_run_is_free() {
-    row("nobody", |case, _| case.held == Held::Nobody, Decision::Merge);
+    row("nobody", |case, _| case.held == IdHolder::Nobody, Decision::Merge);
     let is_there = |case: Case, said: Answers| !(case.is_live && is_missing(said.claimed));
-    let another =
-        |case: Case, said| case.held == Held::Gone && case.order != Equal && is_there(case, said);
+    let another = |case: Case, said| {
+        case.held == IdHolder::Gone && case.order != Equal && is_there(case, said)
+    };
     row("dead or left", another, Decision::Merge);
     let clone = |case: Case, said| {
-        let is_clone = case.held == Held::Gone && case.order == Equal && !case.is_later_word;
+        let is_clone = case.held == IdHolder::Gone && case.order == Equal && !case.is_later_word;
         is_clone && is_there(case, said)
     };
     row("nothing new of a dead run", clone, Decision::Merge);
@@ -72,13 +73,16 @@ fn an_id_without_a_live_run_is_free() {
 #[test]
 fn a_restart_at_one_address_takes_one_answer() {
     let fits = |case: Case| {
-        case.held == Held::Live && case.order == Greater && case.is_same_address && case.is_live
+        case.held == IdHolder::Live && case.order == Greater && case.is_same_address && case.is_live
     };
     row("asked", |case, said| fits(case) && said.claimed == Answer::Open, Decision::Ask);
     row("answers", |case, said| fits(case) && said.claimed == Answer::Alive, Decision::Take);
     row("does not", |case, said| fits(case) && is_missing(said.claimed), Decision::Refuse);
     let gone = |case: Case, _| {
-        case.held == Held::Live && case.order == Greater && case.is_same_address && !case.is_live
+        case.held == IdHolder::Live
+            && case.order == Greater
+            && case.is_same_address
+            && !case.is_live
     };
     row("and is gone again", gone, Decision::Merge);
     let earlier = |case: Case, said: Answers| {
@@ -101,7 +105,7 @@ fn a_later_run_elsewhere_needs_the_held_run_to_be_gone() {
 #[test]
 fn a_claimant_that_does_not_answer_changes_nothing() {
     let fits = |case: Case, said: Answers| {
-        case.held != Held::Nobody && case.is_live && is_missing(said.claimed)
+        case.held != IdHolder::Nobody && case.is_live && is_missing(said.claimed)
     };
     row("silent claimant", fits, Decision::Refuse);
 }
@@ -109,7 +113,7 @@ fn a_claimant_that_does_not_answer_changes_nothing() {
 #[test]
 fn a_later_run_that_is_gone_again_is_believed_if_the_held_one_is() {
     let fits = |case: Case, said: Answers, held| {
-        case.held == Held::Live
+        case.held == IdHolder::Live
             && case.order == Greater
             && !case.is_same_address
             && !case.is_live
@@ -152,7 +156,7 @@ fn a_claimant_with_an_earlier_clock_is_told_what_it_has_to_pass() {
 #[test]
 fn a_run_moves_by_its_own_later_word_alone() {
     let fits = |case: Case| {
-        case.held != Held::Nobody
+        case.held != IdHolder::Nobody
             && case.order == Equal
             && !case.is_same_address
             && case.is_live
@@ -164,7 +168,7 @@ fn a_run_moves_by_its_own_later_word_alone() {
     let cloned = |case, said: Answers| fits(case) && answered(said) && said.held == Answer::Alive;
     row("cloned", cloned, Decision::Conflict);
     let stale = |case: Case, said: Answers| {
-        case.held == Held::Live
+        case.held == IdHolder::Live
             && said.claimed == Answer::Open
             && case.order == Equal
             && !case.is_same_address
@@ -180,7 +184,7 @@ fn a_run_moves_by_its_own_later_word_alone() {
 fn a_run_that_answers_is_never_displaced_by_a_later_one_elsewhere() {
     for (case, said) in all() {
         let is_later = case.order == Greater && !case.is_same_address;
-        if case.held == Held::Live && is_later && said.held == Answer::Alive {
+        if case.held == IdHolder::Live && is_later && said.held == Answer::Alive {
             let decision = decide(case, said);
             assert!(
                 matches!(
