@@ -1,6 +1,6 @@
 //! One node as a process: `cargo run --release --example agent -- --id 1 --listen 127.0.0.1:8001`.
 //!
-//! What it prints and what it can be asked is told in `src/agent.rs`.
+//! What it prints and what it can be asked is described in `src/agent.rs`.
 
 use std::process::ExitCode;
 

@@ -199,7 +199,7 @@ impl Stream {
         while let Some(event) = self.machine.poll_event() {
             if let rpc::Event::Request { id, .. } = event {
                 let unknown = Status::new(Code::UnknownService, "no service here");
-                // The caller may have given up: then there is nobody to tell.
+                // The caller may have given up: then there is nobody to notify.
                 _ = self.machine.respond(now, id, Err(unknown));
             } else if let (rpc::Event::Gossip(payload), Some(peer)) = (event, self.machine.peer()) {
                 membership.handle_stream(now, peer.into(), &payload);

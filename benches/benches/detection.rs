@@ -1,6 +1,6 @@
 //! `cargo bench -p chinwag-benches --features peers --bench detection [-- --quick] [--json FILE]`:
 //! how soon clusters of chinwag and of other projects know that a member is gone, and whom they
-//! take for dead on a bad network. All of it is virtual time, so a busy machine changes nothing but
+//! take for dead on a bad network. All of it is virtual time, so a busy host changes nothing but
 //! how long the bench takes.
 
 use chinwag_benches::args::Common;
@@ -106,8 +106,9 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
             percentile is the longest. An end that somebody does not know of after \
             {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
     );
-    let vanished =
-        format!("{CLUSTERS}A member's host is gone, and nothing but its silence tells. {counted}");
+    let vanished = format!(
+        "{CLUSTERS}A member's host is gone, and nothing but its silence reveals that. {counted}"
+    );
     let killed = format!(
         "{CLUSTERS}A member's process is killed, and its host goes on: the kernel closes the \
             process's connections and refuses new ones. chinwag goes by that; the others go by \

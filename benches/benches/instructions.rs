@@ -1,6 +1,6 @@
 //! `cargo bench -p chinwag-benches [--features peers] --bench instructions [-- --json FILE]`: how
 //! many instructions single cases take, counted by valgrind's callgrind: the figures that are the
-//! same on a busy machine, and from one run to the next.
+//! same on a busy host, and from one run to the next.
 //!
 //! It runs itself under valgrind twice for each case, with a small count of iterations and a larger
 //! one, and divides the difference: what starts a process and prepares a case drops out. (gungraun
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
 }
 
 const COMPARED: &str = "What a machine that knows 1,000 members executes, counted by callgrind: \
-    the same on every run, whatever else the machine does. The cases are those of the tables of \
+    the same on every run, whatever else the host does. The cases are those of the tables of \
     nanoseconds above.";
 
 const CORE: &str = "Counted by callgrind. A frame is counted without its socket, a call with both \
@@ -113,7 +113,7 @@ fn total(case: usize, count: u64) -> u64 {
         .arg(program)
         .args(["--case", &case.to_string(), &count.to_string()])
         .output()
-        .expect("valgrind has just told its version");
+        .expect("valgrind has just printed its version");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
     let counted = fs::read_to_string(&out).expect("callgrind has written it");

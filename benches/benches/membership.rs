@@ -149,7 +149,7 @@ struct Kind {
     role: Role,
     /// More would take minutes.
     nodes_max: u32,
-    /// Seconds after which its news has been told, and as many in which its idle bytes are
+    /// Seconds after which its news has been gossiped, and as many in which its idle bytes are
     /// counted.
     settles_for: u64,
     start: fn(u32) -> Box<dyn Virtual>,
@@ -205,7 +205,7 @@ const CLUSTERS: &str = "Clusters of each project's machines with its settings fo
     on one thread, in virtual time, with latencies of 250 to 500 us and no faults; the queue's own \
     work is included. chitchat gossips once a second; its machine cannot be had without its tasks, \
     which run on a tokio runtime whose time is virtual, over its own transport without sockets; \
-    its newer format, which it does not use unless it is told to, compresses digests. ";
+    its newer format, which it does not use unless it is configured to, compresses digests. ";
 
 fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
     let table = |id: &str, title: &str, unit: &str, about: &str| {
@@ -229,12 +229,12 @@ fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
         cpu: table("join-cpu", "A join: CPU", "ms a node", joins),
     };
     let (settled, mut cpu, mut bytes, mut datagrams) = (
-        "All see all and all news has been told.",
+        "All see all and all news has been gossiped.",
         table(
             "idle-cpu",
             "An idle second: CPU",
             "ns a node-second",
-            "All see all and all news has been told.",
+            "All see all and all news has been gossiped.",
         ),
         table("idle-bytes", "An idle second: bytes", "bytes sent by each node a second", ""),
         table(

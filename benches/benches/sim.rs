@@ -1,10 +1,10 @@
 //! `cargo bench -p chinwag-benches --features peers --bench sim [-- --quick]`: how fast virtual
 //! clusters run in steady state, chinwag without oracles, chinwag with them, and foca on a bare
-//! event queue, in rounds that take turns, so that a busy machine hurts all alike.
+//! event queue, in rounds that take turns, so that a busy host hurts all alike.
 //!
 //! `-- --json FILE` writes the figures down, `-- --test` only shows whether it runs.
 //!
-//! `-- join [NODES]` instead lets so many nodes (10,000) join one cluster, and tells, once a
+//! `-- join [NODES]` instead lets so many nodes (10,000) join one cluster, and prints, once a
 //! virtual second and at the end, how many pairs do not see each other yet, how long it took, and
 //! the memory.
 //!
@@ -213,7 +213,8 @@ fn join(nodes: usize) {
     );
 }
 
-/// The memory that this process uses (`VmRSS:`), or has used at most (`VmHWM:`), as Linux tells it.
+/// The memory that this process uses (`VmRSS:`), or has used at most (`VmHWM:`), as Linux reports
+/// it.
 fn memory(which: &str) -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(which));

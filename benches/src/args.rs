@@ -1,4 +1,4 @@
-//! [`Common`]: what every bench can be told on its command line.
+//! [`Common`]: the command-line options of every bench.
 
 use std::path::PathBuf;
 

@@ -45,7 +45,7 @@ const START_EVERY: u64 = SECOND / 1_000;
 pub trait Machine: Sized {
     /// What travels between nodes.
     type Parcel;
-    /// A timer that says what it is for; a machine that tells its next deadline has none.
+    /// A timer that says what it is for; a machine that reports its next deadline has none.
     type Alarm;
 
     /// A node of a cluster that will have `nodes`, which is to join through `seeds`.

@@ -12,7 +12,7 @@
 //!   --bench store         writes to three replicas, beside datacake's      `store`
 //!   --bench instructions  instructions of single cases, by callgrind
 //!
-//!   args                  what every bench can be told
+//!   args                  the options of every bench
 //!   machines              chinwag's machines, to which everybody else is played
 //!   turns                 contenders measured in rounds that take turns
 //!   table                 what every bench writes with `--json FILE`

@@ -1,4 +1,4 @@
-//! One membership machine of each make, which knows so many members and is told the same things by
+//! One membership machine of each make, which knows so many members and is given the same things by
 //! one of them.
 //!
 //! Everybody else is played: the datagrams are those that the make's own kind would send, in its
@@ -22,7 +22,7 @@ pub trait Machine {
     /// incarnation.
     fn updates(&self, first: u64, incarnation: u32) -> Vec<u8>;
 
-    /// A datagram comes which is not answered, and what the machine has to tell is taken out.
+    /// A datagram comes which is not answered, and the machine's events are taken out.
     fn hear(&mut self, datagram: &[u8]);
 
     /// A datagram with a ping alone.
@@ -76,11 +76,11 @@ impl Make {
         if self == Self::Chinwag { Role::Main } else { Role::Peer }
     }
 
-    /// One that knows so many members and has told what it had to tell of them.
+    /// One that knows so many members and has finished gossiping about them.
     pub fn start(self, members: u64) -> Box<dyn Machine> {
         let mut machine = self.know(members);
         let ping = machine.ping();
-        // News of oneself rides on the answers, until it has been told often enough.
+        // News of oneself rides on the answers, until it has been gossiped often enough.
         for _ in 0..200 {
             assert!(machine.answer(&ping) > 0, "{}: a ping is answered", self.name());
         }

@@ -11,7 +11,7 @@
 //!
 //! Clients and servers share the process and the runtime's threads, two but where a contender says
 //! otherwise: what is compared is the work of a call on both sides, in the same minute on the same
-//! machine.
+//! host.
 
 mod aims;
 mod contender;

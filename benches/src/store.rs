@@ -127,7 +127,7 @@ async fn measure(plan: &Plan) -> Result<Vec<Cells>, Fault> {
     let mut cells = vec![Cells::of::<Memory>(Role::Main), Cells::of::<Durable>(Role::Chinwag)];
     #[cfg(feature = "peers")]
     cells.push(Cells::of::<datacake::Datacake>(Role::Peer));
-    // In turns, so that a machine that slows down slows all of them down.
+    // In turns, so that a host that slows down slows all of them down.
     for _ in 0..plan.rounds {
         cells[0].round::<Memory>(plan).await?;
         cells[1].round::<Durable>(plan).await?;

@@ -1,4 +1,4 @@
-//! Contenders measured in rounds in which they take turns, so that what disturbs the machine for a
+//! Contenders measured in rounds in which they take turns, so that what disturbs the host for a
 //! while hurts all alike, and the ratio of two numbers of one round says more than either.
 //! (Criterion measures one after the other.)
 //!
@@ -25,7 +25,7 @@ impl Pace {
     pub fn new(is_quick: bool, is_test: bool) -> Self {
         let (rounds, millis) = match (is_test, is_quick) {
             (true, _) => (1, 1),
-            // Turns that fit a slice of a busy machine's scheduler, and enough of them for a
+            // Turns that fit a slice of a busy host's scheduler, and enough of them for a
             // median.
             (_, true) => (25, 2),
             _ => (75, 4),

@@ -1,4 +1,4 @@
-//! What a guest knows of the members, and how one of them tells it (`docs/protocol.md` §5.15).
+//! What a guest knows of the members, and how one of them sends it (`docs/protocol.md` §5.15).
 //!
 //! A guest is a program that calls members and is no member. One member sends it its view, as
 //! chunks that [`whole`] and [`changes`] make, and the guest folds them into a [`View`].
@@ -46,7 +46,7 @@ const BEGINS: u8 = 1;
 /// The view is complete with this chunk.
 const ENDS: u8 = 2;
 
-/// The chunks that tell a guest the whole view: the member whose view it is, then the others
+/// The chunks that give a guest the whole view: the member whose view it is, then the others
 /// (§5.15.3).
 pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     let chunks = (1 + view.members().len()).div_ceil(CHUNK_MEMBERS_MAX);
@@ -58,8 +58,8 @@ pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// The chunk that tells a guest how members are after changes, at most [`CHUNK_MEMBERS_MAX`] of
-/// them. The dead and those that left are told once more (§5.15.4).
+/// The chunk that gives a guest the state of members after changes, at most [`CHUNK_MEMBERS_MAX`]
+/// of them. The dead and those that left are sent once more (§5.15.4).
 pub fn changes(members: &[Member]) -> Vec<u8> {
     debug_assert!(members.len() <= CHUNK_MEMBERS_MAX, "a chunk is bounded");
     encode(0, members.iter())
@@ -112,7 +112,7 @@ fn decode_death(reader: &mut Reader<'_>) -> Option<Death> {
     Some(Death::new(cause.unwrap_or(Cause::Silence), observers?))
 }
 
-/// The member is dead, by nobody's account but that of whoever tells this view.
+/// The member is dead, by nobody's account but that of whoever reports this view.
 fn dead(member: &Member, cause: Cause) -> Member {
     let death = Some(Death::new(cause, []).into());
     Member { state: State::Dead, death, ..member.clone() }
@@ -137,7 +137,7 @@ pub struct View {
     local: Member,
     members: BTreeMap<NodeId, Member>,
     source: Option<NodeId>,
-    /// The view that a member has begun to tell, and not yet all of it: that member comes first.
+    /// The view that a member has begun to send, and not yet all of it: that member comes first.
     coming: Vec<Member>,
 }
 
@@ -156,33 +156,33 @@ impl View {
     pub fn handle_chunk(&mut self, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
         let mut reader = Reader::new(chunk);
         let flags = reader.u8().ok_or(Malformed)?;
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         while !reader.is_empty() {
-            told.push(reader.slice().and_then(decode).ok_or(Malformed)?);
+            received.push(reader.slice().and_then(decode).ok_or(Malformed)?);
         }
         if flags & BEGINS != 0 {
             self.coming.clear();
         } else if self.coming.is_empty() {
             // What changes needs a view that it changes.
             self.source.ok_or(Malformed)?;
-            return Ok(self.fold(told));
+            return Ok(self.fold(received));
         }
-        self.coming.append(&mut told);
+        self.coming.append(&mut received);
         if self.coming.is_empty() || self.coming.len() > MEMBERS_MAX {
             return Err(Malformed);
         }
         Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace() })
     }
 
-    /// The view that was told takes the place of the one before. Who is not in it is dead
+    /// The view that was received takes the place of the one before. Who is not in it is dead
     /// (§5.15.5).
     fn replace(&mut self) -> Vec<Event> {
-        let told = take(&mut self.coming);
-        self.source = told.first().map(|source| source.id);
-        let ids: BTreeSet<NodeId> = told.iter().map(|member| member.id).collect();
+        let received = take(&mut self.coming);
+        self.source = received.first().map(|source| source.id);
+        let ids: BTreeSet<NodeId> = received.iter().map(|member| member.id).collect();
         let missing = self.members.values().filter(|member| !ids.contains(&member.id));
         let missing = missing.map(|member| dead(member, Cause::Silence));
-        let changed = missing.chain(told).collect();
+        let changed = missing.chain(received).collect();
         self.fold(changed)
     }
 
@@ -226,12 +226,12 @@ impl View {
         Some(event)
     }
 
-    /// The member whose view it is, once that has told all of it.
+    /// The member whose view it is, once that has sent all of it.
     pub fn source(&self) -> Option<NodeId> {
         self.source
     }
 
-    /// The source is one no more. Its view stays until another member has told its own.
+    /// The source is one no more. Its view stays until another member has sent its own.
     pub fn lose_source(&mut self) {
         self.source = None;
         self.coming.clear();

@@ -50,7 +50,7 @@
 //!   membership::Membership   who is in the cluster, and alive        one a node
 //!   rpc::Connection          calls and gossip over one byte stream   one a stream
 //!   clock::SharedHlc         one causal clock for all of them        one a node
-//!   guest::View              who the members are, told by one        one a guest
+//!   guest::View              who the members are, sent by one        one a guest
 //!   seal::Seal               encrypts datagrams, refuses replays     one a node with a secret
 //!   select                   which members to talk to                over an immutable Topology
 //!   wire                     what it all looks like as bytes

@@ -141,7 +141,7 @@ fields! {
     suspicion_max_mult: u32,
     confirmations: usize,
     buddy: bool,
-    told_deaths_doubted: bool,
+    second_hand_deaths_doubted: bool,
     probes_as_published: bool,
     refusals: bool,
     quarantine: bool,

@@ -12,7 +12,7 @@
 //! The second one writes a new secret, for `--secret` on every node, and exits.
 //!
 //! SIGTERM (and ctrl-C) leaves the cluster in good order and exits with 0; a second one does not
-//! wait for the leave. The end of stdin ends nothing. What a node is told and says is the same on
+//! wait for the leave. The end of stdin ends nothing. What a node is given and says is the same on
 //! every runtime, and so is this program: only [`runtime`](crate::runtime) names them. A bad
 //! argument exits with 2, a node that cannot start with 1, each after one line on stderr.
 //!
@@ -173,8 +173,8 @@ fn spawned(
     async move { _ = ended.recv().await }
 }
 
-/// The node, and a watch that misses nothing: conflicts and broadcasts are in no view, and told but
-/// once.
+/// The node, and a watch that misses nothing: conflicts and broadcasts are in no view, and reported
+/// but once.
 async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), String> {
     let mut builder = Node::builder(args.id, args.listen)
         .cluster(args.cluster)
@@ -206,7 +206,7 @@ async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), S
         StartError::NoAddress(addr) => {
             format!(
                 "cannot listen on {addr}: others would not know where this node is; \
-                 name one address of this machine"
+                 name one address of this host"
             )
         }
         error => error.to_string(),

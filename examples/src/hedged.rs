@@ -1,7 +1,7 @@
 //! Hedged calls over three replicas in one process, each of which pauses now and then.
 //!
 //! [`main`] starts them on tokio. The test runs the same story in the simulator, where no busy
-//! machine lengthens a lookup.
+//! host lengthens a lookup.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -98,16 +98,17 @@ pub async fn hedged(
     }
 }
 
-/// Tells the story on stdout.
+/// Runs the story on stdout.
 pub fn main() -> ExitCode {
-    let told = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let told = told.map_err(Into::into).and_then(|runtime| {
+    let outcome =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let outcome = outcome.map_err(Into::into).and_then(|runtime| {
         runtime.block_on(async {
             let (client, replicas) = cluster().await?;
-            tell(&client, &replicas).await
+            run_story(&client, &replicas).await
         })
     });
-    match told {
+    match outcome {
         Ok(()) => {
             line(format_args!("hedged: ok"));
             ExitCode::SUCCESS
@@ -119,11 +120,11 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Tells the story of these nodes, all but its last line.
+/// Runs the story of these nodes, all but its last line.
 ///
 /// # Errors
 /// What fell short.
-pub async fn tell(
+pub async fn run_story(
     client: &Node,
     replicas: &[(Node, Replica)],
 ) -> Result<(), Box<dyn std::error::Error>> {
@@ -233,7 +234,7 @@ fn report(how: &str, times: Times) {
     line(format_args!("{how:>8}  {LOOKUPS} lookups: median {median:?}, longest {longest:?}"));
 }
 
-/// One line on stdout. Without a reader the story is still told, for its exit code.
+/// One line on stdout. Without a reader the story is still run, for its exit code.
 fn line(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }
@@ -261,7 +262,7 @@ mod tests {
                 .zip(nodes)
                 .map(|(at, node)| (node, handles.get(at).expect("a replica")))
                 .collect();
-            tell(&client, &replicas).await.expect("told to its end");
+            run_story(&client, &replicas).await.expect("run to its end");
         });
     }
 }

@@ -44,7 +44,7 @@ const PAGE_LEN: usize = 1_024;
 /// One node of a replicated store, as a process.
 ///
 /// Takes commands as lines on stdin: put KEY TEXT, get KEY, delete KEY, fill COUNT, at LEVEL,
-/// contents, and those of an agent. With `--demo`, three of them tell a story.
+/// contents, and those of an agent. With `--demo`, three of them run a story.
 #[derive(Debug, Parser)]
 #[command(name = "kv")]
 struct NodeArgs {
@@ -71,7 +71,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     })
 }
 
-/// What a storage held before its node told anybody that it has a store.
+/// What a storage held before its node announced that it has a store.
 #[derive(Default)]
 struct InitialContents {
     documents: u64,

@@ -59,7 +59,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent with JSON output, timings for one machine, and further arguments; ready once
+    /// Starts an agent with JSON output, timings for one host, and further arguments; ready once
     /// it listens.
     ///
     /// # Errors

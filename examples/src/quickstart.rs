@@ -33,7 +33,7 @@ const START_MAX: Duration = Duration::from_secs(5);
 const CONVERGE_MAX: Duration = Duration::from_secs(8);
 const CALLS_MAX: Duration = Duration::from_secs(5);
 const STAMPS_MAX: Duration = Duration::from_secs(4);
-/// The host of a killed process says so at once. On a machine that is too busy to hear it the death
+/// The host of a killed process says so at once. On a host that is too busy to hear it the death
 /// comes by silence: a suspicion with two observers lasts 9 s at most, after a probe that failed.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 const RETURN_MAX: Duration = Duration::from_secs(8);
@@ -67,7 +67,7 @@ struct Args {
     stay: bool,
 }
 
-/// Tells the story on stdout. `program` is what the agents run; `args` are the command line, the
+/// Runs the story on stdout. `program` is what the agents run; `args` are the command line, the
 /// program's own name first.
 pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args = Args::parse_from(args);
@@ -79,21 +79,21 @@ pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsStrin
             let secret = Path::new(STAY_SECRET);
             run(program, args.runtime, STAY_LISTEN, secret).await?.stay().await
         } else {
-            tell(program, args.runtime).await
+            run_story(program, args.runtime).await
         }
     })
 }
 
-/// Tells the story, all but its last line.
+/// Runs the story, all but its last line.
 ///
 /// # Errors
 /// The first step that fell short.
-pub async fn tell(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
+pub async fn run_story(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
     let folder = tempfile::tempdir()?;
     run(program, runtime, "127.0.0.1:0", &folder.path().join("cluster.key")).await.map(drop)
 }
 
-/// Tells the story with agent 1 at `listen`, in a cluster with a new secret, which is written to
+/// Runs the story with agent 1 at `listen`, in a cluster with a new secret, which is written to
 /// the file `secret`. Returns it with the agents that run at its end.
 async fn run<'a>(
     program: &'a Program,
@@ -212,7 +212,7 @@ impl Story<'_> {
     }
 
     /// A call carries the caller's stamp there and the server's back, so stamps rise along a chain
-    /// of calls, whatever the clocks of the machines say.
+    /// of calls, whatever the clocks of the hosts say.
     async fn compare_stamps(&mut self) -> Result<(), Shortfall> {
         let mut stamps: Vec<(u64, String)> = Vec::new();
         for (from, to) in [(1, 2), (2, 3), (3, 1)] {

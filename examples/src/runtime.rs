@@ -94,7 +94,7 @@ mod tests {
                 Kind::AsyncStd => cfg!(feature = "async-std"),
             };
             match kind.block_on(main) {
-                Ok(told) => assert_eq!((told, is_built), (Ok(7), true), "{kind:?}"),
+                Ok(outcome) => assert_eq!((outcome, is_built), (Ok(7), true), "{kind:?}"),
                 Err(error) => {
                     assert!(!is_built && error.to_string().contains(kind.name()), "{error}");
                 }

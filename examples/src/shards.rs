@@ -273,7 +273,7 @@ fn refused(status: &Status) -> Answer {
     answer(code, status.to_string())
 }
 
-/// Runs a node with the settings in the file that is the first argument, until it is told to stop.
+/// Runs a node with the settings in the file that is the first argument, until it is asked to stop.
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stderr, reason = "ports can be the system's choice")]
 pub async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {

@@ -30,18 +30,18 @@ impl From<io::Error> for Shortfall {
     }
 }
 
-/// Tells the story called `name` on stdout, and ends it with `name: ok` there, or with what it fell
+/// Runs the story called `name` on stdout, and ends it with `name: ok` there, or with what it fell
 /// short of on stderr.
 pub(crate) fn main(
     name: &str,
     program: io::Result<Program>,
-    tell: impl AsyncFnOnce(&Program) -> Result<(), Shortfall>,
+    run_story: impl AsyncFnOnce(&Program) -> Result<(), Shortfall>,
 ) -> ExitCode {
-    let told = program.and_then(|program| {
+    let outcome = program.and_then(|program| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        Ok(runtime.block_on(tell(&program)))
+        Ok(runtime.block_on(run_story(&program)))
     });
-    let shortfall = match told {
+    let shortfall = match outcome {
         Ok(Ok(())) => {
             line(format_args!("{name}: ok"));
             return ExitCode::SUCCESS;
@@ -72,7 +72,7 @@ pub(crate) fn say(began: Instant, what: &str, how: fmt::Arguments<'_>) {
     line(format_args!("{:>7.3} s  {what:<9} {how}", began.elapsed().as_secs_f64()));
 }
 
-/// One line on stdout. Without a reader the story is still told, for its exit code.
+/// One line on stdout. Without a reader the story still runs, for its exit code.
 pub(crate) fn line(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }

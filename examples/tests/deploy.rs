@@ -1,5 +1,5 @@
 //! The recipes of `deploy/`: the example `shards` starts with the settings of each, is ready, and
-//! leaves in good order when it is told to stop. Only addresses are replaced: they are of hosts
+//! leaves in good order when it is asked to stop. Only addresses are replaced: they are of hosts
 //! that are not here. Where systemd is installed, it checks its unit.
 #![cfg(unix)]
 

@@ -5,7 +5,7 @@ use chinwag::{Node, NodeId};
 use chinwag_examples::leader_hint::{Leader, LeaderHint};
 use chinwag_sim::{Handles, World, check, secs};
 
-/// Machine 0, whose node has the lowest id, does not run it.
+/// Host 0, whose node has the lowest id, does not run it.
 const BYSTANDER: u64 = 1;
 
 /// What the nodes say; a bystander says nothing.

@@ -154,7 +154,7 @@ fn of_three_processes_one_is_killed_and_comes_back() {
     wait_until("it is back", || [&one, &two, &three].iter().all(|of| sees(of, 3)));
     wait_until("it finds all keys", || has_all(&three));
 
-    // Another node is told to stop, at once: no key is dropped before all its owners have it.
+    // Another node is asked to stop, at once: no key is dropped before all its owners have it.
     #[cfg(unix)]
     {
         let mut two = two;

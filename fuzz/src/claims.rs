@@ -15,7 +15,7 @@ use crate::forge::{self, CLUSTER, WALL_START, home};
 use crate::input::Input;
 use crate::membership_ops::beliefs;
 use crate::model::{self, Model, ModelOutcome, Own};
-use crate::{packet, tell};
+use crate::{log, packet};
 
 /// Steps of one input at most.
 const STEPS_MAX: usize = 250;
@@ -46,7 +46,7 @@ pub fn run(data: &[u8]) -> Reached {
         cluster: CLUSTER.into(),
         suspicion_max_mult: 1 + u32::from(flags >> 4 & 3) * 2,
         confirmations: usize::from(flags >> 2 & 3),
-        told_deaths_doubted: flags & 1 == 0,
+        second_hand_deaths_doubted: flags & 1 == 0,
         refusals: flags & 2 == 0,
         tombstone_lifetime: Duration::from_secs(120),
         tombstones_max: 16,
@@ -112,7 +112,7 @@ fn hear(
     let is_own = claim.about.id == OWN;
     let heard = machine.hear(now, &packet::claim_bytes(&claim), origin);
     let outcome = model.hear(nanos(now), &beliefs::claim(&claim), as_model);
-    tell(|| format!("{origin:?} {claim:?}\n  {heard:?}\n  {outcome:?}"));
+    log(|| format!("{origin:?} {claim:?}\n  {heard:?}\n  {outcome:?}"));
     let Some(heard) = heard else {
         assert_eq!(outcome, ModelOutcome::Malformed, "§2.5: {claim:?} cannot be read");
         return;

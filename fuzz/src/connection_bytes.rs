@@ -162,12 +162,12 @@ impl Story {
             15 => {
                 let by = Duration::from_millis(u64::from(input.u16()));
                 self.now = later(self.now, by);
-                self.end.tell_time(self.now);
+                self.end.handle_time(self.now);
             }
             16 => {
                 if let Some(due) = self.end.machine.poll_timeout() {
                     self.now = later(self.now, due.since(self.now.mono));
-                    self.end.tell_time(self.now);
+                    self.end.handle_time(self.now);
                 }
             }
             17 => self.take_events(),
@@ -318,7 +318,7 @@ impl Story {
     fn end(mut self) {
         self.end.machine.handle_closed(self.now);
         self.take_events();
-        assert!(self.is_closed, "§5.9.4: the end is told");
+        assert!(self.is_closed, "§5.9.4: the end is reported");
         assert_eq!(self.begun, self.ended, "§5.4.2: every call has ended once");
         assert_eq!(self.end.machine.poll_timeout(), None, "nothing is due after the end");
     }

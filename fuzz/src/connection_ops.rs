@@ -1,7 +1,7 @@
 //! Target `connection_ops`: two real connections that do what their applications may do, over pipes
 //! that are carried a piece at a time.
 //!
-//! Each story is told twice: once with every piece handed over whole, once with each split
+//! Each story is run twice: once with every piece handed over whole, once with each split
 //! anywhere. Both sides must hear and send the same to the byte (`docs/protocol.md` §5.2). Every
 //! call ends once, a handler runs at most once for a call, what arrives is what was sent and in the
 //! order in which it was (§5.4.2, §5.10.7, §5.11), and what has been released can be sent again
@@ -35,7 +35,7 @@ const SHAPES: [Shape; 4] =
 /// # Panics
 /// If an invariant does not hold.
 pub fn run(data: &[u8]) {
-    let (whole, split) = (Story::tell(data, false), Story::tell(data, true));
+    let (whole, split) = (Story::play(data, false), Story::play(data, true));
     let sides: Vec<_> = whole
         .iter()
         .zip(&split)
@@ -66,7 +66,7 @@ fn difference(whole: &Ledger, split: &Ledger) -> Option<usize> {
 
 /// Whether the two differ in nothing but this: `earlier` was found drained (§5.9.2) between two
 /// pieces, and what came in the second was of no call: gossip, or a ping that is not answered any
-/// more. Of calls both have heard the same until they closed. Either telling may be that one: what
+/// more. Of calls both have heard the same until they closed. Either run may be that one: what
 /// still has to leave, such as credit, depends on the pieces, too.
 fn drains_earlier(later: &Ledger, earlier: &Ledger, at: usize) -> bool {
     const CALLS: [&str; 4] = ["heard request", "heard one-way", "heard chunk", "heard response"];
@@ -99,7 +99,7 @@ struct Story {
 
 impl Story {
     /// Everything that both sides heard and sent.
-    fn tell(data: &[u8], is_split: bool) -> [Ledger; 2] {
+    fn play(data: &[u8], is_split: bool) -> [Ledger; 2] {
         let mut input = Input::new(data);
         let splits = Rng::new(u64::from(input.u16()));
         let configs = [config(&mut input), config(&mut input)];
@@ -257,7 +257,7 @@ impl Story {
     fn pass(&mut self, by: Duration) {
         self.now = later(self.now, by);
         for side in &mut self.sides {
-            side.end.tell_time(self.now);
+            side.end.handle_time(self.now);
         }
     }
 

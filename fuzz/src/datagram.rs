@@ -351,7 +351,7 @@ impl Story {
                 (transmit.plane == Plane::Datagram).then_some((transmit.to.addr, bytes))
             };
             sent.extend(own.into_iter().filter_map(of_datagrams));
-            self.tell();
+            self.check_events();
             let dials =
                 |machine: &mut Membership| std::iter::from_fn(|| machine.poll_dial()).count();
             assert_eq!(
@@ -377,7 +377,7 @@ impl Story {
     }
 
     /// Events fold to the snapshot, and the twin's are the same.
-    fn tell(&mut self) {
+    fn check_events(&mut self) {
         let (own, others) = (events(&mut self.node), events(&mut self.twin));
         let is_common =
             |event: &&Event| !matches!(event, Event::ForeignCluster { .. } | Event::Lost(_));
@@ -394,7 +394,7 @@ impl Story {
         }
         assert!(
             own.iter().filter(is_common).eq(others.iter().filter(is_common)),
-            "§2.3: a failed check has told of more"
+            "§2.3: a failed check has emitted other events"
         );
         for event in own {
             match event {
@@ -417,7 +417,7 @@ impl Story {
     }
 }
 
-/// Whether a datagram answers something, rather than asks or tells.
+/// Whether a datagram answers something, rather than asks or informs.
 fn is_answer(bytes: &[u8]) -> bool {
     let packet = packet::decode(bytes).expect("what is sent can be read");
     packet.messages.iter().any(|message| {

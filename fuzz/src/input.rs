@@ -1,7 +1,7 @@
 //! [`Input`]: a fuzzer's bytes, read as numbers.
 
 /// Takes numbers off a fuzzer's bytes. Past their end everything is 0, so that a cut input is the
-/// same story, told less far.
+/// same story, run less far.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
     rest: &'a [u8],

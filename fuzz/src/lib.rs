@@ -75,13 +75,13 @@ pub fn allocated() -> usize {
     ALLOCATED.current_usage()
 }
 
-/// Whether stories are told as they go, for whoever reads a failing one: `replay` sets it.
-pub static IS_TOLD: AtomicBool = AtomicBool::new(false);
+/// Whether stories are printed as they go, for whoever reads a failing one: `replay` sets it.
+pub static IS_VERBOSE: AtomicBool = AtomicBool::new(false);
 
-/// Says one line of a story, if stories are told.
+/// Says one line of a story, if stories are printed.
 #[expect(clippy::print_stderr, reason = "only where somebody has asked for it")]
-fn tell(line: impl FnOnce() -> String) {
-    if IS_TOLD.load(Relaxed) {
+fn log(line: impl FnOnce() -> String) {
+    if IS_VERBOSE.load(Relaxed) {
         eprintln!("{}", line());
     }
 }

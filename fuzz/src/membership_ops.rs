@@ -3,7 +3,7 @@
 //! must believe the same of everybody.
 //!
 //! The model does not know whom the machine probes or pings: what comes of that (a verdict, a check
-//! that ends) is taken from the machine and told to the model. Each payload holds one claim, so
+//! that ends) is taken from the machine and passed to the model. Each payload holds one claim, so
 //! that what the text leaves open can be looked up before the next.
 
 pub(crate) mod beliefs;
@@ -22,9 +22,9 @@ use chinwag_core::time::{Instant, Now, WallTime};
 use crate::coverage::Reached;
 use crate::forge::{self, CLUSTER, WALL_START, home};
 use crate::input::Input;
+use crate::log;
 use crate::model::{self, Model, ModelOutcome, Origin, Own};
 use crate::packet::{self, Head, Mark, Message, Run};
-use crate::tell;
 use checks::Checks;
 use mutated::ClaimPayload;
 
@@ -84,7 +84,7 @@ impl Story {
             pause_forgiven: Duration::from_millis(1_750 + u64::from(flags >> 6) * 1_000),
             suspicion_max_mult: 1 + u32::from(flags >> 4 & 3) * 2,
             confirmations: usize::from(flags >> 2 & 3),
-            told_deaths_doubted: flags & 1 == 0,
+            second_hand_deaths_doubted: flags & 1 == 0,
             // `claims` holds its rule to the model (§4.15.5).
             refusals: false,
             // A node that takes itself out refutes nothing, which the model would have it do.
@@ -142,7 +142,7 @@ impl Story {
             // Late: the process was held up.
             12 => {
                 self.move_clock(Duration::from_millis(u64::from(input.u16())));
-                self.tell_time();
+                self.handle_time();
             }
             13 => {
                 if let Some(due) = self.machine.poll_timeout() {
@@ -174,10 +174,10 @@ impl Story {
         let chunk =
             |is_reply| Message::SyncChunk { exchange, is_reply, is_last: true, mask: u64::MAX };
         let is_stream = input.bit();
-        let told = self.transfer_of(head.sender, is_stream);
+        let transferred = self.transfer_of(head.sender, is_stream);
         let (first, origin) = match dress {
-            0 => (Some(chunk(false)), told),
-            1 => (Some(chunk(true)), told),
+            0 => (Some(chunk(false)), transferred),
+            1 => (Some(chunk(true)), transferred),
             2 => (Some(Message::SyncBusy { exchange }), Origin::Transfer),
             3 => (
                 Some(Message::Ping { seq: exchange, target: self.own_run().mark() }),
@@ -194,7 +194,7 @@ impl Story {
         }
         let outcome = self.hear(&claim, origin);
         let known = || self.model.records().get(&claim.about.id);
-        tell(|| {
+        log(|| {
             format!("{} {origin:?} {claim:?}\n  {outcome:?} {:?}", self.mono.as_nanos(), known())
         });
         self.settle(&claim, outcome);
@@ -296,7 +296,7 @@ impl Story {
         } else {
             ModelOutcome::Nothing
         };
-        tell(|| format!("{} asks {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
+        log(|| format!("{} asks {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
         self.settle(&claim, outcome);
     }
 
@@ -332,7 +332,7 @@ impl Story {
         beliefs::settle(&self.machine, &mut self.model, now);
     }
 
-    /// Takes everything that is to be sent and told; answers the pings.
+    /// Takes everything that is to be sent and emitted; answers the pings.
     fn drain(&mut self) -> Vec<Ping> {
         let (now, mut buf, mut sent) = (self.now(), Vec::new(), Vec::new());
         while let Some(transmit) = self.machine.poll_transmit(now, &mut buf) {
@@ -357,30 +357,30 @@ impl Story {
         self.wall = self.wall.wrapping_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Time passes, and the machine's timers are told in time.
+    /// Time passes, and the machine's timers are handled in time.
     fn pass(&mut self, by: Duration) {
         let until = self.mono + by;
         for _ in 0..TURNS_MAX {
             let due = self.machine.poll_timeout().filter(|&due| due <= until && !self.is_over);
             let Some(due) = due else { break };
             self.move_clock(due.since(self.mono));
-            self.tell_time();
+            self.handle_time();
         }
         // Whoever stops half way has let less time pass.
         if self.machine.poll_timeout().is_none_or(|due| due > until) {
             self.move_clock(until.since(self.mono));
-            self.tell_time();
+            self.handle_time();
         }
     }
 
-    fn tell_time(&mut self) {
+    fn handle_time(&mut self) {
         let overdue =
             self.machine.poll_timeout().map_or(Duration::ZERO, |due| self.mono.since(due));
         let (before, probed, now) = (self.machine.stats(), self.machine.probed(), self.now());
         self.machine.handle_timeout(now);
         let (after, sent) = (self.machine.stats(), self.drain());
         let rounds = || (after.probes - before.probes, after.probes_failed - before.probes_failed);
-        tell(|| {
+        log(|| {
             format!(
                 "{} time, overdue {overdue:?}, rounds {:?}, of {probed:?}",
                 self.mono.as_nanos(),
@@ -398,7 +398,7 @@ impl Story {
             if is_awake {
                 self.decide_late(&sent, ends.as_nanos().into());
             }
-            self.model.bury_due(self.nanos(), ends.min(self.mono).as_nanos().into());
+            self.model.declare_due_dead(self.nanos(), ends.min(self.mono).as_nanos().into());
             let life = (id.get(), epoch.get(), incarnation.get());
             // No relay has nacked: nobody in the cast does.
             self.model.accuse(self.nanos(), life, &[]);

@@ -20,7 +20,7 @@ pub const HEAD_LEN: usize = 5;
 /// messages.
 ///
 /// # Panics
-/// If an oracle bites.
+/// If an oracle fails.
 pub fn run(data: &[u8]) -> Reached {
     let (scenario, choices) = scenario(data);
     let outcome = run_with(&scenario, Box::new(choices));

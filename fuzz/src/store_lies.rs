@@ -8,12 +8,12 @@ use chinwag_store::fuzzing::{Honest, KEYS};
 
 use crate::input::Input;
 
-/// Machines: all but one are honest.
+/// Hosts: all but one are honest.
 const MACHINES: usize = 4;
 /// Writes of users.
 const WRITES: usize = 24;
 
-/// One input: which machine lies, and everything that it says.
+/// One input: which host lies, and everything that it says.
 ///
 /// # Panics
 /// If the honest replicas lose a write that they have acknowledged, stay different, or take no more

@@ -140,8 +140,8 @@ impl End {
         Some(event)
     }
 
-    /// Time is told; a timer that fires moves on.
-    pub fn tell_time(&mut self, now: Now) {
+    /// Handles timeouts; a timer that fires moves on.
+    pub fn handle_time(&mut self, now: Now) {
         self.act(|machine| machine.handle_timeout(now));
         let due = self.machine.poll_timeout();
         assert!(

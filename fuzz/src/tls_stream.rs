@@ -356,8 +356,8 @@ impl Story {
             (0..2).for_each(|at| self.close(at));
             self.settle();
             for at in [0, 1] {
-                let is_told = self.ends[at].over == Some(true);
-                assert_eq!(is_told, self.ends[1 - at].is_closing, "end {at} hears of the end");
+                let is_reported = self.ends[at].over == Some(true);
+                assert_eq!(is_reported, self.ends[1 - at].is_closing, "end {at} hears of the end");
             }
         }
         self.check();

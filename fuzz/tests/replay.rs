@@ -1,4 +1,4 @@
-//! Everything that is kept is told again: seeds, and inputs that have failed once.
+//! Everything that is kept is run again: seeds, and inputs that have failed once.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -326,7 +326,7 @@ pub fn shrink(
     Minimised { runs: seeded.runs + taped.runs, ..taped }
 }
 
-/// [`shrink`], where the failure is that the same oracle bites.
+/// [`shrink`], where the failure is that the same oracle fails.
 pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Case, RunOutcome> {
     let oracle_of =
         |outcome: &RunOutcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);

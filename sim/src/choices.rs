@@ -67,7 +67,7 @@ pub enum Site {
     Schedule,
     /// A read or a write takes less than it could: by how many bytes.
     Split,
-    /// A machine dies with its process, and tells nobody.
+    /// A host dies with its process, and notifies nobody.
     PowerCut,
     /// What a user does next.
     Call,

@@ -2,8 +2,8 @@
 //! table of `docs/operations.md` (`chinwag-sim detection`).
 //!
 //! Hosts vanish one after another, each at a moment drawn from the seed: their kernels say nothing,
-//! so nothing but silence tells. What counts is when half of the others have declared a host dead.
-//! Other [`Ends`] can be asked for.
+//! so nothing but silence reveals that. What counts is when half of the others have declared a host
+//! dead. Other [`Ends`] can be asked for.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -97,13 +97,13 @@ fn end_in_turn(
         }
     }
     let mut world = world(config, members, plan, rng.next_u64(), !ends.are_killed);
-    world.record_burials();
+    world.record_deaths();
     let until = SETTLES_FOR + apart * u32::try_from(turns).expect("few") + apart;
     world.run_until(nanos(until)).expect("nothing is checked");
-    let burials = world.take_burials();
+    let declared_deaths = world.take_deaths();
     let known = |(place, &(node, at)): (usize, &(u32, u64))| {
-        let of_it = burials.iter().filter(|burial| burial.subject == node);
-        let mut known: Vec<u64> = of_it.map(|burial| burial.at.saturating_sub(at)).collect();
+        let of_it = declared_deaths.iter().filter(|declared| declared.subject == node);
+        let mut known: Vec<u64> = of_it.map(|declared| declared.at.saturating_sub(at)).collect();
         known.sort_unstable();
         let left = members - (place / ends.at_once + 1) * ends.at_once;
         let wanted = if ends.known_to_all { left } else { members / 2 };
@@ -131,9 +131,9 @@ pub fn stand_still(
         plan = plan.with(at, span, Fault::FullPause(node));
     }
     let mut world = world(config, members, plan, rng.next_u64(), true);
-    world.record_burials();
+    world.record_deaths();
     world.run_until(nanos(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
-    world.take_burials().iter().map(|burial| burial.subject).collect::<BTreeSet<_>>().len()
+    world.take_deaths().iter().map(|declared| declared.subject).collect::<BTreeSet<_>>().len()
 }
 
 /// Bytes that a node sends a second, on both planes, when nothing has happened for ten minutes.

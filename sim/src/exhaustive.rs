@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use crate::checker::{Check, Violation};
 use crate::choices::{Choices, Key, Odds, Site};
 use crate::mutant::Mutant;
-use crate::world::TOLD;
+use crate::world::EVENT_NAMES;
 use cluster::Cluster;
 
 /// Steps in which a calm cluster of three has long joined.
@@ -61,8 +61,8 @@ pub struct Search {
 }
 
 /// Three nodes, one suspicion, one crash and one restart. A suspicion lasts one round of probes, so
-/// that its end is within the depth; a rumour is told once, and a table exchange that nothing calls
-/// for is far away, so that the depth is not spent on them.
+/// that its end is within the depth; a rumour is gossiped once, and a table exchange that nothing
+/// calls for is far away, so that the depth is not spent on them.
 impl Default for Search {
     fn default() -> Self {
         let config = Config {
@@ -109,8 +109,8 @@ pub struct ClusterFindings {
     pub cut: u64,
     /// States that were shown to heal.
     pub healed: u64,
-    /// Events told on the way, by name.
-    pub told: Vec<(&'static str, u64)>,
+    /// Events emitted on the way, by name.
+    pub emitted: Vec<(&'static str, u64)>,
     /// Whether all was searched that was asked for.
     pub is_complete: bool,
     /// The first violation, by the shortest way.
@@ -137,7 +137,7 @@ pub const INVARIANTS: [&str; 13] = [
 /// Searches every order.
 pub fn search(search: &Search) -> ClusterFindings {
     let mut found = ClusterFindings { is_complete: true, ..ClusterFindings::default() };
-    let mut told = [0; TOLD.len()];
+    let mut emitted = [0; EVENT_NAMES.len()];
     let mut known = BTreeSet::new();
     let mut start = match joined(search, false) {
         Ok(start) => start,
@@ -164,7 +164,7 @@ pub fn search(search: &Search) -> ClusterFindings {
                 if let Err(violation) = checked {
                     return found.failed(violation, longer);
                 }
-                told.iter_mut().zip(cluster.told).for_each(|(sum, told)| *sum += told);
+                emitted.iter_mut().zip(cluster.emitted).for_each(|(sum, emitted)| *sum += emitted);
                 choice += 1;
                 if cluster.suspected() > search.suspicions {
                     found.cut += 1;
@@ -186,7 +186,7 @@ pub fn search(search: &Search) -> ClusterFindings {
             }
         }
         found.states.push(next.len());
-        found.told = TOLD.into_iter().zip(told).collect();
+        found.emitted = EVENT_NAMES.into_iter().zip(emitted).collect();
         frontier = next;
         if !found.is_complete {
             break;
@@ -209,15 +209,15 @@ impl ClusterFindings {
 
     /// One JSON object.
     pub fn report(&self, search: &Search, wall_s: f64) -> Value {
-        let told: serde_json::Map<String, Value> =
-            self.told.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect();
+        let emitted: serde_json::Map<String, Value> =
+            self.emitted.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect();
         json!({
             "nodes": search.nodes, "depth": search.depth, "crashes": search.crashes,
             "restarts": search.restarts,
             "suspicions": search.suspicions, "states": self.state_count(),
             "states_by_depth": self.states,
             "steps": self.steps, "merged": self.merged, "cut": self.cut, "healed": self.healed,
-            "told": told,
+            "told": emitted,
             "is_complete": self.is_complete, "wall_s": wall_s,
             "invariants": if self.failure.is_none() { &INVARIANTS[..] } else { &[] },
             "failure": self.failure.as_ref().map(|failure| json!({
@@ -262,11 +262,11 @@ fn step(cluster: &mut Cluster, nth: usize, choices: &mut dyn Choices) -> Check {
 }
 
 /// A cluster in which all see all and nothing is under way.
-fn joined(search: &Search, tells: bool) -> Result<Cluster, Violation> {
+fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
         if cluster.is_converged() {
-            cluster.let_go(search.crashes, search.restarts, tells);
+            cluster.release(search.crashes, search.restarts, is_tracing);
             return Ok(cluster);
         }
         step(&mut cluster, nth, &mut Order(&[]))?;

@@ -13,7 +13,7 @@ use crate::repeat::{CAUSES, Twice};
 use crate::run::{Failure, Faults, RunOutcome, Scenario, run};
 use crate::swarm::odd_families;
 use crate::trace::digest;
-use crate::world::TOLD;
+use crate::world::EVENT_NAMES;
 
 /// So many seeds of the swarm reach every family of faults and every kind of event, or the search
 /// was vacuous.
@@ -30,12 +30,12 @@ pub struct Search {
     pub events: u64,
     /// One hash over the hashes of all runs, whatever the order they ended in.
     pub hash: u64,
-    /// How often each family of faults struck.
-    pub struck: BTreeMap<&'static str, u64>,
-    /// In how many seeds each family of faults struck.
-    pub struck_seeds: BTreeMap<&'static str, u64>,
-    /// How often users were told of each kind of event.
-    pub told: BTreeMap<&'static str, u64>,
+    /// How often each family of faults took effect.
+    pub applied: BTreeMap<&'static str, u64>,
+    /// In how many seeds each family of faults took effect.
+    pub applied_seeds: BTreeMap<&'static str, u64>,
+    /// How often each kind of event was emitted.
+    pub emitted: BTreeMap<&'static str, u64>,
     /// The longest and the mean calm, in nanoseconds, until a run's views were the truth.
     pub healed_max: u64,
     /// See `healed_max`.
@@ -111,12 +111,12 @@ impl Search {
         self.events += outcome.tally.events;
         self.hash =
             self.hash.wrapping_add(mix(mix(seed) ^ digest(outcome.hash.to_string().as_bytes())));
-        for (&family, count) in &outcome.struck {
-            *self.struck.entry(family).or_default() += count;
-            *self.struck_seeds.entry(family).or_default() += 1;
+        for (&family, count) in &outcome.applied {
+            *self.applied.entry(family).or_default() += count;
+            *self.applied_seeds.entry(family).or_default() += 1;
         }
-        for (name, count) in TOLD.iter().zip(outcome.tally.told) {
-            *self.told.entry(name).or_default() += count;
+        for (name, count) in EVENT_NAMES.iter().zip(outcome.tally.emitted) {
+            *self.emitted.entry(name).or_default() += count;
         }
         let healed = outcome.healed.unwrap_or(0);
         self.healed_max = healed.max(self.healed_max);
@@ -145,8 +145,10 @@ impl Search {
         if self.seeds < REACHES_ALL_FROM {
             return Vec::new();
         }
-        let families = families.iter().filter(|family| !self.struck.contains_key(*family));
-        let told = TOLD.iter().filter(|name| self.told.get(*name).is_none_or(|&count| count == 0));
-        families.chain(told.filter(|name| !RARE.contains(name))).copied().collect()
+        let families = families.iter().filter(|family| !self.applied.contains_key(*family));
+        let emitted = EVENT_NAMES
+            .iter()
+            .filter(|name| self.emitted.get(*name).is_none_or(|&count| count == 0));
+        families.chain(emitted.filter(|name| !RARE.contains(name))).copied().collect()
     }
 }

@@ -63,7 +63,7 @@ pub enum Fault {
         every: Duration,
     },
     /// The process stands still: no timer, no I/O (SIGSTOP, a long collection, a suspended
-    /// machine).
+    /// host).
     FullPause(u32),
     /// Timers run; what the node sends and receives waits until the end (`IoBlock` of the Lifeguard
     /// experiment).

@@ -1,4 +1,4 @@
-//! One virtual machine with one process on it: what a driver would do around [`Membership`].
+//! One virtual host with one process on it: what a driver would do around [`Membership`].
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

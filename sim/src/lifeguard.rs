@@ -39,7 +39,7 @@ const THRESHOLD: u64 = 80;
 pub enum Slowness {
     /// Timers run, what is sent and received waits: the paper's.
     IoBlock,
-    /// Nothing runs, as in a long collection or a suspended machine.
+    /// Nothing runs, as in a long collection or a suspended host.
     FullPause,
 }
 
@@ -254,22 +254,23 @@ impl Case {
         let begins = SETTLES_FOR * 1_000_000_000;
         let lasts = if self.turns.is_some() { LASTS } else { THRESHOLD } * 1_000_000_000;
         world.run_until(begins).expect("nothing is checked");
-        world.record_burials();
+        world.record_deaths();
         let before = world.tally();
         world.run_until(begins + lasts).expect("nothing is checked");
-        let (burials, after) = (world.take_burials(), world.tally());
+        let (declared_deaths, after) = (world.take_deaths(), world.tally());
         if self.turns.is_none() {
-            return detection(&burials, &slow, begins);
+            return detection(&declared_deaths, &slow, begins);
         }
         let healthy = |node: u32| !slow.contains(&node);
         let false_ones: Vec<&DeclaredDeath> =
-            burials.iter().filter(|burial| healthy(burial.subject)).collect();
+            declared_deaths.iter().filter(|declared| healthy(declared.subject)).collect();
         let lives: BTreeSet<_> =
-            false_ones.iter().map(|burial| (burial.subject, burial.life)).collect();
+            false_ones.iter().map(|declared| (declared.subject, declared.life)).collect();
         Row {
             runs: 1,
             false_positives: false_ones.len() as u64,
-            at_healthy: false_ones.iter().filter(|burial| healthy(burial.observer)).count() as u64,
+            at_healthy: false_ones.iter().filter(|declared| healthy(declared.observer)).count()
+                as u64,
             distinct: lives.len() as u64,
             messages: after.datagrams + after.streams - before.datagrams - before.streams,
             bytes: after.datagram_bytes + after.stream_bytes
@@ -354,19 +355,19 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
 }
 
 /// How soon slow members were declared dead by the healthy.
-fn detection(burials: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64) -> Row {
+fn detection(declared_deaths: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64) -> Row {
     let mut row = Row::default();
     for &subject in slow {
         let mut seen = BTreeSet::new();
         let mut first = None;
         let mut last = since;
-        for burial in burials
+        for declared in declared_deaths
             .iter()
-            .filter(|burial| burial.subject == subject && !slow.contains(&burial.observer))
+            .filter(|declared| declared.subject == subject && !slow.contains(&declared.observer))
         {
-            first.get_or_insert(burial.at - since);
-            if seen.insert(burial.observer) {
-                last = burial.at;
+            first.get_or_insert(declared.at - since);
+            if seen.insert(declared.observer) {
+                last = declared.at;
             }
         }
         row.first.extend(first);

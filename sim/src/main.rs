@@ -57,8 +57,8 @@ enum Command {
     /// How soon members with bad links are out, whether they come back before the links are good,
     /// and how long after that, as the table of `docs/operations.md`
     Quarantine(quarantine::QuarantineArgs),
-    /// The families of faults, in how many seeds each struck at either level, and the oracles that
-    /// watch them, as a table in Markdown
+    /// The families of faults, in how many seeds each took effect at either level, and the oracles
+    /// that watch them, as a table in Markdown
     Families(families::FamiliesArgs),
 }
 
@@ -147,18 +147,18 @@ impl KeepArgs {
 
     fn keep(&self, scenario: &Scenario, outcome: &RunOutcome) -> Result<(), String> {
         if let Some(path) = &self.trace {
-            case::write_trace(&outcome.trace, path).map_err(|error| told(path, &error))?;
+            case::write_trace(&outcome.trace, path).map_err(|error| file_error(path, &error))?;
         }
         if let Some(path) = &self.timeline {
             let heading = case::heading(scenario, None);
             case::write_timeline(&heading, &outcome.trace, path)
-                .map_err(|error| told(path, &error))?;
+                .map_err(|error| file_error(path, &error))?;
         }
         Ok(())
     }
 }
 
-fn told(path: &Path, error: &std::io::Error) -> String {
+fn file_error(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
 }
 
@@ -305,7 +305,7 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| told(path, &error))
+    std::fs::read_to_string(path).map_err(|error| file_error(path, &error))
 }
 
 fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {
@@ -336,9 +336,10 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     };
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };
     let progress = Progress::new(args.seeds.end - args.seeds.start);
-    let told = |done| progress.done(done);
-    let (found, wall_s) =
-        timed(|| search(&scenario, args.seeds.clone(), args.jobs, twice, args.failures, &told));
+    let on_progress = |done| progress.done(done);
+    let (found, wall_s) = timed(|| {
+        search(&scenario, args.seeds.clone(), args.jobs, twice, args.failures, &on_progress)
+    });
     progress.end();
     let unreached = found.unreached_of(&scenario.faults);
     let mut failures = Vec::new();
@@ -366,7 +367,7 @@ fn make_small(
     let level = if scenario.level == Level::Node { "node-" } else { "" };
     let folder = args.out.join(format!("{level}{}-{}-{seed}", args.preset, scenario.nodes));
     let files = case::leave(&small.scenario, &args.preset, &folder)
-        .map_err(|error| told(&folder, &error))?;
+        .map_err(|error| file_error(&folder, &error))?;
     let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
     let (what, left) = (of(outcome), of(&small.outcome));
     let plan = small.scenario.plan();
@@ -415,8 +416,8 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
             "trace_hash": format!("{hash:016x}"),
             "healed_max_s": nanos(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
-            "faults": found.struck, "fault_seeds": found.struck_seeds,
-            "events_told": found.told, "unreached": unreached,
+            "faults": found.applied, "fault_seeds": found.applied_seeds,
+            "events_told": found.emitted, "unreached": unreached,
             "failures": failures,
         });
         println!("{report}");
@@ -428,8 +429,8 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
         nanos(*healed_max)
     );
     println!("excused by: {excused:?}");
-    println!("faults: {:?}", found.struck);
-    println!("told: {:?}", found.told);
+    println!("faults: {:?}", found.applied);
+    println!("emitted: {:?}", found.emitted);
     if !unreached.is_empty() {
         println!("VACUOUS: never reached {unreached:?}");
     }

@@ -1,5 +1,6 @@
-//! Machines with a defect put in on purpose, so that every oracle can be seen to bite: what goes
-//! into a machine and what comes out of it is altered on the way, as a defect inside would.
+//! Machines with a defect put in on purpose, so that every oracle can be seen to detect defects:
+//! what goes into a machine and what comes out of it is altered on the way, as a defect inside
+//! would.
 //!
 //! `sim/tests/mutants` runs each and names the oracle that catches it.
 
@@ -29,25 +30,25 @@ pub enum Defect {
     RepeatsStamp,
     /// Sends stamps of ten seconds later.
     StampsAhead,
-    /// Tells of changes under the incarnation before.
+    /// Reports changes under the incarnation before.
     ForgetsIncarnations,
-    /// Tells of incarnations that their owner has not begun.
+    /// Reports incarnations that their owner has not begun.
     InventsIncarnations,
-    /// Tells of members with details that are not theirs.
+    /// Reports members with details that are not theirs.
     AltersDetails,
-    /// Tells that a dead member is back when nothing new is known.
+    /// Reports that a dead member is back when nothing new is known.
     Revives,
-    /// Tells of a change of details as of a new member.
+    /// Reports a change of details as a new member.
     MistakesUpdates,
-    /// Tells of a death as soon as of the suspicion.
-    BuriesAtOnce,
+    /// Reports a death as soon as the suspicion.
+    DeclaresDeadAtOnce,
     /// Takes whoever is suspect for one whose process has ended.
     TrustsRefusals,
     /// Gives the place of a member to a second node of its id.
     TrustsTwins,
     /// Takes a node of another cluster for a member.
     MixesClusters,
-    /// Does not tell of deaths.
+    /// Does not report deaths.
     OmitsDeaths,
     /// Gives broadcasts out twice.
     RepeatsBroadcasts,
@@ -198,7 +199,7 @@ impl Mutation {
         Some(vec![bytes])
     }
 
-    /// What it tells its user instead of an event, if it does.
+    /// What it emits instead of an event, if it does.
     pub(crate) fn event(&mut self, node: u32, now: u64, event: &Event) -> Option<Vec<Event>> {
         if !self.is_on(node, now) {
             return None;
@@ -237,7 +238,7 @@ impl Mutation {
                 vec![Event::Joined(member.clone())]
             }
             (Defect::OmitsDeaths, Event::Died(_)) => vec![],
-            (Defect::BuriesAtOnce, Event::Suspected(member)) => {
+            (Defect::DeclaresDeadAtOnce, Event::Suspected(member)) => {
                 vec![event.clone(), Event::Died(with(member, |m| m.state = State::Dead))]
             }
             (Defect::TrustsRefusals, Event::Suspected(member)) => {

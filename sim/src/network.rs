@@ -1,7 +1,7 @@
 //! The virtual network: what becomes of each payload on its way.
 
 mod addresses;
-mod struck;
+mod fault_counts;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::clock::nanos;
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, QUEUE_MAX, Quality};
 
 pub use addresses::AddressBook;
-pub use struck::FaultCounts;
+pub use fault_counts::FaultCounts;
 
 /// The least time that a payload takes on a sound link, and what is added to it at most by chance:
 /// one local network.
@@ -50,9 +50,9 @@ pub enum StreamFate {
 pub struct SegmentFate {
     /// Nanoseconds that it takes.
     pub takes: u64,
-    /// The connection falls silent: nothing on it arrives any more, and nobody is told.
+    /// The connection falls silent: nothing on it arrives any more, and nobody is notified.
     pub falls_silent: bool,
-    /// The connection is reset, and both ends are told.
+    /// The connection is reset, and both ends are notified.
     pub is_reset: bool,
 }
 
@@ -107,8 +107,8 @@ pub struct Network {
     troubles: BTreeMap<(u32, u32), Trouble>,
     /// Which address is whose.
     pub addresses: AddressBook,
-    /// How often each family has struck.
-    pub struck: FaultCounts,
+    /// How often each family has taken effect.
+    pub applied: FaultCounts,
 }
 
 impl Network {
@@ -126,7 +126,7 @@ impl Network {
             cuts: Vec::new(),
             troubles: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
-            struck: FaultCounts::default(),
+            applied: FaultCounts::default(),
         }
     }
 
@@ -181,7 +181,7 @@ impl Network {
     /// Whether a payload of a stream is stopped at present; counted.
     pub fn stops(&mut self, from: u32, to: u32) -> bool {
         let kind = self.cut_by(from, to);
-        kind.inspect(|&kind| self.struck.cut[kind] += 1).is_some()
+        kind.inspect(|&kind| self.applied.cut[kind] += 1).is_some()
     }
 
     /// Whether nothing of a stream crosses at present; `is_opening` is an attempt to open one.
@@ -197,22 +197,22 @@ impl Network {
         }
         let quality = self.quality(from, to);
         let is_lost = is_opening && quality.opens_lost;
-        self.struck.planes[0] += u64::from(quality.no_streams);
-        self.struck.planes[1] += u64::from(is_lost);
+        self.applied.planes[0] += u64::from(quality.no_streams);
+        self.applied.planes[1] += u64::from(is_lost);
         quality.no_streams || is_lost
     }
 
     /// Whether an attempt to open a connection is refused on the way; counted.
     pub fn refuses(&mut self, from: u32, to: u32) -> bool {
         let refuses = self.quality(from, to).opens_refused;
-        self.struck.planes[2] += u64::from(refuses);
+        self.applied.planes[2] += u64::from(refuses);
         refuses
     }
 
     /// Whether a proxy accepts connections for a host that is down; counted.
     pub fn is_proxied(&mut self, from: u32, to: u32) -> bool {
         let is_proxied = self.quality(from, to).proxy;
-        self.struck.planes[3] += u64::from(is_proxied);
+        self.applied.planes[3] += u64::from(is_proxied);
         is_proxied
     }
 
@@ -243,9 +243,9 @@ impl Network {
         let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
         if quality.no_datagrams || quality.mtu.is_some_and(|mtu| len > mtu) {
             let count = if quality.no_datagrams {
-                &mut self.struck.silenced
+                &mut self.applied.silenced
             } else {
-                &mut self.struck.too_long
+                &mut self.applied.too_long
             };
             *count += 1;
             return [None; 2];
@@ -254,23 +254,23 @@ impl Network {
             return [None; 2];
         };
         if self.is_lost(&quality, from, to, &mut ask) {
-            self.struck.lost += 1;
+            self.applied.lost += 1;
             return [None; 2];
         }
         let late = ask(Site::Reorder, Odds { per_million: quality.reorder, most: 200 });
-        self.struck.reordered += u64::from(late > 0);
+        self.applied.reordered += u64::from(late > 0);
         let bits = u32::try_from(len * 8).unwrap_or(u32::MAX);
         let flips =
             ask(Site::Corrupt, Odds { per_million: quality.corrupt, most: bits }).checked_sub(1);
         let cut_off = ask(Site::Truncate, Odds { per_million: quality.truncate, most: bits / 8 });
         let cut_to = (cut_off > 0).then(|| len - cut_off as usize);
-        self.struck.corrupted += u64::from(flips.is_some());
-        self.struck.truncated += u64::from(cut_to.is_some());
+        self.applied.corrupted += u64::from(flips.is_some());
+        self.applied.truncated += u64::from(cut_to.is_some());
         let takes = waits + latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
-        self.struck.delayed += u64::from(quality.delay > LATENCY_MIN);
+        self.applied.delayed += u64::from(quality.delay > LATENCY_MIN);
         let first = Fate { takes: takes + u64::from(late) * 1_000_000, flips, cut_to };
         let again = ask(Site::Duplicate, Odds { per_million: quality.duplicate, most: 50 });
-        self.struck.duplicated += u64::from(again > 0);
+        self.applied.duplicated += u64::from(again > 0);
         let second =
             Fate { takes: takes + u64::from(again) * 1_000_000, flips: None, cut_to: None };
         [Some(first), (again > 0).then_some(second)]
@@ -291,7 +291,7 @@ impl Network {
         // The chance that a segment is lost again and again, at most four times.
         let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
-        self.struck.retransmitted += u64::from(times > 0);
+        self.applied.retransmitted += u64::from(times > 0);
         let again = nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
         let is_reset = ask(Site::Reset, Odds::chance(quality.reset)) > 0;
@@ -302,11 +302,11 @@ impl Network {
         if let Some(trouble) =
             self.troubles.get(&(from, to)).filter(|trouble| trouble.void_until > now)
         {
-            self.struck.half_open += 1;
+            self.applied.half_open += 1;
             return StreamFate::Vanishes(trouble.void_until);
         }
         if is_reset {
-            self.struck.reset += 1;
+            self.applied.reset += 1;
             for way in [(from, to), (to, from)] {
                 self.troubles.entry(way).or_default().reset_at = now;
             }
@@ -342,12 +342,12 @@ impl Network {
         let mut ask = |site, odds| choices.choose(Key { site, who: from, whom: to, nth }, odds);
         let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
-        self.struck.retransmitted += u64::from(times > 0);
+        self.applied.retransmitted += u64::from(times > 0);
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
         let is_reset = ask(Site::Reset, Odds::chance(quality.reset)) > 0;
         let takes = latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
-        self.struck.half_open += u64::from(falls_silent);
-        self.struck.reset += u64::from(is_reset);
+        self.applied.half_open += u64::from(falls_silent);
+        self.applied.reset += u64::from(is_reset);
         let waits = self.waits(now, (from, to), len, quality.bandwidth).unwrap_or(nanos(QUEUE_MAX));
         let again = nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
         SegmentFate { takes: waits + takes + again, falls_silent, is_reset }
@@ -371,7 +371,7 @@ impl Network {
         let Some(bandwidth) = bandwidth else { return Some(0) };
         let trouble = self.troubles.entry(way).or_default();
         let before = trouble.busy_until.saturating_sub(now);
-        self.struck.queued += u64::from(before > 0);
+        self.applied.queued += u64::from(before > 0);
         if before > nanos(QUEUE_MAX) {
             return None;
         }
@@ -400,7 +400,7 @@ impl Network {
         let is_bursting = was != (turns > 0);
         self.links.is_bursting[link] = is_bursting;
         let is_lost = is_bursting && ask(Site::BurstLoss, Odds::chance(loss)) > 0;
-        self.struck.burst += u64::from(is_lost);
+        self.applied.burst += u64::from(is_lost);
         is_lost || ask(Site::Loss, Odds::chance(quality.loss)) > 0
     }
 

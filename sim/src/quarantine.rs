@@ -123,7 +123,7 @@ pub fn measure(
     let well = members - bad;
     let plan = plan(link, (well..members).collect(), members, span);
     let mut world = world(config, members, plan, seed);
-    world.record_burials();
+    world.record_deaths();
     let (begins, ends) = (nanos(SETTLES_FOR), nanos(SETTLES_FOR + span));
     let mut report = Report::default();
     let mut states = vec![(false, false, false); bad as usize];
@@ -146,7 +146,7 @@ pub fn measure(
         }
         now += nanos(LOOK_EVERY);
     }
-    let dead = world.take_burials().into_iter();
+    let dead = world.take_deaths().into_iter();
     let well_dead = dead.filter(|death| death.observer < well && death.subject < well);
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
     report.out.sort_unstable();

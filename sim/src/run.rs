@@ -17,7 +17,7 @@ use crate::node::Calls;
 use crate::swarm;
 use crate::trace::TraceHash;
 use crate::trace::record::Record;
-use crate::world::{Setup, TOLD, Tally, World};
+use crate::world::{EVENT_NAMES, Setup, Tally, World};
 
 const SECOND: u64 = 1_000_000_000;
 /// How often convergence is looked for, nanoseconds.
@@ -153,8 +153,8 @@ pub struct RunOutcome {
     pub calls: Option<Calls>,
     /// What was chosen other than 0, if the choices are recorded.
     pub tape: Option<Tape>,
-    /// How often each family of faults has struck.
-    pub struck: BTreeMap<&'static str, u64>,
+    /// How often each family of faults has taken effect.
+    pub applied: BTreeMap<&'static str, u64>,
     /// What happened, if a trace was asked for.
     pub trace: Vec<Record>,
     /// The last lines of what happened.
@@ -207,7 +207,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
     let mut times = Times::default();
     let ended = drive(scenario, &mut world, &mut times);
     if let Err(violation) = &ended {
-        world.tell_failure(violation);
+        world.record_failure(violation);
     }
     let failure = ended.err().map(|violation| Failure {
         violation,
@@ -226,7 +226,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
         false_deaths: world.deaths.false_deaths,
         excused: world.deaths.excused.clone(),
         flaps: world.deaths.flaps,
-        struck: world.struck(),
+        applied: world.applied(),
         trace: std::mem::take(&mut world.trace).into_records(),
         story: world.take_story(),
         tape: world.take_tape(),
@@ -249,7 +249,7 @@ fn drive(scenario: &Scenario, world: &mut World, times: &mut Times) -> Result<()
         }
     }
     world.run_until(scenario.span)?;
-    if scenario.checks && scenario.nodes > 1 && world.tally().told[0] == 0 {
+    if scenario.checks && scenario.nodes > 1 && world.tally().emitted[0] == 0 {
         return Err(Violation { oracle: "vacuity", detail: "nobody ever joined".into() });
     }
     let within = nanos(converges_within(&scenario.config, scenario.nodes));
@@ -327,9 +327,9 @@ impl RunOutcome {
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
         let per =
             |count: u64, of: f64| if of > 0.0 { round(seconds(count) * 1e9 / of) } else { 0.0 };
-        let told = TOLD
+        let emitted = EVENT_NAMES
             .iter()
-            .zip(self.tally.told)
+            .zip(self.tally.emitted)
             .map(|(name, count)| ((*name).to_owned(), json!(count)));
         let of = |pick: fn(&Detection) -> Option<u64>| {
             let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
@@ -361,9 +361,9 @@ impl RunOutcome {
             "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
             "bytes_per_node_s":
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
-            "events_told": Value::Object(told.collect()),
+            "events_told": Value::Object(emitted.collect()),
             "calls": self.calls.as_ref().map(Calls::report),
-            "faults": self.struck,
+            "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({
                 "oracle": failure.violation.oracle,
                 "detail": failure.violation.detail,

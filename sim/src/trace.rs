@@ -78,7 +78,7 @@ impl Story {
     }
 
     /// Adds a line, written only if lines are kept.
-    pub fn tell(&mut self, line: impl FnOnce() -> String) {
+    pub fn record(&mut self, line: impl FnOnce() -> String) {
         if self.lines_max == 0 {
             return;
         }
@@ -133,10 +133,10 @@ mod tests {
     #[test]
     fn a_story_keeps_its_end() {
         let mut story = Story::of_last(2);
-        (0..5).for_each(|line| story.tell(|| format!("{line}")));
+        (0..5).for_each(|line| story.record(|| format!("{line}")));
         assert_eq!(story.into_lines(), ["3", "4"]);
         let mut none = Story::of_last(0);
-        none.tell(|| unreachable!("not written"));
+        none.record(|| unreachable!("not written"));
         assert!(none.into_lines().is_empty());
     }
 }

@@ -6,7 +6,7 @@ mod impostors;
 mod kernel;
 mod names;
 mod node;
-pub(crate) mod told;
+pub(crate) mod recording;
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub struct Setup {
     /// Nodes that never start: those that a failure does not need. The others keep their index,
     /// and so their choices.
     pub absent: Vec<u32>,
-    /// A defect put in on purpose, to see the oracles bite.
+    /// A defect put in on purpose, to see the oracles detect defects.
     pub mutant: Option<Mutant>,
 }
 
@@ -119,21 +119,21 @@ pub struct Tally {
     pub streams: u64,
     /// Bytes of them.
     pub stream_bytes: u64,
-    /// Events told to users, by kind: joined, suspected, recovered, died, left, updated, conflict,
-    /// isolated.
-    pub told: [u64; 8],
+    /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
+    /// conflict, isolated.
+    pub emitted: [u64; 8],
     /// Refutations, of all nodes.
     pub refutations: u64,
     /// Broadcasts given out.
     pub broadcasts: u64,
 }
 
-/// The names of [`Tally::told`].
-pub const TOLD: [&str; 8] =
+/// The names of [`Tally::emitted`].
+pub const EVENT_NAMES: [&str; 8] =
     ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
 
-/// Which of [`TOLD`] an event counts as, if any.
-pub(crate) fn told_as(event: &Event) -> Option<usize> {
+/// Which of [`EVENT_NAMES`] an event counts as, if any.
+pub(crate) fn event_index(event: &Event) -> Option<usize> {
     Some(match event {
         Event::Joined(_) => 0,
         Event::Suspected(_) => 1,
@@ -181,8 +181,8 @@ pub struct World {
     /// Who is there, and who was declared dead.
     pub deaths: Deaths,
     tally: Tally,
-    /// How often each family has struck, as far as the network does not count it.
-    strikes: BTreeMap<&'static str, u64>,
+    /// How often each family has taken effect, as far as the network does not count it.
+    applied: BTreeMap<&'static str, u64>,
     /// What happened, if it is kept.
     pub trace: Trace,
     /// Payloads put on their way.
@@ -193,9 +193,9 @@ pub struct World {
     rests: bool,
     seed: u64,
     /// Whom events of the present step were about.
-    told: Vec<u32>,
+    reported: Vec<u32>,
     /// Every death that was declared, if they are written down.
-    burials: Option<Vec<DeclaredDeath>>,
+    declared_deaths: Option<Vec<DeclaredDeath>>,
 }
 
 impl World {
@@ -217,7 +217,7 @@ impl World {
             machines: Machines::new(nodes, setup.config.datagram_len_max),
             deaths: Deaths::new(nodes),
             tally: Tally::default(),
-            strikes: BTreeMap::new(),
+            applied: BTreeMap::new(),
             trace: Trace::new(setup.traces),
             carried: 0,
             mutation: setup.mutant.map(Mutation::new),
@@ -225,8 +225,8 @@ impl World {
             rests: false,
             now: 0,
             seed,
-            told: Vec::new(),
-            burials: None,
+            reported: Vec::new(),
+            declared_deaths: None,
             choices,
             plan,
             setup,
@@ -240,11 +240,11 @@ impl World {
             match timed.fault {
                 Fault::Offset { node, ms } => {
                     world.hosts[node as usize].clock.step(ms);
-                    world.strike("offset");
+                    world.count_fault("offset");
                 }
                 Fault::Ipv6(node) => {
                     world.network.addresses.is_v6(node);
-                    world.strike("ipv6");
+                    world.count_fault("ipv6");
                 }
                 _ => {}
             }
@@ -377,7 +377,7 @@ impl World {
                 None => self.fail_stream(&payload),
             },
             None => {
-                self.tell_drop(&payload, "nobody");
+                self.record_drop(&payload, "nobody");
                 Ok(())
             }
         }
@@ -408,20 +408,20 @@ impl World {
         self.plan.forges()
     }
 
-    /// How often each family of faults has struck: changed what became of a payload, a process, a
-    /// clock, a look-up. A family that is in the plan and met nothing is not in here.
-    pub fn struck(&self) -> BTreeMap<&'static str, u64> {
-        let mut struck = self.strikes.clone();
-        for (family, count) in self.network.struck.by_family() {
+    /// How often each family of faults has taken effect: changed what became of a payload, a
+    /// process, a clock, a look-up. A family that is in the plan and met nothing is not in here.
+    pub fn applied(&self) -> BTreeMap<&'static str, u64> {
+        let mut applied = self.applied.clone();
+        for (family, count) in self.network.applied.by_family() {
             if count > 0 {
-                *struck.entry(family).or_default() += count;
+                *applied.entry(family).or_default() += count;
             }
         }
-        struck
+        applied
     }
 
-    fn strike(&mut self, family: &'static str) {
-        *self.strikes.entry(family).or_default() += 1;
+    fn count_fault(&mut self, family: &'static str) {
+        *self.applied.entry(family).or_default() += 1;
     }
 
     /// The worst that one of the well thinks of itself at present.
@@ -449,9 +449,9 @@ impl World {
     }
 
     /// The run ends in this violation.
-    pub fn tell_failure(&mut self, violation: &Violation) {
+    pub fn record_failure(&mut self, violation: &Violation) {
         let Violation { oracle, detail } = violation;
-        self.trace.tell(self.now, None, || RecordKind::Fail {
+        self.trace.record(self.now, None, || RecordKind::Fail {
             oracle: (*oracle).into(),
             detail: detail.clone(),
         });
@@ -468,13 +468,13 @@ impl World {
     }
 
     /// Writes down every death that is declared from now on.
-    pub fn record_burials(&mut self) {
-        self.burials = Some(Vec::new());
+    pub fn record_deaths(&mut self) {
+        self.declared_deaths = Some(Vec::new());
     }
 
-    /// The deaths written down since [`World::record_burials`] or since they were last taken.
-    pub fn take_burials(&mut self) -> Vec<DeclaredDeath> {
-        self.burials.as_mut().map(std::mem::take).unwrap_or_default()
+    /// The deaths written down since [`World::record_deaths`] or since they were last taken.
+    pub fn take_deaths(&mut self) -> Vec<DeclaredDeath> {
+        self.declared_deaths.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     fn choose(&mut self, site: Site, node: u32, nth: u32, odds: Odds) -> u32 {
@@ -488,9 +488,9 @@ impl World {
             .collect()
     }
 
-    fn count_told(&mut self, event: &Event) {
-        match told_as(event) {
-            Some(kind) => self.tally.told[kind] += 1,
+    fn count_emitted(&mut self, event: &Event) {
+        match event_index(event) {
+            Some(kind) => self.tally.emitted[kind] += 1,
             None => self.tally.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
         }
     }

@@ -20,7 +20,7 @@ use chinwag_sim::{World, check, millis, secs};
 #[derive(Clone)]
 struct Waits {
     world: World,
-    told: Arc<Mutex<HandlerLog>>,
+    log: Arc<Mutex<HandlerLog>>,
 }
 
 #[derive(Default)]
@@ -109,37 +109,37 @@ impl Handler<Wait> for Waits {
         impl Drop for Dropped<'_> {
             fn drop(&mut self) {
                 let now = self.0.world.now();
-                self.0.told.lock().expect("whole").dropped.push(now);
+                self.0.log.lock().expect("whole").dropped.push(now);
             }
         }
         let _dropped = Dropped(self);
         let now = self.world.now();
         {
-            let mut told = self.told.lock().expect("whole");
-            told.began.push(now);
-            told.waker.take().into_iter().for_each(Waker::wake);
+            let mut log = self.log.lock().expect("whole");
+            log.began.push(now);
+            log.waker.take().into_iter().for_each(Waker::wake);
         }
         std::future::pending().await
     }
 }
 
 async fn cluster(world: &World, count: usize) -> (Vec<Node>, Arc<Mutex<HandlerLog>>) {
-    let told = Arc::new(Mutex::new(HandlerLog::default()));
-    let waits = Waits { world: world.clone(), told: told.clone() };
-    (world.cluster(count, move |node: &Node| node.add_service(waits.clone())).await, told)
+    let log = Arc::new(Mutex::new(HandlerLog::default()));
+    let waits = Waits { world: world.clone(), log: log.clone() };
+    (world.cluster(count, move |node: &Node| node.add_service(waits.clone())).await, log)
 }
 
 type Call<'a> = Pin<Box<dyn Future<Output = Option<Status>> + 'a>>;
 
 /// The calls are made, and go on until there have been so many handlers.
-async fn begin(calls: &mut [Call<'_>], told: &Mutex<HandlerLog>, count: usize) {
+async fn begin(calls: &mut [Call<'_>], log: &Mutex<HandlerLog>, count: usize) {
     poll_fn(|cx| {
         assert!(calls.iter_mut().all(|call| call.as_mut().poll(cx).is_pending()), "nobody answers");
-        let mut told = told.lock().expect("whole");
-        if told.began.len() == count {
+        let mut log = log.lock().expect("whole");
+        if log.began.len() == count {
             return Poll::Ready(());
         }
-        told.waker = Some(cx.waker().clone());
+        log.waker = Some(cx.waker().clone());
         Poll::Pending
     })
     .await;
@@ -149,38 +149,38 @@ async fn begin(calls: &mut [Call<'_>], told: &Mutex<HandlerLog>, count: usize) {
 #[test]
 fn dropping_a_call_is_felt_by_its_handler_within_a_round_trip() {
     check(0..20, |world| async move {
-        let (nodes, told) = cluster(&world, 2).await;
+        let (nodes, log) = cluster(&world, 2).await;
         world.now_goes_wrong().delay(millis(40), Duration::ZERO);
         world.run_for(secs(1)).await;
         let client = nodes[0].client::<Waits>(2).without_timeout();
         for round in 1..=5 {
             let mut calls: [Call<'_>; 1] = [Box::pin(async { client.call(&Wait).await.err() })];
-            begin(&mut calls, &told, round).await;
+            begin(&mut calls, &log, round).await;
             let given_up = world.now();
             drop(calls);
             world.run_for(secs(1)).await;
-            let told = told.lock().expect("whole");
-            assert_eq!(told.dropped.len(), round, "once");
-            let felt = told.dropped[round - 1] - given_up;
+            let log = log.lock().expect("whole");
+            assert_eq!(log.dropped.len(), round, "once");
+            let felt = log.dropped[round - 1] - given_up;
             assert!(felt >= millis(40) && felt <= millis(80), "felt after {felt:?}");
         }
     });
 }
 
-/// The caller is cut off from the machine of its peer, so that its connection says nothing. A third
-/// node tells of the next run, and the caller takes that in once it can ask it (`docs/protocol.md`
+/// The caller is cut off from the host of its peer, so that its connection says nothing. A third
+/// node reports the next run, and the caller takes that in once it can ask it (`docs/protocol.md`
 /// §4.9): the calls end then, or by a reset, and long before their connection is found silent.
 #[test]
 fn calls_to_a_peer_end_at_the_moment_its_next_run_is_known() {
     check(0..20, |world| async move {
-        let (nodes, told) = cluster(&world, 3).await;
+        let (nodes, log) = cluster(&world, 3).await;
         let first = nodes[2].epoch();
         let client = nodes[0].client::<Waits>(3).without_timeout();
         let mut calls: Vec<Call<'_>> = Vec::new();
         for _ in 0..10 {
             calls.push(Box::pin(async { client.call(&Wait).await.err() }));
         }
-        begin(&mut calls, &told, 10).await;
+        begin(&mut calls, &log, 10).await;
 
         let begun = world.now();
         world.at(begun + millis(100)).lasting(secs(4)).partition([0], [2]);
@@ -212,13 +212,13 @@ fn calls_to_a_peer_end_at_the_moment_its_next_run_is_known() {
     });
 }
 
-/// A machine that has lost its power: nobody says a word for it. In the moment in which membership
+/// A host that has lost its power: nobody says a word for it. In the moment in which membership
 /// calls it dead, all calls to it end.
 #[test]
 fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
     const CALLS: usize = 300;
     check(0..10, |world| async move {
-        let (nodes, told) = cluster(&world, 3).await;
+        let (nodes, log) = cluster(&world, 3).await;
         let client = nodes[0].client::<Waits>(3).without_timeout();
         let ended = std::cell::Cell::new(0);
         let mut calls: Vec<Call<'_>> = Vec::new();
@@ -229,7 +229,7 @@ fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
                 status
             }));
         }
-        begin(&mut calls, &told, CALLS).await;
+        begin(&mut calls, &log, CALLS).await;
         world.now_goes_wrong().lasting(secs(30)).pause(2);
         let is_known = || nodes[0].members().get(3.into()).is_none();
         let mut known = None;
@@ -246,7 +246,7 @@ fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
         let known = known.expect("its death is known by then");
         assert!(world.now() - known <= millis(1), "known at {known:?}, ended at {:?}", world.now());
         assert_eq!(
-            (ended.get(), told.lock().expect("whole").began.len()),
+            (ended.get(), log.lock().expect("whole").began.len()),
             (CALLS, CALLS),
             "each once"
         );
@@ -265,14 +265,14 @@ fn a_deadline_goes_through_nested_calls_and_ends_the_last_handler() {
 }
 
 async fn a_deadline_goes_through(world: World, last: Last) {
-    let (nodes, told) = cluster(&world, 4).await;
+    let (nodes, log) = cluster(&world, 4).await;
     world.now_goes_wrong().delay(millis(40), Duration::ZERO);
     world.run_for(secs(1)).await;
     let client = nodes[0].client::<Waits>(2).timeout(secs(2));
     let begun = world.now();
     let mut calls: [Call<'_>; 1] =
         [Box::pin(async { client.call(&Through { to: 4, last }).await.err() })];
-    begin(&mut calls, &told, 1).await;
+    begin(&mut calls, &log, 1).await;
     let arrived = world.now() - begun;
     assert!(arrived >= 3 * millis(40) && arrived < secs(1), "{arrived:?}");
     world.at(begun + secs(1)).lasting(secs(3)).partition([0, 1], [2, 3]);
@@ -282,11 +282,11 @@ async fn a_deadline_goes_through(world: World, last: Last) {
     let took = world.now() - begun;
     assert!((secs(2)..secs(2) + millis(2)).contains(&took), "ended after {took:?}");
     world.run_for(millis(900)).await;
-    let told = told.lock().expect("whole");
-    assert_eq!((told.began.len(), told.dropped.len()), (1, 1), "one handler, dropped once");
+    let log = log.lock().expect("whole");
+    assert_eq!((log.began.len(), log.dropped.len()), (1, 1), "one handler, dropped once");
     // What is left is measured from where a request arrives: the way there comes on top, and
     // nothing else.
-    let late = told.dropped[0] - begun - secs(2);
+    let late = log.dropped[0] - begun - secs(2);
     assert!(late <= arrived, "it went on for {late:?}, the way there took {arrived:?}");
 }
 
@@ -295,7 +295,7 @@ async fn a_deadline_goes_through(world: World, last: Last) {
 #[test]
 fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
     check(0..10, |world| async move {
-        let (nodes, told) = cluster(&world, 2).await;
+        let (nodes, log) = cluster(&world, 2).await;
         world
             .now_goes_wrong()
             .lasting(secs(30))
@@ -311,11 +311,11 @@ fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
         let failed = nodes[0].stats().dials_failed - before.dials_failed;
         assert!(failed <= 6 + 30, "{failed} dials");
         assert!(failed >= 10, "{failed} dials");
-        told.lock().expect("whole").began.clear();
+        log.lock().expect("whole").began.clear();
         // And of two seconds at the most.
         let healed = world.now();
         client.timeout(secs(4)).call(&Wait).await.map(drop).expect_err("nobody answers");
-        let reached = told.lock().expect("whole").began.first().map(|&began| began - healed);
+        let reached = log.lock().expect("whole").began.first().map(|&began| began - healed);
         assert!(reached.is_some_and(|after| after < secs(3)), "reached after {reached:?}");
     });
 }
@@ -434,9 +434,9 @@ impl Handler<Enter> for Busy {
 fn a_balanced_call_outlasts_a_moment_of_overload() {
     check(0..10, |world| async move {
         let refused = Arc::<Mutex<Vec<Duration>>>::default();
-        let (of, told) = (world.clone(), refused.clone());
+        let (of, log) = (world.clone(), refused.clone());
         let boot = move |node: &Node| {
-            let (until, refused) = (secs(20) + millis(30), told.clone());
+            let (until, refused) = (secs(20) + millis(30), log.clone());
             node.add_service(Busy { until, refused, world: of.clone() })
         };
         let nodes = world.cluster(3, boot).await;

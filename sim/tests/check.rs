@@ -128,19 +128,19 @@ fn nodes_crash_come_back_and_run_what_they_ran() {
 }
 
 #[test]
-fn the_swarm_strikes_users_too() {
-    let struck = Mutex::new(BTreeSet::new());
+fn the_swarm_affects_users_too() {
+    let applied = Mutex::new(BTreeSet::new());
     check(0..5, |world| {
-        let struck = &struck;
+        let applied = &applied;
         async move {
             world.cluster(4, |_: &Node| Ok::<(), AddServiceError>(())).await;
             world.swarm(secs(30));
             world.run_for(secs(30)).await;
             world.calm().converges_within(secs(200)).await;
-            struck.lock().expect("whole").insert(world.seed());
+            applied.lock().expect("whole").insert(world.seed());
         }
     });
-    assert_eq!(struck.lock().expect("whole").len(), 5);
+    assert_eq!(applied.lock().expect("whole").len(), 5);
 }
 
 /// Bits that flip past the checksum are forgeries, and excuse what members are said to be; also

@@ -56,13 +56,13 @@ fn two_processes_run_one_seed_alike_and_leave_what_happened() {
     assert_eq!(
         read(&trace).lines().filter(|line| line.contains(died)).count(),
         4,
-        "told by the four others"
+        "reported by the four others"
     );
     assert!(read(&timeline).starts_with("<!doctype html>"));
 }
 
 #[test]
-fn a_plan_from_a_file_is_explored_and_strikes() {
+fn a_plan_from_a_file_is_explored_and_applied() {
     let folder = Folder::new("plan");
     let plan = folder.file("plan.json");
     let text = r#"{ "faults": [
@@ -121,7 +121,7 @@ fn what_makes_no_sense_ends_with_two_and_says_so() {
     ] {
         let output = sim(args);
         assert_eq!(output.status.code(), Some(2), "{args:?}");
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(told.contains(says), "{args:?}: {told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains(says), "{args:?}: {stderr}");
     }
 }

@@ -138,7 +138,7 @@ fn take_over(node: &Node, keys: &Keys) {
     }
 }
 
-/// Links break, machines crash and pause, clocks step, bytes are damaged, and every few seconds the
+/// Links break, hosts crash and pause, clocks step, bytes are damaged, and every few seconds the
 /// cluster goes one step on its way from one key to the next. Afterwards all is well again, with
 /// nobody's help.
 #[test]

@@ -156,7 +156,7 @@ fn the_mild_swarm_holds_and_excuses_nothing() {
         assert_eq!(found.false_deaths, 0, "{level:?}");
         assert!(found.excused.is_empty(), "{level:?}: {:?}", found.excused);
         for family in ["loss", "delay", "duplicate", "reorder", "clock", "full_pause"] {
-            assert!(found.struck.contains_key(family), "{level:?} has no {family}");
+            assert!(found.applied.contains_key(family), "{level:?} has no {family}");
         }
     }
 }

@@ -37,9 +37,9 @@ async fn cluster(world: &World, count: usize) -> Vec<Node> {
         .await
 }
 
-async fn guest(world: &World, machine: u32, nodes: &[Node]) -> Guest {
+async fn guest(world: &World, host: u32, nodes: &[Node]) -> Guest {
     let seeds = nodes.iter().map(|node| node.advertised_addr().to_string());
-    Guest::builder(seeds).connect_on(world.runtime(machine)).await.expect("somebody answers")
+    Guest::builder(seeds).connect_on(world.runtime(host)).await.expect("somebody answers")
 }
 
 /// Waits until the guest sees what node `of` sees, and then calls every member.
@@ -72,7 +72,7 @@ fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
         let died: Vec<_> = died.filter(|event| matches!(event, Event::Died(_))).collect();
         assert_eq!(died.len(), 1, "{died:?}");
         agrees(&guest, &nodes[3]).await;
-        // The guest's machine is cut off with its node, which is alone then.
+        // The guest's host is cut off with its node, which is alone then.
         world.now_goes_wrong().lasting(secs(30)).partition([3], [1, 2]);
         world.run_for(secs(20)).await;
         let one = guest.balanced::<Named>().timeout(secs(5)).call(&Who).await;
@@ -92,18 +92,17 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
     check(0..24, |world| async move {
         let nodes = cluster(&world, 4).await;
         let mut guests = Vec::new();
-        for machine in 0..4 {
-            guests.push((machine, guest(&world, machine, &nodes).await));
+        for host in 0..4 {
+            guests.push((host, guest(&world, host, &nodes).await));
         }
         let epochs: Vec<_> = nodes.iter().map(Node::epoch).collect();
         drop(nodes);
         world.swarm(secs(40));
         world.run_for(secs(40)).await;
         world.calm().converges_within(secs(90)).await;
-        for (machine, guest) in &guests {
-            // A crash of the machine is the guest's end.
-            let node =
-                world.node(*machine).filter(|node| node.epoch() == epochs[*machine as usize]);
+        for (host, guest) in &guests {
+            // A crash of the host is the guest's end.
+            let node = world.node(*host).filter(|node| node.epoch() == epochs[*host as usize]);
             if let Some(node) = node {
                 agrees(guest, &node).await;
             }

@@ -34,15 +34,18 @@ impl Handler<Ask> for Who {
 fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
     check(0..4, |world| async move {
         let nodes = world.cluster(4, |node: &Node| node.add_service(Who)).await;
-        let (run, mut told) = (nodes[2].epoch(), nodes[2].watch());
+        let (run, mut watch) = (nodes[2].epoch(), nodes[2].watch());
         world.now_goes_wrong().lasting(secs(15)).fault(Fault::Twin { node: 3, of: 2 });
         let client = nodes[0].client::<Who>(3);
         for _ in 0..32 {
             world.run_for(millis(500)).await;
             assert_eq!(client.call(&Ask).await.expect("its calls go on").to_native(), run.get());
         }
-        let mut told = std::iter::from_fn(|| told.try_next());
-        assert!(told.any(|event| matches!(event, Event::Conflict { .. })), "the first one is told");
+        let mut watch = std::iter::from_fn(|| watch.try_next());
+        assert!(
+            watch.any(|event| matches!(event, Event::Conflict { .. })),
+            "the first one is notified"
+        );
         world.calm().converges_within(secs(60)).await;
     });
 }
@@ -52,12 +55,12 @@ fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
 fn a_node_of_another_cluster_at_a_members_address_is_no_member() {
     check(0..4, |world| async move {
         let nodes = world.cluster(4, |node: &Node| node.add_service(Who)).await;
-        let mut told = nodes[0].watch();
+        let mut watch = nodes[0].watch();
         world.now_goes_wrong().lasting(secs(20)).fault(Fault::Foreign(3));
         world.run_for(secs(19)).await;
         assert_eq!(nodes[0].members().live(), 3, "its member is gone");
-        let mut told = std::iter::from_fn(|| told.try_next());
-        assert!(told.any(|event| matches!(event, Event::ForeignCluster { .. })), "it is reported");
+        let mut watch = std::iter::from_fn(|| watch.try_next());
+        assert!(watch.any(|event| matches!(event, Event::ForeignCluster { .. })), "it is reported");
         world.calm().converges_within(secs(60)).await;
     });
 }

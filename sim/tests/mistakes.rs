@@ -286,7 +286,7 @@ fn a_timer_of_tokio_fails_the_run_inside_of_tokio_too() {
     });
 }
 
-/// What starts a node is the author's code, too: its panic is told like one of the story, with
+/// What starts a node is the author's code, too: its panic is reported like one of the story, with
 /// words, place and seed.
 #[test]
 fn a_panic_in_what_starts_a_node_is_reported() {

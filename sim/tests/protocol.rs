@@ -91,7 +91,7 @@ fn a_crash_is_noticed_by_all_and_nobody_else_dies() {
     let [detection] = outcome.detections[..] else { panic!("one crash: {:?}", outcome.detections) };
     // Its host refuses connections (§4.15).
     assert!(detection.last.is_some_and(|last| last < SECOND / 10), "{detection:?}");
-    assert_eq!(outcome.tally.told[3], 7, "told by each of the seven others");
+    assert_eq!(outcome.tally.emitted[3], 7, "reported by each of the seven others");
 }
 
 #[test]
@@ -103,8 +103,8 @@ fn a_partition_heals_with_no_help() {
     assert!(outcome.healed.is_some_and(|healed| healed < 15 * SECOND), "{:?}", outcome.healed);
 }
 
-/// Kept: a node whose sends were blocked told of its suspicions and its verdicts in one breath, and
-/// the healthy declared the healthy dead (§4.5.1, found by the swarm).
+/// Kept: a node whose sends were blocked gossiped its suspicions and its verdicts in one breath,
+/// and the healthy declared the healthy dead (§4.5.1, found by the swarm).
 #[test]
 fn kept_a_blocked_node_takes_nobody_with_it() {
     for token in ["v1.lan.5.238.60000.0", "v1.lan.5.352.60000.all", "v1.lan.5.1911.60000.3"] {

@@ -1,5 +1,5 @@
 //! A register with a copy on every node, as a user would write it: linearizable whatever goes
-//! wrong, and a bug in it that its history tells.
+//! wrong, and a bug in it that its history reveals.
 //!
 //! It is that of Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing systems",
 //! 1995), with many writers: who writes asks a majority for the newest stamp and gives a majority a
@@ -130,7 +130,7 @@ impl Client {
     }
 }
 
-/// Three clients read and write while the network and the nodes fail. Gives what they were told.
+/// Three clients read and write while the network and the nodes fail. Gives their results.
 async fn clients_share_a_register(world: &World, reads_own_copy: bool) -> History<Register> {
     let disks = Mutex::new(BTreeMap::<NodeId, Copy>::new());
     let boot = move |node: &Node| {
@@ -201,7 +201,7 @@ async fn stale_reads(world: World) {
 }
 
 #[test]
-fn a_history_tells_stale_reads() {
+fn a_history_detects_stale_reads() {
     let failed = std::panic::catch_unwind(|| check(0..40, stale_reads)).expect_err("found");
     let text = failed.downcast_ref::<String>().expect("words");
     assert!(
@@ -211,7 +211,7 @@ fn a_history_tells_stale_reads() {
 }
 
 /// Set in the processes in which [`the_environment_has_the_last_word`] runs itself: which story
-/// they tell.
+/// they run.
 const STORY: &str = "CHINWAG_SIM_TEST_STORY";
 
 /// What a process with these variables says, and whether its test passes.
@@ -232,25 +232,26 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     (String::from_utf8_lossy(&text).into_owned(), output.status.success())
 }
 
-/// In such a process: tells the story that is asked for, with other seeds than those that the
+/// In such a process: runs the story that is asked for, with other seeds than those that the
 /// environment gives.
 #[expect(clippy::print_stdout, reason = "one process tells another")]
-fn tell(story: &str) {
+fn run_story(story: &str) {
     if story == "bug" {
         return check(0..1, stale_reads);
     }
-    let told = Mutex::new(BTreeMap::new());
+    let recorded = Mutex::new(BTreeMap::new());
     check(0..2, |world| {
-        let told = &told;
+        let recorded = &recorded;
         async move {
             let history = clients_share_a_register(&world, false).await;
             let operations = history.operations().into_iter();
-            let operations: Vec<_> =
-                operations.map(|told| (told.op, told.outcome, told.called, told.ended)).collect();
-            told.lock().expect("whole").insert(world.seed(), operations);
+            let operations: Vec<_> = operations
+                .map(|recorded| (recorded.op, recorded.outcome, recorded.called, recorded.ended))
+                .collect();
+            recorded.lock().expect("whole").insert(world.seed(), operations);
         }
     });
-    for (seed, operations) in told.into_inner().expect("whole") {
+    for (seed, operations) in recorded.into_inner().expect("whole") {
         println!("\ntold {seed}: {operations:?}");
     }
 }
@@ -260,21 +261,24 @@ fn tell(story: &str) {
 #[test]
 fn the_environment_has_the_last_word() {
     if let Some(story) = var_os(STORY) {
-        return tell(&story.to_string_lossy());
+        return run_story(&story.to_string_lossy());
     }
-    let told = |text: &str| -> Vec<String> {
+    let recorded = |text: &str| -> Vec<String> {
         text.lines().filter(|line| line.starts_with("told ")).map(str::to_owned).collect()
     };
-    let seeds = |told: &[String]| -> Vec<String> {
-        told.iter().filter_map(|line| Some(line.split_once(": ")?.0.to_owned())).collect()
+    let seeds = |recorded: &[String]| -> Vec<String> {
+        recorded.iter().filter_map(|line| Some(line.split_once(": ")?.0.to_owned())).collect()
     };
     let (own, passes) = process("sound", &[]);
-    assert!(passes && seeds(&told(&own)) == ["told 0", "told 1"], "{own}");
+    assert!(passes && seeds(&recorded(&own)) == ["told 0", "told 1"], "{own}");
     let (alone, passes) = process("sound", &[("SIM_SEEDS", "1..4"), ("SIM_JOBS", "1")]);
-    assert!(passes && seeds(&told(&alone)) == ["told 1", "told 2", "told 3"], "{alone}");
+    assert!(passes && seeds(&recorded(&alone)) == ["told 1", "told 2", "told 3"], "{alone}");
     let (four, passes) = process("sound", &[("SIM_SEEDS", "1..4"), ("SIM_JOBS", "4")]);
-    assert!(passes && told(&four) == told(&alone), "jobs change what happens:\n{alone}\n{four}");
-    assert_eq!(told(&own)[1], told(&alone)[0], "a seed is the same in any range");
+    assert!(
+        passes && recorded(&four) == recorded(&alone),
+        "jobs change what happens:\n{alone}\n{four}"
+    );
+    assert_eq!(recorded(&own)[1], recorded(&alone)[0], "a seed is the same in any range");
 
     let report = |text: &str| -> Vec<String> {
         let lines = text.lines().skip_while(|line| !line.starts_with("chinwag-sim: seed "));

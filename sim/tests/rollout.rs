@@ -46,7 +46,7 @@ fn secret(seed: u8) -> Secret {
     Secret::from_bytes([seed; 32])
 }
 
-/// What each machine's node is started with.
+/// What each host's node is started with.
 #[derive(Clone, Copy, PartialEq)]
 enum Start {
     Plain,
@@ -58,7 +58,7 @@ enum Start {
     },
 }
 
-/// An authority's root, and a certificate of each machine's node. They are new in each process and
+/// An authority's root, and a certificate of each host's node. They are new in each process and
 /// always as long, with Ed25519's signatures of one length: so no run depends on them.
 static FILES: LazyLock<TempDir> = LazyLock::new(|| {
     let folder = tempfile::tempdir().expect("a folder");
@@ -72,43 +72,43 @@ static FILES: LazyLock<TempDir> = LazyLock::new(|| {
     let root_key = key();
     write("roots.pem".into(), root.self_signed(&root_key).expect("signed").pem());
     let issuer = Issuer::new(root, root_key);
-    for machine in 0..NODES {
+    for host in 0..NODES {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/chinwag/{}", machine + 1);
+        let uri = format!("spiffe://example.org/chinwag/{}", host + 1);
         params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
-        params.serial_number = Some(SerialNumber::from(u64::from(machine) + 1));
+        params.serial_number = Some(SerialNumber::from(u64::from(host) + 1));
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = key();
         let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        write(format!("{machine}.pem"), certificate);
-        write(format!("{machine}.key"), key.serialize_pem());
+        write(format!("{host}.pem"), certificate);
+        write(format!("{host}.key"), key.serialize_pem());
     }
     folder
 });
 
-fn certificates(machine: u32) -> Certificates {
+fn certificates(host: u32) -> Certificates {
     let file = |name: String| FILES.path().join(name);
-    let (chain, key) = (file(format!("{machine}.pem")), file(format!("{machine}.key")));
+    let (chain, key) = (file(format!("{host}.pem")), file(format!("{host}.key")));
     Certificates::new("example.org", chain, key, file("roots.pem".into()))
 }
 
 /// What the operator and the callers share.
 struct Plan {
     starts: Mutex<Vec<Start>>,
-    /// The machine whose node is being started again: its own calls may end with it.
+    /// The host whose node is being started again: its own calls may end with it.
     restarting: Mutex<Option<u32>>,
     calls: AtomicU64,
     failed: Mutex<Vec<String>>,
 }
 
 impl Plan {
-    fn configure(&self, builder: Builder<OnRuntime>, machine: u32) -> Builder<OnRuntime> {
-        match self.starts.lock().expect("not poisoned")[machine as usize] {
+    fn configure(&self, builder: Builder<OnRuntime>, host: u32) -> Builder<OnRuntime> {
+        match self.starts.lock().expect("not poisoned")[host as usize] {
             Start::Plain => builder,
             Start::Secret(mode) => builder.secret(secret(0)).security(mode),
             Start::Certificate { mode, is_transitional } => {
-                let own = certificates(machine);
+                let own = certificates(host);
                 let own = if is_transitional { own.transitional() } else { own };
                 builder.secret(secret(0)).security(mode).certificates(own)
             }
@@ -116,7 +116,7 @@ impl Plan {
     }
 
     /// The node calls whoever is there, from its start to its end.
-    async fn call_on(&self, world: World, node: Node, machine: u32) {
+    async fn call_on(&self, world: World, node: Node, host: u32) {
         let client = node.balanced::<Adder>();
         loop {
             world.run_for(Duration::from_millis(40)).await;
@@ -125,10 +125,10 @@ impl Plan {
             }
             let called = client.call(&Add(1)).await;
             self.calls.fetch_add(1, Ordering::SeqCst);
-            let is_restarting = *self.restarting.lock().expect("not poisoned") == Some(machine);
+            let is_restarting = *self.restarting.lock().expect("not poisoned") == Some(host);
             if let (Err(status), false) = (called, is_restarting) {
                 let at = world.now();
-                let line = format!("{at:?}: a call of node {machine} fails: {status}");
+                let line = format!("{at:?}: a call of node {host} fails: {status}");
                 self.failed.lock().expect("not poisoned").push(line);
             }
         }
@@ -143,26 +143,25 @@ async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
         failed: Mutex::default(),
     });
     let (configured, booted, inside) = (plan.clone(), plan.clone(), world.clone());
-    let configure =
-        move |builder: Builder<OnRuntime>, machine| configured.configure(builder, machine);
+    let configure = move |builder: Builder<OnRuntime>, host| configured.configure(builder, host);
     let boot = move |node: &Node| {
         let (plan, world, own) = (booted.clone(), inside.clone(), node.clone());
-        let machine = u32::try_from(node.id().get() - 1).expect("small");
-        node.spawn(async move { plan.call_on(world, own, machine).await });
+        let host = u32::try_from(node.id().get() - 1).expect("small");
+        node.spawn(async move { plan.call_on(world, own, host).await });
         node.add_service(Adder)
     };
     let nodes = world.cluster_with(NODES as usize, Config::lan(), configure, boot).await;
     (plan, nodes)
 }
 
-/// The node leaves and is started again, as its operator does with one machine after the other.
-async fn restart(world: &World, plan: &Plan, machine: u32, start: Start) {
-    *plan.restarting.lock().expect("not poisoned") = Some(machine);
-    plan.starts.lock().expect("not poisoned")[machine as usize] = start;
-    let before = world.node(machine).expect("it runs").epoch();
+/// The node leaves and is started again, as its operator does with one host after the other.
+async fn restart(world: &World, plan: &Plan, host: u32, start: Start) {
+    *plan.restarting.lock().expect("not poisoned") = Some(host);
+    plan.starts.lock().expect("not poisoned")[host as usize] = start;
+    let before = world.node(host).expect("it runs").epoch();
     let down = Duration::from_millis(u64::from(100 + world.choose(900)));
-    world.now_goes_wrong().lasting(down).leave(machine);
-    while world.node(machine).is_none_or(|node| node.epoch() == before) {
+    world.now_goes_wrong().lasting(down).leave(host);
+    while world.node(host).is_none_or(|node| node.epoch() == before) {
         world.run_for(Duration::from_millis(10)).await;
     }
     *plan.restarting.lock().expect("not poisoned") = None;
@@ -170,7 +169,7 @@ async fn restart(world: &World, plan: &Plan, machine: u32, start: Start) {
 }
 
 fn nodes(world: &World) -> Vec<Node> {
-    (0..NODES).map(|machine| world.node(machine).expect("it runs")).collect()
+    (0..NODES).map(|host| world.node(host).expect("it runs")).collect()
 }
 
 fn assert_no_trouble(watches: &mut [Watch], plan: &Plan) {
@@ -192,12 +191,12 @@ fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
         let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
         let first = world.choose(NODES);
         for step in 0..NODES {
-            let machine = (first + step) % NODES;
+            let host = (first + step) % NODES;
             let start = Start::Secret(SecurityMode::Transitional);
-            restart(&world, &plan, machine, start).await;
-            watches.push(world.node(machine).expect("it runs").watch());
+            restart(&world, &plan, host, start).await;
+            watches.push(world.node(host).expect("it runs").watch());
             if step + 1 < NODES {
-                let node = world.node(machine).expect("it runs");
+                let node = world.node(host).expect("it runs");
                 let security = node.security().expect("it has a secret");
                 assert!(security.require().is_err(), "others have none");
             }
@@ -246,13 +245,13 @@ fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
     });
 }
 
-/// All machines, in an order that the world chooses.
+/// All hosts, in an order that the world chooses.
 fn shuffled(world: &World) -> Vec<u32> {
-    let mut machines: Vec<u32> = (0..NODES).collect();
+    let mut hosts: Vec<u32> = (0..NODES).collect();
     for last in (1..NODES).rev() {
-        machines.swap(last as usize, world.choose(last + 1) as usize);
+        hosts.swap(last as usize, world.choose(last + 1) as usize);
     }
-    machines
+    hosts
 }
 
 #[test]
@@ -273,9 +272,9 @@ fn s5_14_7_a_running_cluster_is_given_a_secret_and_certificates_at_once() {
 async fn are_given_certificates(world: World, before: Start, mode: SecurityMode) {
     let (plan, _) = begin(&world, before).await;
     let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
-    for (step, machine) in shuffled(&world).into_iter().enumerate() {
-        restart(&world, &plan, machine, Start::Certificate { mode, is_transitional: true }).await;
-        let node = world.node(machine).expect("it runs");
+    for (step, host) in shuffled(&world).into_iter().enumerate() {
+        restart(&world, &plan, host, Start::Certificate { mode, is_transitional: true }).await;
+        let node = world.node(host).expect("it runs");
         watches.push(node.watch());
         if step + 1 < NODES as usize {
             let security = node.security().expect("it has a secret");
@@ -283,21 +282,21 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
             assert!(missing.to_string().contains("no certificate yet"), "{missing}");
         }
         if world.choose(3) == 0 {
-            let machine = world.choose(NODES);
-            let same = plan.starts.lock().expect("not poisoned")[machine as usize];
-            restart(&world, &plan, machine, same).await;
-            watches.push(world.node(machine).expect("it runs").watch());
+            let host = world.choose(NODES);
+            let same = plan.starts.lock().expect("not poisoned")[host as usize];
+            restart(&world, &plan, host, same).await;
+            watches.push(world.node(host).expect("it runs").watch());
         }
     }
     world.run_for(secs(5)).await;
-    for machine in shuffled(&world) {
+    for host in shuffled(&world) {
         if world.choose(2) == 0 {
             let start = Start::Certificate { mode, is_transitional: false };
-            restart(&world, &plan, machine, start).await;
-            watches.push(world.node(machine).expect("it runs").watch());
+            restart(&world, &plan, host, start).await;
+            watches.push(world.node(host).expect("it runs").watch());
             continue;
         }
-        let node = world.node(machine).expect("it runs");
+        let node = world.node(host).expect("it runs");
         let security = node.security().expect("it has a secret");
         security.require_certificates().expect("all have one");
         world.run_for(Duration::from_millis(u64::from(world.choose(2_000)))).await;
@@ -307,9 +306,9 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
         node.security().expect("it has a secret").require().expect("all encrypt");
     }
     let start = Start::Certificate { mode: SecurityMode::Required, is_transitional: false };
-    let machine = world.choose(NODES);
-    restart(&world, &plan, machine, start).await;
-    watches.push(world.node(machine).expect("it runs").watch());
+    let host = world.choose(NODES);
+    restart(&world, &plan, host, start).await;
+    watches.push(world.node(host).expect("it runs").watch());
     let refused: Vec<u64> =
         nodes(&world).iter().map(|node| node.stats().handshakes_refused).collect();
     world.run_for(secs(20)).await;
@@ -333,9 +332,9 @@ fn s2_10_4_nodes_of_every_kind_meet_while_some_are_transitional() {
             Start::Plain,
             Start::Secret(SecurityMode::Transitional),
         ] {
-            let machine = world.choose(NODES);
-            restart(&world, &plan, machine, start).await;
-            watches.push(world.node(machine).expect("it runs").watch());
+            let host = world.choose(NODES);
+            restart(&world, &plan, host, start).await;
+            watches.push(world.node(host).expect("it runs").watch());
             world.run_for(secs(20)).await;
             for node in nodes(&world) {
                 assert_eq!(node.members().members().len(), NODES as usize - 1, "{node:?}");

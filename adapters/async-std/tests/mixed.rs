@@ -18,9 +18,9 @@ struct Board {
 }
 
 /// Where one story fails, the others no longer wait for it.
-struct LetsGo<'a>(&'a Board);
+struct ReleaseOnDrop<'a>(&'a Board);
 
-impl Drop for LetsGo<'_> {
+impl Drop for ReleaseOnDrop<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for tally in [&self.0.is_seeded, &self.0.has_called, &self.0.has_seen_the_leave] {
@@ -81,7 +81,7 @@ fn a_node_on_each_runtime_makes_one_cluster() {
     let board = &Board::default();
     std::thread::scope(|threads| {
         threads.spawn(move || {
-            let _lets_go = LetsGo(board);
+            let _release = ReleaseOnDrop(board);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
                 let node = chinwag_tokio::Node::builder(1, anywhere()).config(Config::local());
@@ -89,7 +89,7 @@ fn a_node_on_each_runtime_makes_one_cluster() {
             });
         });
         threads.spawn(move || {
-            let _lets_go = LetsGo(board);
+            let _release = ReleaseOnDrop(board);
             smol::block_on(async {
                 let node = chinwag_smol::Node::builder(2, anywhere()).config(Config::local());
                 live(node.seeds(seed(board).await).start().await.expect("starts").into(), board)
@@ -97,7 +97,7 @@ fn a_node_on_each_runtime_makes_one_cluster() {
             });
         });
         threads.spawn(move || {
-            let _lets_go = LetsGo(board);
+            let _release = ReleaseOnDrop(board);
             async_std::task::block_on(async {
                 let node = chinwag_async_std::Node::builder(3, anywhere()).config(Config::local());
                 live(node.seeds(seed(board).await).start().await.expect("starts").into(), board)

@@ -42,13 +42,13 @@ impl Message for Repeat {
     const IDEMPOTENT: bool = true;
 }
 
-/// Answers with the header that it was asked with, in a header, and fails if told to.
+/// Answers with the header that it was asked with, in a header, and fails if asked to.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-struct Tell {
+struct EchoHeader {
     fails: bool,
 }
 
-impl Message for Tell {
+impl Message for EchoHeader {
     type Reply = String;
     const NAME: &'static str = "tell";
 }
@@ -56,7 +56,7 @@ impl Message for Tell {
 impl Service for Mixed {
     const NAME: &'static str = "mixed";
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Reverse>().add::<Repeat>().add::<Tell>();
+        methods.add::<Reverse>().add::<Repeat>().add::<EchoHeader>();
     }
 }
 
@@ -75,13 +75,13 @@ impl Handler<Repeat> for Mixed {
     }
 }
 
-impl Handler<Tell> for Mixed {
-    async fn handle(&self, cx: &Context, tell: View<Tell>) -> Result<String, Status> {
+impl Handler<EchoHeader> for Mixed {
+    async fn handle(&self, cx: &Context, request: View<EchoHeader>) -> Result<String, Status> {
         let asked = cx.headers().get("asked").unwrap_or_default();
         let too_large = |error| Status::new(Code::TooLarge, format!("{error}"));
         cx.set_header("answered", asked).map_err(too_large)?;
-        if tell.fails {
-            return Err(Status::new(Code::AppError, "as told"));
+        if request.fails {
+            return Err(Status::new(Code::AppError, "as asked"));
         }
         Ok(String::from_utf8_lossy(asked).into_owned())
     }
@@ -122,17 +122,21 @@ pub async fn headers_go_both_ways(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     for peer in [1, 2] {
         let client = nodes[0].0.client::<Mixed>(peer).timeout(PATIENCE);
-        let none = client.call(&Tell { fails: false }).await.expect("answered");
+        let none = client.call(&EchoHeader { fails: false }).await.expect("answered");
         assert_eq!(*none, *"");
         let always = client.clone().header("asked", b"by the client").expect("fits");
-        assert_eq!(*always.call(&Tell { fails: false }).await.expect("answered"), *"by the client");
-        let tell = Tell { fails: false };
-        let once = client.request::<Tell>(&tell).header("asked", b"by the call").expect("fits");
+        assert_eq!(
+            *always.call(&EchoHeader { fails: false }).await.expect("answered"),
+            *"by the client"
+        );
+        let request = EchoHeader { fails: false };
+        let once =
+            client.request::<EchoHeader>(&request).header("asked", b"by the call").expect("fits");
         let reply = once.send().await.expect("answered");
         assert_eq!(reply.headers.get("answered"), Some(&b"by the call"[..]));
         assert_eq!(*reply.body, *"by the call");
-        let status = always.call(&Tell { fails: true }).await.expect_err("as told");
-        assert_eq!((status.code, &*status.message), (Code::AppError, "as told"));
+        let status = always.call(&EchoHeader { fails: true }).await.expect_err("as asked");
+        assert_eq!((status.code, &*status.message), (Code::AppError, "as asked"));
         assert_eq!(
             status.headers().get("answered"),
             Some(&b"by the client"[..]),
@@ -186,8 +190,8 @@ pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
     let taken = || std::mem::take(&mut *seen.lock().expect("nobody panics with it"));
 
     let client = nodes[0].0.client::<Mixed>(2).timeout(PATIENCE);
-    let told = client.call(&Tell { fails: false }).await.expect("answered");
-    assert_eq!(*told, *"by the interceptor", "what it adds, the handler sees");
+    let reply = client.call(&EchoHeader { fails: false }).await.expect("answered");
+    assert_eq!(*reply, *"by the interceptor", "what it adds, the handler sees");
     let all = [
         "outer Outbound mixed.tell with 2",
         "inner Outbound mixed.tell with 2",
@@ -201,7 +205,7 @@ pub async fn interceptors_see_change_and_refuse_calls(host: &dyn Host) {
     // Whoever refuses hears no end, and says for certain that nothing has run.
     for (by, sent) in [("inner", false), ("there", true)] {
         let forbidden = client.clone().header("forbidden", by.as_bytes()).expect("fits");
-        let status = forbidden.call(&Tell { fails: false }).await.expect_err("refused");
+        let status = forbidden.call(&EchoHeader { fails: false }).await.expect_err("refused");
         let reach = (status.may_have_run(), status.never_sent());
         assert_eq!((status.code, reach), (Code::AppError, (false, !sent)), "{by}");
         let seen = taken();
@@ -232,7 +236,7 @@ pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
         client.call_raw::<Reverse>(vec![1; 100]).await.expect("answered");
     }
     for fails in [true, false, true] {
-        assert_eq!(client.call(&Tell { fails }).await.is_err(), fails);
+        assert_eq!(client.call(&EchoHeader { fails }).await.is_err(), fails);
     }
     let hangs = nodes[0].0.client::<Probe>(2).timeout(PATIENCE);
     let hanging = async {
@@ -269,7 +273,7 @@ pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
         .0
         .stats()
         .method(Role::Outbound, "mixed", "tell")
-        .map(|tell| tell.latency.quantile(1.0));
+        .map(|request| request.latency.quantile(1.0));
     assert!(slowest.is_some_and(|slowest| slowest > Duration::ZERO));
 }
 
@@ -301,14 +305,14 @@ pub async fn a_balanced_call_finds_a_member_that_can(host: &dyn Host) {
         node.add_service(mixed.clone()).expect("added");
     }
     assert_eq!(
-        balanced.call(&Tell { fails: true }).await.expect_err("as told").code,
+        balanced.call(&EchoHeader { fails: true }).await.expect_err("as asked").code,
         Code::AppError
     );
     assert_eq!(nodes[0].0.stats().retries, before);
 
     let alone = start(host, 9, &[]).await;
     let nobody =
-        alone.balanced::<Mixed>().call(&Tell { fails: false }).await.expect_err("no member");
+        alone.balanced::<Mixed>().call(&EchoHeader { fails: false }).await.expect_err("no member");
     assert_eq!((nobody.code, nobody.never_sent()), (Code::Unavailable, true));
 }
 
@@ -399,8 +403,8 @@ impl Handler<Relay> for Relays {
         }
         // An hour is what it would like.
         let client = cx.client::<Relays>(relay.to.to_native()).timeout(Duration::from_secs(3_600));
-        let told = client.call(&Relay { to: 0 }).await?;
-        Ok((told.0.as_str().to_owned(), told.1.to_native()))
+        let reply = client.call(&Relay { to: 0 }).await?;
+        Ok((reply.0.as_str().to_owned(), reply.1.to_native()))
     }
 }
 
@@ -413,10 +417,10 @@ pub async fn nested_calls_inherit_trace_and_deadline(host: &dyn Host) {
     let trace = TraceContext::new(0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c, 0xb7ad_6b71, true)
         .expect("not 0");
     let client = nodes[0].0.client::<Relays>(2).timeout(PATIENCE);
-    let told = client.clone().traced(trace).call(&Relay { to: 3 }).await.expect("answered");
-    let arrived = TraceContext::parse(told.0.as_bytes()).expect("a context");
+    let reply = client.clone().traced(trace).call(&Relay { to: 3 }).await.expect("answered");
+    let arrived = TraceContext::parse(reply.0.as_bytes()).expect("a context");
     assert_eq!(arrived.trace_id(), trace.trace_id());
-    assert!(u128::from(told.1.to_native()) <= PATIENCE.as_millis(), "{} ms", told.1);
+    assert!(u128::from(reply.1.to_native()) <= PATIENCE.as_millis(), "{} ms", reply.1);
     let untraced = client.call(&Relay { to: 3 }).await.expect("answered");
     assert_eq!(untraced.0, "", "nobody wants spans, so nothing is sent");
 }

@@ -333,7 +333,7 @@ pub async fn interceptors_refuse_streams_and_shorten_deadlines(host: &dyn Host) 
     nodes[1].1.dropped.reaches(nodes[1].1.begun.count()).await;
     let hurried = client.clone().header("hurried", b"").expect("fits");
     let mut stream = hurried.open(&Repeat { chunks_max: 9 }).await.expect("open");
-    let status = stream.next().await.expect("told").expect_err("its time is short");
+    let status = stream.next().await.expect("reported").expect_err("its time is short");
     assert_eq!(status.code, Code::DeadlineExceeded);
     flows.gone.reaches(flows.begun.count()).await;
 }
@@ -387,8 +387,8 @@ pub async fn headers_pass_up_to_their_limit(host: &dyn Host) {
     for (len, fits) in [(most, true), (most + 1, false)] {
         let headed = client.clone().header("k", &vec![1; len]).expect("a header");
         let asked = headed.call(&Headed { len: 0 }).await;
-        let told = client.call(&Headed { len: u32::try_from(len).expect("small") }).await;
-        for (result, may_have_run) in [(asked, false), (told, true)] {
+        let reply = client.call(&Headed { len: u32::try_from(len).expect("small") }).await;
+        for (result, may_have_run) in [(asked, false), (reply, true)] {
             match result {
                 Ok(_) => assert!(fits, "{len}"),
                 Err(status) => {

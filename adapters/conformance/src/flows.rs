@@ -1,4 +1,4 @@
-//! The service of the cases of streams: every shape, and handlers that do as they are told.
+//! The service of the cases of streams: every shape, and handlers that do as they are asked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -51,7 +51,7 @@ impl Interceptor for MembersAlone {
     }
 }
 
-/// A guest of the cluster `test` that is told of `seeds`.
+/// A guest of the cluster `test` that is configured with `seeds`.
 async fn guest(host: &dyn Host, seeds: &[&Node]) -> Result<Guest, ConnectError> {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let builder = Guest::builder(seeds).cluster("test");
@@ -111,13 +111,13 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
     nodes[1].set_metadata_entry("role", "baker").expect("it fits");
     nodes[0].set_metadata_entry("role", "butcher").expect("it fits");
     for (id, role) in [(2, "baker"), (1, "butcher")] {
-        let told = guest.wait_for(
+        let updated = guest.wait_for(
             |view| {
                 view.get(id.into()).is_some_and(|member| member.metadata.get("role") == Some(role))
             },
             PATIENCE,
         );
-        told.await.expect("its source tells of others, and of itself");
+        updated.await.expect("its source reports others, and itself");
     }
     nodes.push(start(host, 4, &[&nodes[0]]).await);
     knows(&guest, &[1, 2, 3, 4]).await;
@@ -139,7 +139,7 @@ pub async fn a_guest_follows_the_members(host: &dyn Host) {
             _ => {}
         }
     }
-    // The next source may have heard of either later: then the guest is told once more.
+    // The next source may have heard of either later: then the guest is notified once more.
     gone.sort_unstable();
     gone.dedup();
     assert_eq!(gone, [(1, "died"), (2, "left")]);
@@ -170,7 +170,7 @@ pub async fn services_tell_guests_from_members(host: &dyn Host) {
 pub async fn a_guest_with_the_id_of_a_member_takes_nothing(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let mut guests = Vec::new();
-    // It is told of the other member, and of its namesake.
+    // It learns of the other member, and of its namesake.
     for (node, _) in &nodes {
         let builder = Guest::builder([node.advertised_addr().to_string()]).cluster("test").id(2);
         let builder = match host.secret() {

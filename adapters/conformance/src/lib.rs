@@ -86,7 +86,7 @@ use std::time::Duration;
 
 use chinwag::{Runtime, Secret};
 
-/// How long one case may take, in real time. The slowest takes about a second on a free machine.
+/// How long one case may take, in real time. The slowest takes about a second on a free host.
 pub const CASE_MAX: Duration = Duration::from_secs(90);
 
 /// A case on its way. It need not be [`Send`]: it stays on the thread that [`Host::block_on`] was
@@ -101,7 +101,7 @@ pub trait Host {
     /// Runs `story` to its end, and meanwhile whatever it spawns on [`Host::runtime`].
     fn block_on(&self, story: Story<'_>);
 
-    /// Where sockets are bound: an address of this machine, with port 0. Default 127.0.0.1.
+    /// Where sockets are bound: an address of this host, with port 0. Default 127.0.0.1.
     fn addr(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, 0).into()
     }
@@ -266,7 +266,7 @@ macro_rules! suite {
             }
             room {
                 streams_wait_for_room_before_there_is_a_connection
-                a_request_that_was_let_go_leaves_its_room_to_others
+                a_request_that_was_released_leaves_its_room_to_others
             }
             guests {
                 a_guest_calls_members_and_is_in_nobodys_view

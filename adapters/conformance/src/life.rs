@@ -150,7 +150,7 @@ async fn nodes_end_with_their_handles(host: &dyn Host) -> io::Result<()> {
 }
 
 /// Strangers take what room there is: further connections are closed and counted, and whoever needs
-/// one is told at once.
+/// one gets an error at once.
 pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) {
     let runtime = host.runtime();
     // Strangers that say nothing stay for the whole case.

@@ -1,4 +1,4 @@
-//! Who is in the cluster, and how that is told.
+//! Who is in the cluster, and how that is reported.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -144,12 +144,12 @@ pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
 pub async fn a_foreign_cluster_is_reported_by_name_on_both_sides(host: &dyn Host) {
     let here = Node::builder(1, host.addr()).cluster("test").config(Config::local());
     let here = here.start_on(host.runtime()).await.expect("starts");
-    let mut told_here = here.watch();
+    let mut watch_here = here.watch();
     let elsewhere = Node::builder(2, host.addr()).cluster("elsewhere").config(Config::local());
     let elsewhere = elsewhere.seeds([here.advertised_addr().to_string()]);
     let there = elsewhere.start_watched_on(host.runtime()).await;
-    let (there, mut told_there) = there.expect("a foreign seed does not fail the start");
-    for (watch, wanted) in [(&mut told_here, "elsewhere"), (&mut told_there, "test")] {
+    let (there, mut watch_there) = there.expect("a foreign seed does not fail the start");
+    for (watch, wanted) in [(&mut watch_here, "elsewhere"), (&mut watch_there, "test")] {
         let named = hear(watch, |event| match event {
             Event::ForeignCluster { cluster, .. } => cluster.map(|name| name.to_string()),
             _ => None,
@@ -217,15 +217,17 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     let too_long = node.set_metadata_entry("listen", &"x".repeat(1_000));
     assert!(matches!(too_long, Err(MetadataError::TooLong { .. })), "{too_long:?}");
     node.remove_metadata_entry("one").expect("it is there");
-    let told = |view: &Snapshot| {
+    let is_updated = |view: &Snapshot| {
         let said = &view.get(1.into())?.metadata;
         Some((said.get("listen").map(str::to_owned), said.get("one").is_none()))
     };
     let wanted = Some((Some("2".to_owned()), true));
-    peer.wait_for(|view| told(view) == wanted, PATIENCE).await.expect("the other hears of it");
+    peer.wait_for(|view| is_updated(view) == wanted, PATIENCE)
+        .await
+        .expect("the other hears of it");
 }
 
-/// And whoever waits for a seed is told once it is in the view.
+/// And whoever waits for a seed is woken once it is in the view.
 pub async fn members_have_names_and_a_seed_is_waited_for(host: &dyn Host) {
     let named = |name: &str| match host.secret() {
         Some(secret) => Node::builder(name, host.addr()).cluster("names").secret(secret),
@@ -257,7 +259,7 @@ pub async fn after_its_end_a_node_says_so_to_every_verb(host: &dyn Host) {
     assert_eq!(waited.expect_err("no view comes"), WaitError::Closed);
 }
 
-/// Also if it answers; and the node itself is told.
+/// Also if it answers; and the node itself is notified.
 pub async fn who_is_evicted_is_out_until_it_starts_anew(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     let (one, out) = (&nodes[0].0, &nodes[2].0);

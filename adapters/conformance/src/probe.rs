@@ -14,7 +14,7 @@ use futures_lite::future::yield_now;
 use crate::Host;
 use crate::tools::Tally;
 
-/// How long a cluster may take to do what takes it well under a second on a free machine.
+/// How long a cluster may take to do what takes it well under a second on a free host.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Answered with the same text, and who asked whom.

@@ -113,9 +113,9 @@ pub async fn streams_wait_for_room_before_there_is_a_connection(host: &dyn Host)
     }
 }
 
-/// Handlers that live for long have let go of their requests: what those held goes back, and others
+/// Handlers that live for long have released their requests: what those held goes back, and others
 /// can be sent.
-pub async fn a_request_that_was_let_go_leaves_its_room_to_others(host: &dyn Host) {
+pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Host) {
     let tight = rpc::Config {
         message_len_max: 100_000,
         // Half of it, for calls that no handler makes: three of the largest.

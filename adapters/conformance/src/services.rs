@@ -105,7 +105,7 @@ impl Service for Nameless {
     fn methods(_: &mut Methods<Self>) {}
 }
 
-/// Answers when it is told to.
+/// Answers when it is asked to.
 #[derive(Clone, Default)]
 struct Gate {
     begun: Arc<Tally>,

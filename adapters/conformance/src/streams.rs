@@ -89,8 +89,8 @@ pub async fn attachments_ride_beside_messages_and_chunks(host: &dyn Host) {
     }
 }
 
-/// With what the handler says: what it has sent is there before it, and a failure is told once to
-/// who reads and to who sends.
+/// With what the handler says: what it has sent is there before it, and a failure is reported once
+/// to who reads and to who sends.
 pub async fn a_stream_ends_as_its_handler_does(host: &dyn Host) {
     let (_nodes, clients) = clients(host).await;
     for (client, flows) in &clients {
@@ -101,9 +101,9 @@ pub async fn a_stream_ends_as_its_handler_does(host: &dyn Host) {
                 let chunk = numbers.next().await.expect("one more").expect("well");
                 assert_eq!(chunk, &number.to_le_bytes()[..]);
             }
-            let status = numbers.next().await.expect("told").expect_err("failed");
+            let status = numbers.next().await.expect("reported").expect_err("failed");
             assert_eq!(status.code, code);
-            assert!(numbers.next().await.is_none(), "told once");
+            assert!(numbers.next().await.is_none(), "reported once");
             assert_eq!(numbers.reply().await.expect_err("failed").code, code);
         }
 
@@ -250,7 +250,7 @@ pub async fn streams_end_with_their_peer(host: &dyn Host) {
     let is_loss = |status: &Status| {
         matches!(status.code, Code::ConnectionLost | Code::PeerGone | Code::Unavailable)
     };
-    let status = numbers.next().await.expect("told").expect_err("lost");
+    let status = numbers.next().await.expect("reported").expect_err("lost");
     assert!(is_loss(&status), "{status}");
     let status = loop {
         if let Err(status) = swallow.send(&chunk(1, 50_000)).await {
@@ -357,8 +357,8 @@ pub async fn who_streams_is_part_of_the_schema(host: &dyn Host) {
         assert_eq!((status.code, status.may_have_run()), (Code::SchemaMismatch, false));
         let status = match client.open(&Absent).await {
             Ok(mut call) => {
-                let told = call.next().await.expect("told").expect_err("no such method");
-                assert_eq!(told.code, Code::UnknownMethod);
+                let failure = call.next().await.expect("reported").expect_err("no such method");
+                assert_eq!(failure.code, Code::UnknownMethod);
                 call.reply().await.expect_err("no such method")
             }
             Err(status) => status,

@@ -102,13 +102,13 @@ pub async fn no_wake_up_is_lost(host: &dyn Host) {
 pub async fn a_task_that_is_always_ready_starves_nobody(host: &dyn Host) {
     let runtime = host.runtime();
     let is_enough = Arc::new(AtomicBool::new(false));
-    let (asked, told) = (is_enough.clone(), is_enough);
+    let (asked, signal) = (is_enough.clone(), is_enough);
     let busy = spawn(&*runtime, async move {
         while !asked.load(Ordering::SeqCst) {
             yield_now().await;
         }
     });
-    spawn(&*runtime, async move { told.store(true, Ordering::SeqCst) }).await;
+    spawn(&*runtime, async move { signal.store(true, Ordering::SeqCst) }).await;
     busy.await;
 }
 
@@ -141,8 +141,8 @@ pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
 pub async fn a_task_is_woken_from_another_thread(host: &dyn Host) {
     let (runtime, tally) = (host.runtime(), Arc::new(Tally::default()));
     let (wanted, hears) = mpsc::channel();
-    let (told, counted) = (tally.clone(), tally);
-    let stranger = std::thread::spawn(move || hears.iter().for_each(|()| told.add()));
+    let (signal, counted) = (tally.clone(), tally);
+    let stranger = std::thread::spawn(move || hears.iter().for_each(|()| signal.add()));
     let counts = spawn(&*runtime, async move {
         for count in 1..=1_000 {
             if wanted.send(()).is_err() {

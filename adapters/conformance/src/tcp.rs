@@ -204,7 +204,7 @@ pub async fn small_writes_are_not_held_back(host: &dyn Host) {
         assert_eq!(read_up_to(&mut *one, 2).await.expect("read"), b"ab");
         fastest = fastest.min(runtime.now().mono.since(began));
     }
-    // A wait for an acknowledgement is in every round; what a busy machine adds is not.
+    // A wait for an acknowledgement is in every round; what a busy host adds is not.
     assert!(fastest < Duration::from_millis(30), "{fastest:?}");
 }
 

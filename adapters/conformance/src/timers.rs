@@ -118,7 +118,7 @@ pub async fn many_timers_fire_each_at_its_own_time(host: &dyn Host) {
     }
 }
 
-/// Seen by one task, and by two that tell each other.
+/// Seen by one task, and by two that signal each other.
 pub async fn time_does_not_run_back(host: &dyn Host) {
     let runtime = host.runtime();
     let watch = |runtime: Arc<dyn chinwag::Runtime>| async move {

@@ -69,15 +69,15 @@ where
     F: Future<Output = T> + Send + 'static,
 {
     let (slot, ended) = (Arc::new(Mutex::new(None)), Arc::new(Tally::default()));
-    let (filled, told) = (slot.clone(), ended.clone());
+    let (filled, signal) = (slot.clone(), ended.clone());
     runtime.spawn(Box::pin(async move {
         let result = future.await;
         *lock(&filled) = Some(result);
-        told.add();
+        signal.add();
     }));
     async move {
         ended.reaches(1).await;
-        lock(&slot).take().expect("filled before it was told")
+        lock(&slot).take().expect("filled before it was signalled")
     }
 }
 
@@ -96,7 +96,7 @@ pub async fn expired(timer: &mut dyn Timer) {
 /// Tries of a story that takes a port again: see [`takes_a_port_again`].
 const TRIES: usize = 10;
 
-/// Plays a story that takes a port again which it had let go of. Other tests run at the same time,
+/// Plays a story that takes a port again which it had released. Other tests run at the same time,
 /// and the system may have given one of them the port: then the story is played again, with
 /// another port. A port that is never free fails.
 pub(crate) async fn takes_a_port_again(story: impl AsyncFn() -> io::Result<()>) {
@@ -107,10 +107,10 @@ pub(crate) async fn takes_a_port_again(story: impl AsyncFn() -> io::Result<()>) 
             Err(error) => panic!("a port is not taken again: {error}"),
         }
     }
-    panic!("a port that was let go of is not free, in {TRIES} tries");
+    panic!("a port that was released is not free, in {TRIES} tries");
 }
 
-/// Asks again and again until it is so, for what tells nobody when it changes.
+/// Asks again and again until it is so, for what notifies nobody when it changes.
 ///
 /// # Panics
 /// If it is not so after twice [`PATIENCE`].

@@ -174,6 +174,6 @@ fn assert_joined() {
     for (place, span) in spans.iter().enumerate() {
         assert_eq!((span.get("service"), span.get("method")), (Some("\"hops\""), Some("\"hop\"")));
         assert_eq!(span.get("status"), Some("AppError"));
-        assert_eq!(span.events, place % 2, "what a handler tells is inside of its span");
+        assert_eq!(span.events, place % 2, "what a handler logs is inside of its span");
     }
 }

@@ -39,7 +39,7 @@ pub(crate) enum Shown {
     Select,
 }
 
-/// What is to be told at the end.
+/// What is to be reported at the end.
 pub(crate) struct Summary {
     folder: PathBuf,
     rows: Vec<(String, Value, Option<f64>)>,
@@ -123,7 +123,7 @@ impl Summary {
         }
     }
 
-    /// Prints every figure that this run has: the fastest sample, which a busy machine disturbs
+    /// Prints every figure that this run has: the fastest sample, which a busy host disturbs
     /// least, and the median. The fastest is what the aim is for.
     #[expect(clippy::print_stdout, reason = "a bench prints what it found")]
     pub(crate) fn print(&self) {

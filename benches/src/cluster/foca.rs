@@ -99,7 +99,7 @@ impl Machine for Foca {
     }
 
     fn wake(&mut self, _: &mut Net<Self>) {
-        unreachable!("it tells no deadline");
+        unreachable!("it reports no deadline");
     }
 
     fn live_count(&self) -> usize {

@@ -177,7 +177,7 @@ impl Fresh {
     }
 }
 
-/// A node that always has more to tell than fits.
+/// A node that always has more to gossip than fits.
 pub struct Builder {
     /// The node.
     pub node: Node,

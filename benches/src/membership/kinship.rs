@@ -46,7 +46,7 @@ impl Kinship {
         out
     }
 
-    /// Takes out what it wants to send and to tell; gives the bytes.
+    /// Takes out what it wants to send and to emit; gives the bytes.
     fn drain(&mut self) -> usize {
         let mut sent = 0;
         while let Some(transmit) = self.machine.poll_transmit() {

@@ -80,7 +80,7 @@ const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
 const OVER: u8 = 2;
 
-/// Calls until told to stop; how many ended while that counted.
+/// Calls until asked to stop; how many ended while that counted.
 async fn repeat(mut caller: impl Caller, phase: Arc<AtomicU8>) -> u64 {
     let mut count = 0;
     loop {

@@ -19,7 +19,7 @@ use super::contender::{Caller, Setup};
 const CLIENT: u64 = 1;
 
 /// Every call has a deadline, as a program's would, whose cost is part of what is measured; none is
-/// to reach it, however busy the machine is.
+/// to reach it, however busy the host is.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A node, and the servers it sees.
@@ -71,7 +71,7 @@ async fn start(
     seeds: &[String],
     secret: Option<&Secret>,
 ) -> Node {
-    // On a machine that measures, nobody is to be found dead for being late.
+    // On a host that measures, nobody is to be found dead for being late.
     let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::lan() };
     let builder =
         Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into()).cluster("bench").config(config);

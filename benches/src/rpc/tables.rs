@@ -141,7 +141,8 @@ const HOW: &str = "An echo of so many bytes over loopback TCP, clients and serve
     on the two threads of one runtime. The floor is a hand-written, length-prefixed, multiplexed \
     echo on tokio; `pingpong` has one caller and no multiplexing. chinwag's rows: raw bytes; typed \
     messages with a `Bytes` field; the same with a `Vec<u8>`, which is copied; typed messages on \
-    the other runtimes: smol has one thread unless told otherwise, async-std one for each core. \
+    the other runtimes: smol has one thread unless configured otherwise, async-std one for each \
+    core. \
     Peers carry the same typed message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC), tarpc \
     (bincode).";
 

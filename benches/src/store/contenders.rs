@@ -21,7 +21,7 @@ struct Nodes {
 impl Nodes {
     /// A node for each storage.
     async fn start<S: Storage>(storages: [S; 3]) -> Result<Self, Fault> {
-        // On a machine that measures, nobody is to be found dead for being late.
+        // On a host that measures, nobody is to be found dead for being late.
         let patience = std::time::Duration::from_secs(3_600);
         let config = || Config { pause_forgiven: patience, ..Config::local() };
         let mut nodes: Vec<(Node, Store)> = Vec::new();

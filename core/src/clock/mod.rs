@@ -49,7 +49,7 @@ use crate::time::WallTime;
 
 /// How far ahead of the local wall clock a peer's stamp may be: 500 ms.
 ///
-/// The same number as uhlc's and CockroachDB's. It is far above what NTP leaves between machines
+/// The same number as uhlc's and CockroachDB's. It is far above what NTP leaves between hosts
 /// (1–50 ms) and bounds what a wrong clock can do to the others to half a second.
 pub const DRIFT_MAX_DEFAULT: Duration = Duration::from_millis(500);
 

@@ -13,8 +13,8 @@ fn view_of(source: Member, members: Vec<Member>) -> Snapshot {
     Snapshot { version: 1, local: source, members, gone: Vec::new() }
 }
 
-fn hear(view: &mut View, told: &Snapshot) -> Vec<Event> {
-    let chunks = whole(told).flat_map(|chunk| view.handle_chunk(&chunk).expect("well formed"));
+fn hear(view: &mut View, received: &Snapshot) -> Vec<Event> {
+    let chunks = whole(received).flat_map(|chunk| view.handle_chunk(&chunk).expect("well formed"));
     chunks.collect()
 }
 
@@ -32,11 +32,11 @@ fn folded(before: &Snapshot, events: &[Event]) -> Vec<Member> {
 }
 
 #[test]
-fn s5_15_3_a_view_is_told_in_chunks_and_is_there_when_the_last_has_come() {
+fn s5_15_3_a_view_is_sent_in_chunks_and_is_there_when_the_last_has_come() {
     for count in [0, 1, 62, 63, 64, 200] {
-        let told = view_of(member(1), (2..2 + count).map(|id| member(id % 200 + 2)).collect());
+        let received = view_of(member(1), (2..2 + count).map(|id| member(id % 200 + 2)).collect());
         let mut view = View::new(member(0));
-        let chunks: Vec<_> = whole(&told).collect();
+        let chunks: Vec<_> = whole(&received).collect();
         let (last, first) = chunks.split_last().expect("there is one at least");
         for chunk in first {
             assert!(view.handle_chunk(chunk).expect("well formed").is_empty());
@@ -46,13 +46,13 @@ fn s5_15_3_a_view_is_told_in_chunks_and_is_there_when_the_last_has_come() {
         assert!(events.iter().all(|event| matches!(event, Event::Joined(_))));
         assert_eq!(view.source(), Some(NodeId::new(1)));
         let snapshot = view.snapshot();
-        assert_eq!(snapshot.live(), told.live(), "the guest itself is not counted");
+        assert_eq!(snapshot.live(), received.live(), "the guest itself is not counted");
         assert!(chunks.iter().all(|chunk| chunk.len() < 64 * 1024));
     }
 }
 
 #[test]
-fn s5_15_4_changes_are_told_as_a_member_would_hear_them() {
+fn s5_15_4_changes_are_emitted_as_a_member_would_hear_them() {
     let mut view = View::new(member(0));
     hear(&mut view, &view_of(member(1), vec![member(2), member(3)]));
     let suspect = Member { state: State::Suspect, ..member(2) };
@@ -76,8 +76,8 @@ fn s5_15_4_changes_are_told_as_a_member_would_hear_them() {
         let (before, is_live) = (view.snapshot(), member.state.is_live());
         let death = member.death.clone();
         let events = view.handle_chunk(&changes(&[member])).expect("well formed");
-        let told = events.last().and_then(Event::member).filter(|_| !is_live);
-        assert!(told.is_none_or(|told| told.death == death), "{told:?}");
+        let received = events.last().and_then(Event::member).filter(|_| !is_live);
+        assert!(received.is_none_or(|received| received.death == death), "{received:?}");
         assert_eq!(events.first().map(Event::name), name);
         assert_eq!(folded(&before, &events), view.snapshot().members());
         assert_eq!(view.snapshot().version() > before.version(), name.is_some());
@@ -101,8 +101,8 @@ fn s5_15_5_the_view_of_the_next_source_replaces_that_of_the_one_before() {
 
 #[test]
 fn whatever_comes_the_view_stays_whole() {
-    let told = view_of(member(1), vec![member(2), member(3)]);
-    let chunk = whole(&told).next().expect("one");
+    let received = view_of(member(1), vec![member(2), member(3)]);
+    let chunk = whole(&received).next().expect("one");
     for len in 0..chunk.len() {
         let mut view = View::new(member(0));
         let _ = view.handle_chunk(&chunk[..len]);

@@ -79,7 +79,7 @@ impl Addresses {
     }
 
     /// Keeps a message for the user until the address that it came from has answered: the user is
-    /// told who sent it, so it must have come from there, as far as can be known without keys.
+    /// shown who sent it, so it must have come from there, as far as can be known without keys.
     /// Returns whether there was room.
     pub(crate) fn keep(&mut self, speaker: &Speaker, message: &[u8]) -> bool {
         let Some(question) = self.question(speaker) else { return false };
@@ -112,14 +112,14 @@ impl Addresses {
         let Some(at) = self.open.iter().position(is_it) else { return false };
         let Question { messages, is_accuser, .. } = self.open.swap_remove(at);
         for payload in messages {
-            cx.out.tell(Event::Message { from: subject.id, payload });
+            cx.out.emit(Event::Message { from: subject.id, payload });
         }
         // A member that was forgotten while its address was asked is forgotten here, too.
         if let Some(slot) = cx.table.find(subject.id) {
             self.proven.insert(subject.id, (subject.epoch, addr));
             if is_accuser {
                 let gossip = Intent::to_member(cx.table, slot, Plane::Datagram, Body::Gossip);
-                cx.out.send(Intent { tells_own: true, ..gossip });
+                cx.out.send(Intent { has_own_claim: true, ..gossip });
             }
         }
         true

@@ -304,7 +304,7 @@ impl Checks {
             Decision::Take => return Some(Settled::Apply(Via::Decided, check)),
             Decision::Merge => return Some(Settled::Apply(check.via, check)),
             Decision::MovePast => return check.asker.map(Settled::MovePast),
-            Decision::Conflict => self.tell_both(cx, &check),
+            Decision::Conflict => self.notify_both(cx, &check),
             Decision::HeldMovesPast => {
                 if let Some(held) = &check.held {
                     let to = Destination::new(held.addr, Some(held.run.id));
@@ -358,7 +358,7 @@ impl Checks {
     }
 
     /// Two live runs have one id: says so here, and to both (§4.9.2).
-    fn tell_both(&mut self, cx: &mut Context<'_>, check: &Check) {
+    fn notify_both(&mut self, cx: &mut Context<'_>, check: &Check) {
         let (claimed, Some(held)) = (&check.claim, &check.held) else { return };
         let is_news = self.reports.conflict(cx, claimed.run, held.addr, claimed.addr);
         let to_claimant = Body::Conflict { rival: held.run, addr: held.addr, is_awaited: false };

@@ -51,10 +51,10 @@ impl Membership {
     /// Does what a claim asks for. What it changed is emptied for the next one.
     fn carry_out_claim(&mut self, now: Now, update: &Update<'_>) {
         if let Some(ended) = self.changed.ended.take() {
-            self.tell_change(now, Event::Died(ended));
+            self.emit_change(now, Event::Died(ended));
         }
         if let Some(event) = self.changed.event.take() {
-            self.tell_change(now, event);
+            self.emit_change(now, event);
         }
         // By index: to carry one out borrows the whole machine.
         for at in 0..self.changed.effects.len() {
@@ -94,7 +94,7 @@ impl Membership {
         self.out.stats.count_claim(changed.outcome);
         debug_assert!(changed.ended.is_none(), "only a claim puts one run in the place of another");
         if let Some(event) = changed.event {
-            self.tell_change(now, event);
+            self.emit_change(now, event);
         }
         for effect in changed.effects {
             self.carry_out_one(now, effect);
@@ -103,7 +103,7 @@ impl Membership {
 
     /// Emits a change of the view. A claim that waits for it is looked at again (§4.9.2).
     #[inline]
-    fn tell_change(&mut self, now: Now, event: Event) {
+    fn emit_change(&mut self, now: Now, event: Event) {
         if let Some(member) = event.member() {
             self.checks.hasten(now.mono, member.id);
             let wait = self.prober.answer_wait(&self.config);
@@ -114,7 +114,7 @@ impl Membership {
         if matches!(event, Event::Suspected(_) | Event::Recovered(_) | Event::Died(_)) {
             self.push(now);
         }
-        self.out.tell(event);
+        self.out.emit(event);
     }
 
     /// Does one thing that a change asks for.
@@ -142,7 +142,7 @@ impl Membership {
                 self.push(now);
                 if self.claims.table().local().incarnation == Incarnation::ZERO {
                     // Its epoch is a later one.
-                    self.tell_certified(now, self.local_id());
+                    self.gossip_certified(now, self.local_id());
                 }
             }
             Effect::Evicted => self.end_evicted(),
@@ -150,7 +150,7 @@ impl Membership {
                 self.broadcasts.forget(id);
                 self.addresses.forget(id);
                 self.out.stats.tombstones_forgotten += 1;
-                self.out.tell(Event::Forgotten(id));
+                self.out.emit(Event::Forgotten(id));
             }
         }
     }

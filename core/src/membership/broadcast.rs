@@ -100,7 +100,7 @@ impl Membership {
                 } else {
                     self.out.stats.broadcasts_shed += 1;
                 }
-                self.out.tell(Event::Broadcast { from: origin.id, number, stamp, payload });
+                self.out.emit(Event::Broadcast { from: origin.id, number, stamp, payload });
             }
         }
     }

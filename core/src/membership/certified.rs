@@ -68,7 +68,7 @@ impl Membership {
 
     /// What ends a run, or puts it elsewhere, is known of `id`: the neighbours hear of it over
     /// connections.
-    pub(super) fn tell_certified(&mut self, now: Now, id: NodeId) {
+    pub(super) fn gossip_certified(&mut self, now: Now, id: NodeId) {
         if self.out.certified != Certified::Nobody {
             let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
             self.watch.pass_on(&mut cx, id, true);
@@ -91,7 +91,8 @@ fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
         State::Alive | State::Suspect => false,
         // A member's word that it is in quarantine is believed at once (§4.16).
         State::Dead => {
-            !config.told_deaths_doubted || is_own_word(update.id, update.cause, &update.accusers)
+            !config.second_hand_deaths_doubted
+                || is_own_word(update.id, update.cause, &update.accusers)
         }
         State::Left => true,
     };

@@ -64,7 +64,7 @@ pub(crate) struct Join {
     /// When the next try may begin, if there is something to try.
     try_at: Option<Instant>,
     /// Whether the user knows that nobody else is in the view.
-    is_isolation_told: bool,
+    is_isolation_reported: bool,
 }
 
 impl Join {
@@ -121,7 +121,7 @@ impl Join {
             config.seed_interval.saturating_mul(members.max(LOOKUP_SHARERS)) / LOOKUP_SHARERS
         } else {
             if self.round > 0 && !self.is_own_seed {
-                self.tell_isolated(cx.out);
+                self.emit_isolated(cx.out);
             }
             let wait = self.wait;
             self.wait = wait.saturating_mul(2).min(config.join_retry_max);
@@ -193,7 +193,7 @@ impl Join {
 
     /// The last other member is gone: a round begins at once, if the node has begun to join.
     pub(crate) fn begin_again(&mut self, cx: &mut Context<'_>) {
-        self.tell_isolated(cx.out);
+        self.emit_isolated(cx.out);
         if self.due.is_some() {
             self.wait = cx.config.join_retry_min;
             self.due = Some(cx.now);
@@ -201,9 +201,9 @@ impl Join {
     }
 
     /// Says once that nobody else is in the view.
-    fn tell_isolated(&mut self, out: &mut Outbox) {
-        if !core::mem::replace(&mut self.is_isolation_told, true) {
-            out.tell(Event::Isolated);
+    fn emit_isolated(&mut self, out: &mut Outbox) {
+        if !core::mem::replace(&mut self.is_isolation_reported, true) {
+            out.emit(Event::Isolated);
         }
     }
 }
@@ -299,7 +299,7 @@ impl Membership {
     /// The first other member has come into the view: what rested while there was none begins.
     pub(super) fn end_solitude(&mut self, now: Now) {
         if self.live_count() == 1 {
-            self.join.is_isolation_told = false;
+            self.join.is_isolation_reported = false;
             let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
             self.prober.probe.resume(cx.now, jitter(cx.rng, cx.config.probe_interval));
             self.sync.start(&mut cx);

@@ -1,7 +1,7 @@
 //! Going in good order (`docs/protocol.md` §4.11).
 //!
 //! The node says that it has left, to a few members at a time, until enough of those that are still
-//! there have acknowledged: each of them tells the rest. It answers pings meanwhile, so nobody
+//! there have acknowledged: each of them notifies the rest. It answers pings meanwhile, so nobody
 //! suspects it, and afterwards only the farewells of others.
 
 use alloc::collections::BTreeSet;
@@ -67,7 +67,7 @@ struct Farewell {
 
 fn send_leave(to: Destination, plane: Plane, seq: u32, out: &mut Outbox) {
     let body = Body::Leave { seq };
-    out.send(Intent { to, plane, body, peer: None, tells_own: true, carries_rumors: true });
+    out.send(Intent { to, plane, body, peer: None, has_own_claim: true, carries_rumors: true });
 }
 
 impl Farewell {
@@ -86,8 +86,8 @@ impl Farewell {
         self.needed_max.min(self.acked.len() + unsettled)
     }
 
-    /// Tells the next member over a connection (`docs/protocol.md` §4.11.1). A host that refuses it
-    /// says that its process has ended, and that nobody is there to be waited for.
+    /// Notifies the next member over a connection (`docs/protocol.md` §4.11.1). A host that refuses
+    /// it says that its process has ended, and that nobody is there to be waited for.
     fn dial(&mut self, cx: &mut Context<'_>) {
         let (table, end) = (cx.table, cx.table.slots_end());
         for _ in LOCAL..end {
@@ -141,7 +141,7 @@ impl Leave {
         }
     }
 
-    /// Tells some more members, or ends the farewell.
+    /// Notifies some more members, or ends the farewell.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Some(farewell) = &mut self.running else { return };
         if farewell.ends <= cx.now {
@@ -200,7 +200,7 @@ impl Leave {
         true
     }
 
-    /// Ends the farewell if nobody is left who has to be told.
+    /// Ends the farewell if nobody is left who has to be notified.
     #[inline]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let is_over = self.running.as_ref().is_some_and(|farewell| {
@@ -214,7 +214,7 @@ impl Leave {
     fn end(&mut self, cx: &mut Context<'_>) {
         if let Some(farewell) = self.running.take() {
             let count = |len: usize| u32::try_from(len).expect("validated to be at most 16");
-            cx.out.tell(Event::LeaveCompleted {
+            cx.out.emit(Event::LeaveCompleted {
                 acked: count(farewell.acked.len()),
                 needed: count(farewell.needed(cx.table)),
             });
@@ -267,7 +267,7 @@ impl Membership {
             let plane = self.out.certified.plane();
             self.out.send(Intent::to_member(table, slot, plane, body));
         }
-        self.tell_certified(now, id);
+        self.gossip_certified(now, id);
         Ok(())
     }
 
@@ -275,8 +275,8 @@ impl Membership {
     pub(super) fn end_evicted(&mut self) {
         self.leave.running = None;
         self.prober.probe.abandon(Instant::FAR_FUTURE);
-        self.out.tell(Event::Evicted);
-        self.out.tell(Event::LeaveCompleted { acked: 0, needed: 0 });
+        self.out.emit(Event::Evicted);
+        self.out.emit(Event::LeaveCompleted { acked: 0, needed: 0 });
     }
 
     /// A member says goodbye; its departure stands beside this message in the same payload.
@@ -296,7 +296,7 @@ impl Membership {
             body: Body::AckFor { seq, subject: speaker.run },
             peer: None,
             // `docs/protocol.md` §4.11.2: of two that leave together none waits for the other.
-            tells_own: self.has_left() && speaker.is_proven,
+            has_own_claim: self.has_left() && speaker.is_proven,
             carries_rumors: false,
         });
     }

@@ -134,7 +134,7 @@ impl Membership {
         self.out.next_event()
     }
 
-    /// Replaces the metadata as a whole and tells the cluster.
+    /// Replaces the metadata as a whole and notifies the cluster.
     ///
     /// # Errors
     /// [`MetadataError::HasLeft`] after [`leave`](Self::leave); nothing changes.
@@ -154,7 +154,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Says that others reach this node at `addr` from now on, and tells the cluster: for a host
+    /// Says that others reach this node at `addr` from now on, and notifies the cluster: for a host
     /// whose address changes under a running process (§4.9.7). `is_own_host` says whether `addr`
     /// is an address of this host, and not of a proxy or a translator: else a connection that is
     /// refused there says nothing about this process (§4.15.7).
@@ -180,7 +180,7 @@ impl Membership {
             let versions = versions(is_own_host && self.config.counts_refusals());
             let changed = self.claims.relocate(&mut inputs, addr, versions);
             self.carry_out(now, changed);
-            self.tell_certified(now, self.local_id());
+            self.gossip_certified(now, self.local_id());
         }
         Ok(())
     }

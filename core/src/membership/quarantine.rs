@@ -128,8 +128,8 @@ impl Membership {
         let changed = self.claims.withdraw(&mut inputs, claim, death);
         self.carry_out(now, changed);
         self.push(now);
-        self.tell_certified(now, self.local_id());
-        self.out.tell(Event::Quarantined { cause });
+        self.gossip_certified(now, self.local_id());
+        self.out.emit(Event::Quarantined { cause });
     }
 
     /// A probe of this node that began at `since` was not answered.
@@ -152,6 +152,6 @@ impl Membership {
         let changed = self.claims.come_back(&mut inputs);
         self.carry_out(now, changed);
         self.push(now);
-        self.out.tell(Event::Readmitted);
+        self.out.emit(Event::Readmitted);
     }
 }

@@ -267,7 +267,7 @@ impl Membership {
                 self.out.stats.malformed += 1;
             }
             // §4.10.1: it is given to the run that it was meant for, whoever has the address now,
-            // and the user is told who sent it, so it must have come from there, as far as can be
+            // and the user is shown who sent it, so it must have come from there, as far as can be
             // known without keys.
             Message::Payload { target, .. }
                 if target != cx.table.run(LOCAL) || speaker.slot.is_none() =>
@@ -282,7 +282,7 @@ impl Membership {
             }
             Message::Payload { payload, .. } => {
                 let payload = Bytes::copy_from_slice(payload);
-                self.out.tell(Event::Message { from: speaker.run.id, payload });
+                self.out.emit(Event::Message { from: speaker.run.id, payload });
             }
             Message::Leave { seq } => self.on_leave(speaker, seq),
             Message::Vote { subject, vote } => {
@@ -325,7 +325,7 @@ impl Membership {
             peer: speaker.slot.filter(|_| speaker.is_proven),
             // Whoever asks for an earlier run has missed the restart.
             // In quarantine (§4.16), so has whoever takes the node for a member.
-            tells_own: speaker.is_proven
+            has_own_claim: speaker.is_proven
                 && (target.epoch != own.epoch || self.fitness.is_in_quarantine()),
             carries_rumors: speaker.is_proven,
         });
@@ -343,12 +343,12 @@ impl Membership {
         let table = self.claims.table();
         let last = self.out.last_to(speaker.reply.addr);
         if let Some(intent) = last.filter(|intent| !matches!(intent.body, Body::Payload { .. })) {
-            intent.tells_own = true;
+            intent.has_own_claim = true;
         } else if let Some(slot) = table.find(speaker.run.id).filter(|&slot| slot != LOCAL) {
             // Looked up afresh: the payload itself may have pushed the speaker's tombstone out of
             // the table.
             let gossip = Intent::to_member(table, slot, Plane::Datagram, Body::Gossip);
-            self.out.send(Intent { tells_own: true, ..gossip });
+            self.out.send(Intent { has_own_claim: true, ..gossip });
         }
         self.arm_gossip(now);
     }
@@ -369,7 +369,7 @@ impl Membership {
         if self.foreign.len() < FOREIGN_MAX && !is_known {
             let cluster: Option<Arc<str>> = cluster.map(Arc::from);
             self.foreign.push((from, cluster.clone()));
-            self.out.tell(Event::ForeignCluster { from, cluster });
+            self.out.emit(Event::ForeignCluster { from, cluster });
         }
     }
 }

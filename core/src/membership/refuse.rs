@@ -181,15 +181,15 @@ impl Watch {
         self.refusals.voted(inputs(cx, ping_wait), subject, juror, vote, &mut self.effects);
     }
 
-    /// A told death by refusal came in a way that proves nothing: the node looks for itself
+    /// A second-hand death by refusal came in a way that proves nothing: the node looks for itself
     /// (§4.15.5).
     pub(crate) fn look_into(&mut self, cx: &Context<'_>, ping_wait: Duration, slot: Slot) {
         let (table, suspicion) = (cx.table, cx.claims.suspicions().get(slot));
-        let told = suspicion.and_then(|suspicion| suspicion.told.clone());
-        let Some(death) = told.filter(|death| death.cause == Cause::Refused) else { return };
+        let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
+        let Some(death) = reported.filter(|death| death.cause == Cause::Refused) else { return };
         if cx.config.counts_refusals() && table.get(slot).versions & REFUSAL_COUNTS != 0 {
             let (run, addr) = (table.run(slot), table.addr(slot));
-            self.refusals.told(inputs(cx, ping_wait), run, addr, death, &mut self.effects);
+            self.refusals.reported(inputs(cx, ping_wait), run, addr, death, &mut self.effects);
         }
     }
 
@@ -219,7 +219,7 @@ impl Watch {
                 Effect::DeclareDead(run, death) => return Some((run, death)),
                 Effect::Unreachable(run) => {
                     if let Some(slot) = table.find_live(run) {
-                        out.tell(Event::Unreachable(table.member(slot)));
+                        out.emit(Event::Unreachable(table.member(slot)));
                     }
                 }
             }
@@ -247,7 +247,7 @@ impl Watch {
     }
 
     /// Whether the member in `slot` may die by refusal now. Too many of them in a short time are
-    /// doubted, as any told death (§4.15.6).
+    /// doubted, as any second-hand death (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, slot: Slot, table: &Table) -> bool {
         self.refusals.admits(now, table.addr(slot).ip(), self.seats.hosts)
     }
@@ -265,17 +265,17 @@ impl Watch {
         slot.is_none_or(|slot| self.admits(now, slot, table))
     }
 
-    /// Tells the neighbours on all rings that a member is dead, at once (§4.15.5); whoever has
-    /// found it out tells other data centres, too.
+    /// Notifies the neighbours on all rings that a member is dead, at once (§4.15.5); whoever has
+    /// found it out notifies other data centres, too.
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
         let seats = &self.seats;
         let abroad = seats.abroad.iter().filter(|_| is_own);
-        let mut told: SmallVec<[NodeId; 16]> = SmallVec::new();
+        let mut notified: SmallVec<[NodeId; 16]> = SmallVec::new();
         for &to in seats.subjects.iter().chain(&seats.observers).chain(abroad) {
-            if to == id || told.contains(&to) {
+            if to == id || notified.contains(&to) {
                 continue;
             }
-            told.push(to);
+            notified.push(to);
             let slot = cx.table.find(to).filter(|&slot| cx.table.get(slot).state.is_live());
             if let Some(slot) = slot {
                 cx.out.answer(cx.table.destination(slot), Plane::Stream, Body::Claim(id));

@@ -34,7 +34,7 @@ impl Reports {
         if !is_awaited {
             self.conflict(cx, rival, own_addr, addr);
         } else if self.is_news(cx.now, rival, addr, true) {
-            cx.out.tell(Event::Waiting { addr });
+            cx.out.emit(Event::Waiting { addr });
         }
     }
 
@@ -42,7 +42,7 @@ impl Reports {
     pub(crate) fn hear_unreached(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
         let (table, own) = (cx.table, cx.table.run(LOCAL));
         if addr == table.addr(LOCAL) && !table.has_left() && self.is_news(cx.now, own, addr, true) {
-            cx.out.tell(Event::Unreached { addr });
+            cx.out.emit(Event::Unreached { addr });
         }
     }
 
@@ -57,7 +57,7 @@ impl Reports {
     ) -> bool {
         let is_news = self.is_news(cx.now, rival, other, false);
         if is_news {
-            cx.out.tell(Event::Conflict { id: rival.id, known, other });
+            cx.out.emit(Event::Conflict { id: rival.id, known, other });
         }
         is_news
     }

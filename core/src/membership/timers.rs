@@ -127,7 +127,7 @@ impl Membership {
         for slot in table.draw_live(&mut self.rng, fanout, LOCAL) {
             self.out.send(Intent::to_member(table, slot, Plane::Datagram, Body::Gossip));
         }
-        // With nobody to tell, what waits is kept for whoever comes first, without ticking.
+        // With nobody to gossip to, what waits is kept for whoever comes first, without ticking.
         if !self.is_joined() {
             self.gossip.rest();
         }

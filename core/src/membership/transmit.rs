@@ -60,7 +60,7 @@ impl Membership {
         {
             write_fitting(slot, false);
         }
-        if intent.tells_own {
+        if intent.has_own_claim {
             write_fitting(LOCAL, true);
         }
         if intent.carries_rumors {

@@ -32,7 +32,7 @@ impl Deadlines {
         }
     }
 
-    /// A call that was inserted ended. `is_open` tells which entries still count.
+    /// A call that was inserted ended. `is_open` says which entries still count.
     pub(super) fn remove(&mut self, is_open: impl Fn(StreamRef) -> bool) {
         self.live = self.live.saturating_sub(1);
         while self.queue.front().is_some_and(|&(_, due)| !is_open(due)) {

@@ -1,4 +1,4 @@
-//! What a connection tells its driver, and what it is told to do: [`Event`], [`Request`], ids and
+//! The outputs and inputs of a connection: [`Event`], [`Request`], ids and
 //! errors.
 
 use alloc::string::String;
@@ -124,7 +124,7 @@ pub enum Event {
         id: InboundId,
         /// The peer's number for the method on this connection: from 0, dense, always of the same
         /// names and layout, which [`Connection::method`](super::Connection::method)
-        /// tells. What a driver has looked up for it can be kept in a plain table.
+        /// returns. What a driver has looked up for it can be kept in a plain table.
         method_id: u16,
         /// Metadata.
         headers: Headers,

@@ -174,7 +174,7 @@ impl FrameHeader {
         padded(self.extension_len as usize)
     }
 
-    /// Bytes of body and its padding. Lengths near 4 GiB do not wrap on 32-bit machines: they
+    /// Bytes of body and its padding. Lengths near 4 GiB do not wrap on 32-bit hosts: they
     /// saturate, and are refused as longer than can be skipped.
     pub(super) const fn body_padded(self) -> usize {
         match (self.body_len as usize).checked_next_multiple_of(ALIGN) {

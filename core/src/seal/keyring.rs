@@ -10,7 +10,7 @@ use super::Cryptography;
 pub const KEYS_MAX: usize = 8;
 
 /// Which key, as it travels in clear: it follows from the secret and from the cluster's name, and
-/// tells nothing about the secret.
+/// reveals nothing about the secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(u32);
 

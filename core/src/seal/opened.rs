@@ -85,7 +85,7 @@ pub enum Refusal {
     Malformed,
     /// This node does not have the key.
     UnknownKey(KeyId),
-    /// Its counter was taken before, or is too old to tell.
+    /// Its counter was taken before, or is too old to check.
     Replayed,
     /// Its tag is wrong.
     Forged,

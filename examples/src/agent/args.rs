@@ -96,7 +96,7 @@ impl Generate {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum Preset {
-    /// One machine
+    /// One host
     Local,
     /// One network on which nothing stands still for long
     Fast,

@@ -1,4 +1,5 @@
-//! [`Echo`]: the one service of an agent. It says back what it is told, and when it was told.
+//! [`Echo`]: the one service of an agent. It returns the text that it receives, and the time of
+//! receipt.
 
 use chinwag::{Clock, Context, Handler, Message, Methods, Service, Status, View};
 
@@ -20,7 +21,7 @@ pub(super) struct Say {
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(super) struct SayReply {
     pub(super) text: String,
-    /// A [`Timestamp`](chinwag::Timestamp) of the member that was told.
+    /// A [`Timestamp`](chinwag::Timestamp) of the member that was called.
     pub(super) stamp: u64,
 }
 

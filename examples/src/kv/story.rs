@@ -22,11 +22,11 @@ use crate::story::{self, Shortfall, line};
 
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// A suspicion with two observers lasts 9 s at most, after a probe that failed and with the scaling
-/// of a busy machine.
+/// of a busy host.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 /// Replicas compare themselves every 10 s or so when nothing calls for it sooner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(40);
-/// How often a replica is asked for what no event tells.
+/// How often a replica is asked for what no event reports.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 /// Written while one is away.
 const BULK: u64 = 2_000;
@@ -40,18 +40,18 @@ struct Args {
     runtime: Kind,
 }
 
-/// Tells the story on stdout. `program` is what the nodes run; `args` are the command line, the
+/// Runs the story on stdout. `program` is what the nodes run; `args` are the command line, the
 /// program's own name first.
 pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args = Args::parse_from(args);
-    story::main("kv", program, async |program: &Program| tell(program, args.runtime).await)
+    story::main("kv", program, async |program: &Program| run_story(program, args.runtime).await)
 }
 
-/// Tells the story, all but its last line.
+/// Runs the story, all but its last line.
 ///
 /// # Errors
 /// The first step that fell short.
-pub async fn tell(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
+pub async fn run_story(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
     line(format_args!(
         "chinwag: three processes on {} keep the same documents, through kill -9 of one and of \
             all.\n",

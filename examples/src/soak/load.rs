@@ -31,7 +31,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const LIFE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long node 1 may take to be at rest when the others have left. Those that vanished are probed
-/// one by one, on a machine so busy that awareness is at its worst each 4.5 s after the other, and
+/// one by one, on a host so busy that awareness is at its worst each 4.5 s after the other, and
 /// the last of them is suspected for another 12 s.
 const REST_MAX: Duration = Duration::from_secs(60);
 
@@ -80,10 +80,10 @@ impl Soak {
             (2..2 + OTHERS).map(|id| spawned(&self.stage, others_story(id, end))).collect();
         let mut calls = std::pin::pin!(load(&self.stage, &self.first));
         for story in stories {
-            let is_told = async {
+            let is_signalled = async {
                 story.recv().await.unwrap_or_else(|_| Err(io::Error::other("a story was lost")))
             };
-            or(is_told, async {
+            or(is_signalled, async {
                 calls.as_mut().await;
                 Ok(())
             })
@@ -169,10 +169,10 @@ fn spawned<F>(stage: &Arc<Stage>, story: impl FnOnce(Arc<Stage>) -> F) -> Receiv
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let (tells, told) = async_channel::bounded(1);
+    let (signal, signalled) = async_channel::bounded(1);
     let story = story(stage.clone());
-    stage.runtime.spawn(Box::pin(async move { _ = tells.try_send(story.await) }));
-    told
+    stage.runtime.spawn(Box::pin(async move { _ = signal.try_send(story.await) }));
+    signalled
 }
 
 /// One place among the others: nodes that live in it, one after another, until it is time. The last

@@ -147,7 +147,7 @@ async fn the_end_of_stdin_ends_nothing_but_a_tethered_agent() {
 }
 
 #[tokio::test]
-async fn two_that_claim_one_id_are_told_so() {
+async fn two_that_claim_one_id_are_notified() {
     let mut cluster = Cluster::of(1).await;
     let seed = [cluster[0].addr().to_owned()];
     cluster.start(1, ANY_PORT, &seed).await;
@@ -218,7 +218,7 @@ async fn mistakes_are_one_line_on_stderr_and_another_exit_code() {
         assert_eq!(stdout, b"", "{args:?}");
         assert_eq!(said.lines().count(), 1, "{args:?}: {said}");
         for word in words {
-            assert!(said.contains(word), "{args:?} is told of {word}: {said}");
+            assert!(said.contains(word), "{args:?} gets an error with {word}: {said}");
         }
     }
     let help = run(&[], &["--help"]).await;

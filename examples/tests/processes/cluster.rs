@@ -12,15 +12,16 @@ use rustix::process::Signal;
 
 #[tokio::test]
 async fn the_quickstart_ends_well() {
-    quickstart::tell(&program(), Kind::Tokio)
+    quickstart::run_story(&program(), Kind::Tokio)
         .await
         .unwrap_or_else(|shortfall| panic!("{shortfall}"));
 }
 
 #[tokio::test]
 async fn a_story_that_falls_short_says_where() {
-    let shortfall =
-        quickstart::tell(&Program::at("true"), Kind::Tokio).await.expect_err("that is no agent");
+    let shortfall = quickstart::run_story(&Program::at("true"), Kind::Tokio)
+        .await
+        .expect_err("that is no agent");
     assert_eq!(shortfall.to_string(), "did not start three agents: agent 1 has ended");
 }
 

@@ -1,5 +1,5 @@
 //! Clusters of agents, each a process of its own. Waiting is for conditions, with a bound that a
-//! busy machine keeps to.
+//! busy host keeps to.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -139,7 +139,7 @@ impl Said {
 }
 
 /// A test has no arguments of its own.
-#[allow(clippy::disallowed_methods, reason = "how a test is told to do more")]
+#[allow(clippy::disallowed_methods, reason = "how a test is asked to do more")]
 fn number(name: &str) -> Option<u64> {
     Some(std::env::var(name).ok()?.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }

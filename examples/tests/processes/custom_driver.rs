@@ -52,7 +52,7 @@ async fn it_and_agents_find_each_other_and_find_each_other_dead() {
     within("it is killed", custom.kill()).await;
     within("the death is reported", cluster[0].reports("died", 3, custom.epoch())).await;
 
-    // Its next run is another, and joins through what it is told of.
+    // Its next run is another, and joins through the seed that it is given.
     let mut again = start(3, &[cluster[0].addr()]).await;
     within("it joins", cluster[0].reports("joined", 3, custom.epoch() + 1)).await;
     sees(&mut again, &[1]).await;

@@ -11,14 +11,15 @@ const KV: &str = env!("CARGO_BIN_EXE_chinwag-kv");
 #[tokio::test]
 async fn the_kv_demo_ends_well_on_each_runtime() {
     for kind in Kind::EVERY {
-        let told = story::tell(&Program::at(KV), kind).await;
-        told.unwrap_or_else(|shortfall| panic!("on {}: {shortfall}", kind.name()));
+        let outcome = story::run_story(&Program::at(KV), kind).await;
+        outcome.unwrap_or_else(|shortfall| panic!("on {}: {shortfall}", kind.name()));
     }
 }
 
 #[tokio::test]
 async fn a_node_without_a_store_fails_it() {
-    let shortfall =
-        story::tell(&Program::at(AGENT), Kind::Tokio).await.expect_err("an agent has no store");
+    let shortfall = story::run_story(&Program::at(AGENT), Kind::Tokio)
+        .await
+        .expect_err("an agent has no store");
     assert!(shortfall.to_string().starts_with("did not start three nodes"), "{shortfall}");
 }

@@ -68,7 +68,7 @@ async fn agents_on_three_runtimes_make_one_cluster() {
 #[tokio::test]
 async fn the_quickstart_ends_well_on_the_other_runtimes_too() {
     for kind in [Kind::Smol, Kind::AsyncStd] {
-        let told = quickstart::tell(&program(), kind).await;
-        told.unwrap_or_else(|shortfall| panic!("{}: {shortfall}", kind.name()));
+        let outcome = quickstart::run_story(&program(), kind).await;
+        outcome.unwrap_or_else(|shortfall| panic!("{}: {shortfall}", kind.name()));
     }
 }

@@ -19,8 +19,8 @@ use crate::replica::{Failure, Replica};
 use crate::roster::PeerRoster;
 use crate::service::StoreService;
 use crate::wire::{
-    self, ArchivedCompared, ArchivedMergeReply, Compare, Fetch, Invalid, MergeReply, Replicate,
-    Roots,
+    self, ArchivedCompared, ArchivedReplicateReply, Compare, Fetch, Invalid, Replicate,
+    ReplicateReply, Roots,
 };
 
 /// Why an exchange ended that has used up its time.
@@ -101,7 +101,7 @@ impl Exchange {
 
     /// What the peer says of itself, and the sums of its keyspaces.
     async fn roots(&self) -> Result<(PeerRoster, BTreeMap<String, u64>), Status> {
-        let roster = self.replica.roster().told(self.replica.node()?.now().wall);
+        let roster = self.replica.roster().to_claim(self.replica.node()?.now().wall);
         let reply = self.client.call(&Roots { roster }).await?;
         let theirs = self.replica.listen(self.peer, &reply.roster).await?;
         if reply.roots.len() > crate::limits::KEYSPACES_MAX {
@@ -310,7 +310,7 @@ impl Exchange {
                 self.idle.store(0, Relaxed);
             }
             match self.replica.take(self.peer, origin, name, documents).await? {
-                MergeReply::Kept { .. } => self.replica.counters.fetched.add(count),
+                ReplicateReply::Kept { .. } => self.replica.counters.fetched.add(count),
                 _ => return Err(not_allowed("to take in what it gave")),
             }
             let Some(more) = reply.more.as_ref() else { return Ok(()) };
@@ -345,7 +345,7 @@ impl Exchange {
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
             match *self.client.call(&message).await? {
-                ArchivedMergeReply::Kept { newer } => {
+                ArchivedReplicateReply::Kept { newer } => {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
                     }
@@ -353,7 +353,7 @@ impl Exchange {
                     keys.drain(..got.len());
                     is_again = false;
                 }
-                ArchivedMergeReply::Stale { ticket: ref given } if !is_again => {
+                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
                 _ => return Err(not_allowed("it did not take what it was given")),

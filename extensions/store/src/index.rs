@@ -147,7 +147,7 @@ impl Index {
         sum
     }
 
-    /// What a peer is told of a range that differs: its entries if they are few, else sums one
+    /// What a peer is sent for a range that differs: its entries if they are few, else sums one
     /// level down (docs/store.md §4.2).
     pub(crate) fn contents(&self, range: Range) -> Contents {
         if range.depth >= DEPTH_MAX || self.sum(range).count <= LISTED_MAX as u64 {

@@ -245,12 +245,12 @@ impl Janitor {
         };
         let node = self.replica.node().map_err(|_| NotNow::Failed)?;
         let others = turns.keys().filter(|node| **node != self.replica.me);
-        let told = join_all(others.map(|&other| {
+        let notified = join_all(others.map(|&other| {
             let client = node.client::<StoreService>(other).timeout(self.config.timeout);
             let message = &message;
             async move { client.call(message).await }
         }));
-        let failed = told.await.into_iter().filter_map(Result::err).collect::<Vec<Status>>();
+        let failed = notified.await.into_iter().filter_map(Result::err).collect::<Vec<Status>>();
         let turns = turns.iter().map(|(node, turn)| (*node, *turn)).collect();
         let purged = self.replica.purge(keyspace, tombstones.to_vec(), turns).await;
         match purged {

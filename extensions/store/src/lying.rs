@@ -14,8 +14,8 @@ use crate::replica::{OpenError, lock};
 use crate::roster::{AbsenceClaim, RosterClaim};
 use crate::service::StoreService;
 use crate::wire::{
-    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, GetReply, MergeReply, Named,
-    OriginClaim, Purge, Read, ReadTurn, Replicate, Roots, RootsReply, Ticket,
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Named, OriginClaim, Purge, Read,
+    ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Ticket,
 };
 
 #[cfg(test)]
@@ -265,23 +265,23 @@ impl Service for Liar {
 }
 
 impl Handler<Replicate> for Liar {
-    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<MergeReply, Status> {
+    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<ReplicateReply, Status> {
         let mut lies = lock(&self.0);
         let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
         Ok(match lies.index(5) {
-            0 => MergeReply::Stale { ticket },
-            1 => MergeReply::Forgotten,
-            2 => MergeReply::Full,
-            _ => MergeReply::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
+            0 => ReplicateReply::Stale { ticket },
+            1 => ReplicateReply::Forgotten,
+            2 => ReplicateReply::Full,
+            _ => ReplicateReply::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
         })
     }
 }
 
 impl Handler<Read> for Liar {
-    async fn handle(&self, _: &Context, _: View<Read>) -> Result<GetReply, Status> {
+    async fn handle(&self, _: &Context, _: View<Read>) -> Result<ReadReply, Status> {
         let mut lies = lock(&self.0);
         let (origin, answered, newer) = (lies.origin(), lies.small(), lies.some(3, Lies::doc));
-        Ok(GetReply { origin, answered, newer, older: lies.some(3, Lies::small) })
+        Ok(ReadReply { origin, answered, newer, older: lies.some(3, Lies::small) })
     }
 }
 

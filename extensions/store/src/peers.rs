@@ -56,7 +56,7 @@ pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Re
     }
     // Whoever waits for an answer must not keep the node.
     let client = replica.node()?.client::<StoreService>(peer).until(until);
-    let greeting = Roots { roster: roster.told(replica.node()?.now().wall) };
+    let greeting = Roots { roster: roster.to_claim(replica.node()?.now().wall) };
     let reply = call(replica, &client, &greeting).await?;
     replica.listen(peer, &reply.roster).await.map(drop)
 }

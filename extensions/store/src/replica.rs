@@ -45,7 +45,7 @@ pub(crate) struct Replica {
     /// The storage has failed, and the log has said so.
     has_failed: AtomicBool,
     /// The wall clock is wrong, and the log has said so.
-    pub(crate) is_clock_told: AtomicBool,
+    pub(crate) is_clock_reported: AtomicBool,
     shelves: Mutex<BTreeMap<String, Shelf>>,
     /// Held for reading while documents are taken in, and for writing while some are forgotten:
     /// what is being taken in is in the storage before a purge, or meets its turns.
@@ -118,7 +118,7 @@ impl Replica {
             storage: Mutex::new(Some(storage)),
             is_dropped,
             has_failed: AtomicBool::new(false),
-            is_clock_told: AtomicBool::new(false),
+            is_clock_reported: AtomicBool::new(false),
             shelves: Mutex::default(),
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),

@@ -17,7 +17,7 @@ pub(crate) struct Roster {
     pub(crate) members: BTreeMap<NodeId, Standing>,
     /// Of all nodes that are not in the roster, once one had to make room.
     pub(crate) rest: Absence,
-    /// Of this replica itself, as others have told it.
+    /// Of this replica itself, as others have reported it.
     pub(crate) own: Absence,
     /// The generation of `own` that this replica is cleansed of.
     pub(crate) cleansed: u64,
@@ -276,7 +276,7 @@ impl Roster {
     }
 
     /// What is said of it in an exchange.
-    pub(crate) fn told(&self, wall: WallTime) -> RosterClaim {
+    pub(crate) fn to_claim(&self, wall: WallTime) -> RosterClaim {
         let member = |(node, standing): (&NodeId, &Standing)| (node.get(), standing.absence.into());
         let has_left = self.members.iter().filter(|(_, standing)| standing.has_left);
         RosterClaim {

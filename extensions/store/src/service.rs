@@ -15,8 +15,8 @@ use crate::range::Range;
 use crate::replica::{Failure, Replica};
 use crate::roster::Absence;
 use crate::wire::{
-    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, GetReply, Invalid,
-    MergeReply, OriginClaim, Purge, Read, Replicate, Roots, RootsReply,
+    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Invalid, OriginClaim, Purge,
+    Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply,
 };
 
 /// The service under which replicas find each other.
@@ -63,7 +63,7 @@ fn storage_failed(error: StorageError) -> Status {
 }
 
 impl Handler<Replicate> for StoreService {
-    async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<MergeReply, Status> {
+    async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<ReplicateReply, Status> {
         let bounds = self.admit(cx)?;
         let keyspace = self.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.checked(wire::documents(&given.documents, &bounds))?;
@@ -73,7 +73,7 @@ impl Handler<Replicate> for StoreService {
 }
 
 impl Handler<Read> for StoreService {
-    async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<GetReply, Status> {
+    async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<ReadReply, Status> {
         let bounds = self.admit(cx)?;
         let keyspace = self.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.checked(wire::questions(&asked.keys, &bounds))?;
@@ -95,7 +95,7 @@ impl Handler<Read> for StoreService {
         // The first one that did not fit, and all after it, are not answered.
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
-        Ok(GetReply { origin, answered, newer: Doc::all_of(&got), older })
+        Ok(ReadReply { origin, answered, newer: Doc::all_of(&got), older })
     }
 }
 
@@ -104,7 +104,7 @@ impl Handler<Roots> for StoreService {
         self.admit(cx)?;
         let replica = &self.replica;
         replica.listen(cx.caller().id, &roots.roster).await?;
-        let roster = replica.roster().told(replica.node()?.now().wall);
+        let roster = replica.roster().to_claim(replica.node()?.now().wall);
         Ok(RootsReply { roster, roots: replica.roots().into_iter().collect() })
     }
 }
@@ -178,14 +178,14 @@ impl Handler<Confirm> for StoreService {
             self.replica.take(cx.caller().id, origin, keyspace, documents.collect()).await?;
         // A floor in the future would take the writes of this node there.
         let is_old = horizon <= self.replica.purged_before()?;
-        let is_held = matches!(taken, MergeReply::Kept { .. })
+        let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && is_old
             && self.accept(&without, horizon).await?;
-        let stale = if let MergeReply::Stale { ticket } = taken { Some(ticket) } else { None };
+        let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // After all that: what is sent from now on is past these tombstones.
         let origin = self.replica.origin(None)?;
         let wall = self.replica.node()?.now().wall;
-        Ok(Confirmed { is_held, stale, origin, roster: self.replica.roster().told(wall) })
+        Ok(Confirmed { is_held, stale, origin, roster: self.replica.roster().to_claim(wall) })
     }
 }
 

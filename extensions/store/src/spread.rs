@@ -12,7 +12,7 @@ use crate::limits::{BATCH_MAX, QUEUE_MAX};
 use crate::peers;
 use crate::replica::{Failure, Replica, lock};
 use crate::service::StoreService;
-use crate::wire::{ArchivedMergeReply, Replicate};
+use crate::wire::{ArchivedReplicateReply, Replicate};
 
 /// A queue of keys for each replica, and who wants an exchange soon.
 pub(crate) struct Spread {
@@ -160,12 +160,12 @@ impl Spread {
             // Whoever waits on a connection for the answer must not keep the node.
             drop(node);
             match *client.call(&message).await? {
-                ArchivedMergeReply::Kept { .. } => {
+                ArchivedReplicateReply::Kept { .. } => {
                     keys.drain(..got.len());
                     is_again = false;
                 }
                 // A purge came between: once more with what is held now.
-                ArchivedMergeReply::Stale { ticket: ref given } if !is_again => {
+                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
                 _ => return Err(refusal()),

@@ -24,7 +24,7 @@ use crate::key::Key;
 /// * **The maximum.** `merge` keeps the greater [`Version`] of each key, of what is stored and all
 ///   that is given. So neither order nor repetition matters, and no write is lost to a race.
 pub trait Storage: Send + Sync + 'static {
-    /// Why it failed: what the user is told, in `WriteError` and `ReadError`.
+    /// Why it failed: the message that the user sees in `WriteError` and `ReadError`.
     type Error: std::error::Error + Send + Sync + 'static;
 
     /// The names of the keyspaces that hold a document or a tombstone, in order.

@@ -1,4 +1,4 @@
-//! What replicas say to each other, and the check of what they are told (docs/store.md §6.1).
+//! What replicas say to each other, and the check of what they receive (docs/store.md §6.1).
 
 use chinwag::{Bytes, Epoch, Message, NodeId, Status};
 use rkyv::Archived;
@@ -74,14 +74,14 @@ pub(crate) struct Replicate {
 }
 
 impl Message for Replicate {
-    type Reply = MergeReply;
+    type Reply = ReplicateReply;
     const NAME: &'static str = "replicate";
     const IDEMPOTENT: bool = true;
 }
 
 /// How a replica took documents.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
-pub(crate) enum MergeReply {
+pub(crate) enum ReplicateReply {
     /// It has them durably, or for so many of the keys something newer.
     Kept { newer: u32 },
     /// They were read before their sender confirmed a purge. Read them again, and show the
@@ -101,13 +101,13 @@ pub(crate) struct Read {
 }
 
 impl Message for Read {
-    type Reply = GetReply;
+    type Reply = ReadReply;
     const NAME: &'static str = "read";
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Archive, Serialize)]
-pub(crate) struct GetReply {
+pub(crate) struct ReadReply {
     pub(crate) origin: OriginClaim,
     /// How many of the keys this is the answer for: at least one, and not all if it would be too
     /// long.

@@ -266,10 +266,10 @@ impl Ledger {
         let heard = self.heard.get(&StreamRef::Call(call)).copied().unwrap_or_default();
         let id = call;
         let call = self.open.remove(&call).unwrap_or_else(|| panic!("§5.4.2: {call:?} ends once"));
-        let told =
+        let summary =
             result.as_ref().map(Bytes::len).map_err(|status| (status.code, status.may_have_run()));
         self.note(format!(
-            "heard response {} {told:?} {beside:?} after {}",
+            "heard response {} {summary:?} {beside:?} after {}",
             call.number, heard.chunks
         ));
         if let Ok(body) = result {
@@ -305,7 +305,7 @@ impl Ledger {
 
     /// The story is over.
     pub(super) fn end(&self) {
-        assert!(self.is_closed && self.open.is_empty(), "§5.9.4: the end is told");
+        assert!(self.is_closed && self.open.is_empty(), "§5.9.4: the end is reported");
         assert_eq!(self.begun as usize, self.ended.len(), "§5.4.2: every call has ended once");
     }
 

@@ -59,7 +59,7 @@ pub(crate) fn config(config: &Config) -> model::Config {
         suspicion_max_mult: config.suspicion_max_mult,
         probe_timeout_max: nanos(config.probe_timeout_max),
         confirmations: config.confirmations,
-        told_deaths_doubted: config.told_deaths_doubted,
+        second_hand_deaths_doubted: config.second_hand_deaths_doubted,
         refusals: config.refusals,
         pause_guard: config.pause_guard,
         tombstone_lifetime: nanos(config.tombstone_lifetime),

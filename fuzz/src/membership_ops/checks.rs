@@ -8,9 +8,9 @@ use chinwag_core::membership::CHECK_TRIES;
 use chinwag_core::time::Instant;
 
 use super::{Ping, Story, TURNS_MAX};
+use crate::log;
 use crate::model::{self, ModelOutcome, Nanos, Origin, Record, Verdict};
 use crate::packet::{Claim, Run};
-use crate::tell;
 
 /// One run that is asked at one address.
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +114,7 @@ impl Story {
             && record.as_ref().is_some_and(|record| record.state == model::State::Alive);
         let held = if has_refuted { Some(true) } else { held };
         let verdict = self.model.verdict(run, claimed, held);
-        tell(|| format!("{} {run:?} {claimed:?} {held:?}: {verdict:?}", self.mono.as_nanos()));
+        log(|| format!("{} {run:?} {claimed:?} {held:?}: {verdict:?}", self.mono.as_nanos()));
         match verdict {
             Verdict::Open => {}
             Verdict::Waits => {

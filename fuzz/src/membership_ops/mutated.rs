@@ -12,9 +12,9 @@ use chinwag_core::membership::StreamPeer;
 use super::{Story, beliefs, kind_of};
 use crate::forge::CLUSTER;
 use crate::input::Input;
+use crate::log;
 use crate::model::Origin;
 use crate::packet::{self, Claim, Message, Packet, Run};
-use crate::tell;
 
 /// Payloads that can come again.
 const PAST_MAX: usize = 16;
@@ -85,7 +85,7 @@ impl Story {
             return;
         };
         let outcome = self.hear(&claim, origin);
-        tell(|| format!("{} again, {origin:?} {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
+        log(|| format!("{} again, {origin:?} {claim:?}\n  {outcome:?}", self.mono.as_nanos()));
         self.settle(&claim, outcome);
     }
 

@@ -15,7 +15,7 @@ pub struct Config {
     /// §4.5: how many confirmations make a suspicion as short as it gets.
     pub confirmations: usize,
     /// §4.5.1: off means that a gossiped death counts at once.
-    pub told_deaths_doubted: bool,
+    pub second_hand_deaths_doubted: bool,
     /// §4.15.7.
     pub refusals: bool,
     /// §4.4.1.
@@ -38,7 +38,7 @@ impl Config {
             suspicion_max_mult: 6,
             probe_timeout_max: SECOND / 2,
             confirmations: 1,
-            told_deaths_doubted: true,
+            second_hand_deaths_doubted: true,
             refusals: true,
             pause_guard: true,
             tombstone_lifetime: 86_400 * SECOND,

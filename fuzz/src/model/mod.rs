@@ -29,8 +29,8 @@
 //! assert_eq!(model.live(), 2);
 //! ```
 //!
-//! Not modelled: who is probed when, how often a rumour is told, what a datagram holds, when tables
-//! are exchanged. Their results (a verdict, a claim heard, a check that ended) are inputs.
+//! Not modelled: who is probed when, how often a rumour is gossiped, what a datagram holds, when
+//! tables are exchanged. Their results (a verdict, a claim heard, a check that ended) are inputs.
 
 mod claim;
 mod config;
@@ -53,7 +53,7 @@ pub use own::Own;
 pub use record::{Record, Window};
 pub use suspicion::Suspicion;
 
-/// Nanoseconds of the monotonic clock. Wide and signed: a death that is told of with its age may
+/// Nanoseconds of the monotonic clock. Wide and signed: a death that is reported with its age may
 /// lie before the clock's zero.
 pub type Nanos = i128;
 
@@ -74,7 +74,7 @@ pub enum ModelOutcome {
     Nothing,
     /// A record changed.
     Changed,
-    /// §4.5.1: a told death shortened a suspicion. The record is as it was, apart from later
+    /// §4.5.1: a second-hand death shortened a suspicion. The record is as it was, apart from later
     /// details.
     Shortened,
     /// §4.2: about this node, which has raised its incarnation.
@@ -110,9 +110,9 @@ pub enum RefusalReason {
 
 impl ModelOutcome {
     /// Whether the change is gossiped on; `None` where the text does not say. What came in a table
-    /// transfer is told on only while few rumours wait (§4.7), so for such a claim `true` means
+    /// transfer is gossiped only while few rumours wait (§4.7), so for such a claim `true` means
     /// "may be".
-    pub fn told_on(self) -> Option<bool> {
+    pub fn gossiped_on(self) -> Option<bool> {
         match self {
             ModelOutcome::Changed | ModelOutcome::Refuted | ModelOutcome::MovedOn => Some(true),
             ModelOutcome::Shortened | ModelOutcome::Answered => None,
@@ -127,7 +127,7 @@ impl ModelOutcome {
 /// What may or may not have happened to a member by now, as far as the text goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Its suspicion has run out, or ended by a told death.
+    /// Its suspicion has run out, or ended by a second-hand death.
     Dies,
     /// Its tombstone was forgotten.
     Forgotten,

@@ -162,24 +162,24 @@ impl Model {
         record: &Record,
     ) -> ModelOutcome {
         // §4.9.8: an eviction is no death that somebody has found out.
-        let is_told_death =
+        let is_second_hand_death =
             claim.state == State::Dead && record.state.is_live() && !claim.is_eviction();
-        // §4.5.1: "with `told_deaths_doubted` off, a gossiped death counts at once; one in a table
-        // transfer is doubted still".
-        let is_doubted = self.config.told_deaths_doubted
+        // §4.5.1: "with `second_hand_deaths_doubted` off, a gossiped death counts at once; one in a
+        // table transfer is doubted still".
+        let is_doubted = self.config.second_hand_deaths_doubted
             || matches!(origin, Origin::Transfer | Origin::MemberTransfer);
         // §4.15.5: a refused connection is evidence, if the claim comes over a member's connection.
         let is_proven = claim.is_refused && origin == Origin::Link && self.config.refusals;
         // §4.16: a member in quarantine says itself that it is dead.
         let is_believed = is_proven || claim.is_own_word;
-        if is_told_death && is_doubted && !is_believed {
+        if is_second_hand_death && is_doubted && !is_believed {
             return self.hear_of_death(now, claim, record);
         }
         self.take(now, claim, Some(record));
         ModelOutcome::Changed
     }
 
-    /// §4.5.1: told that a member is dead that is live here.
+    /// §4.5.1: a report that a member is dead that is live here.
     fn hear_of_death(&mut self, now: Nanos, claim: &Claim, record: &Record) -> ModelOutcome {
         let is_same_life = (record.epoch, record.incarnation) == (claim.epoch, claim.incarnation);
         let Some(suspicion) = record.suspicion.as_ref().filter(|_| is_same_life) else {

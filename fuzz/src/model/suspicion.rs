@@ -15,8 +15,8 @@ pub struct Suspicion {
     pub deadline: Window,
     /// §4.5.1: it began without accusers.
     pub is_doubt: bool,
-    /// It has the minimum length, whoever else accuses: it began without accusers, or a told death
-    /// shortened it.
+    /// It has the minimum length, whoever else accuses: it began without accusers, or a second-hand
+    /// death shortened it.
     is_shortest: bool,
     /// Live members when it began, this node and the subject among them.
     members: usize,
@@ -55,7 +55,7 @@ impl Suspicion {
         is_new
     }
 
-    /// §4.5.1: a told death leaves a younger suspicion its minimum length.
+    /// §4.5.1: a second-hand death leaves a younger suspicion its minimum length.
     pub(super) fn shorten(&mut self, config: &Config) {
         self.is_shortest = true;
         self.reckon(config);

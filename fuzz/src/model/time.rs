@@ -4,7 +4,7 @@ use super::{Choice, Model, Nanos, State, Window};
 
 impl Model {
     /// It is `now`. `overdue` is how late that is for the node's earliest deadline of any kind, 0
-    /// if it is not: whoever compares asks the implementation for its deadline before telling
+    /// if it is not: whoever compares asks the implementation for its deadline before giving
     /// it the time.
     pub fn pass(&mut self, now: Nanos, overdue: Nanos) {
         self.open.clear();
@@ -48,7 +48,7 @@ impl Model {
     /// It is `now`, and late for something that was due at `due`. The text does not say in which
     /// order what is late is done; whoever does the suspicions first, because one of them was
     /// due before, does all of them.
-    pub fn bury_due(&mut self, now: Nanos, due: Nanos) {
+    pub fn declare_due_dead(&mut self, now: Nanos, due: Nanos) {
         if self.first_to_die(due - 1 + self.config.tolerance).is_none() {
             return;
         }

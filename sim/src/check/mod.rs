@@ -1,4 +1,4 @@
-//! Tests of users' own services: a story in a virtual world, told under many seeds.
+//! Tests of users' own services: a story in a virtual world, run under many seeds.
 //!
 //! ```
 //! use chinwag::{AddServiceError, Node};

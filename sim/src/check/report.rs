@@ -43,13 +43,13 @@ impl Test {
     pub(super) fn report(
         &self,
         ask: &Ask,
-        told: &StoryOutcome,
+        outcome: &StoryOutcome,
         failed: &Failed,
         may_prove_nothing: bool,
     ) {
         let mut text = format!("seed {} fails: {failed}\n", ask.token.seed);
-        lines_of(&mut text, told);
-        for timed in told.faults.values() {
+        lines_of(&mut text, outcome);
+        for timed in outcome.faults.values() {
             let at = Duration::from_nanos(timed.at);
             let until = if timed.until == u64::MAX {
                 "the calm".into()
@@ -78,7 +78,7 @@ impl Test {
         } else {
             String::new()
         };
-        self.leave_and_fail(text, told, failed, (replay, &note), seed);
+        self.leave_and_fail(text, outcome, failed, (replay, &note), seed);
     }
 
     /// Reports a seed whose runs are not all alike, and panics. `first` is the failure as it was
@@ -91,7 +91,7 @@ impl Test {
         fails_alike: impl Fn(&StoryOutcome) -> bool,
     ) {
         let mut text = format!("seed {seed} fails: {first}\n");
-        let repeated = again.iter().filter(|told| fails_alike(told)).count();
+        let repeated = again.iter().filter(|outcome| fails_alike(outcome)).count();
         let of = again.len();
         match repeated {
             _ if first.is_of_two_runs() => Ok(()),
@@ -101,19 +101,19 @@ impl Test {
         .expect(TAKES_ALL);
         writeln!(text, "  {CAUSES}").expect(TAKES_ALL);
         let mut others = again.iter().skip(1);
-        let parted = others.find_map(|told| difference(&again.first()?.trace, &told.trace));
+        let parted = others.find_map(|outcome| difference(&again.first()?.trace, &outcome.trace));
         if let Some(parted) = parted {
             writeln!(text, "  Two runs of the seed parted:").expect(TAKES_ALL);
             parted.lines().for_each(|line| writeln!(text, "    {line}").expect(TAKES_ALL));
         }
-        let last = again.iter().rfind(|told| fails_alike(told)).or(again.last());
+        let last = again.iter().rfind(|outcome| fails_alike(outcome)).or(again.last());
         let seeds = format!("SIM_SEEDS={seed}..{} SIM_TWICE=all", seed + 1);
         let replay = self.command(&seeds, "");
         writeln!(text, "  run the seed again with: {replay}").expect(TAKES_ALL);
         match last {
-            Some(told) => {
-                lines_of(&mut text, told);
-                self.leave_and_fail(text, told, first, (replay, ""), seed);
+            Some(outcome) => {
+                lines_of(&mut text, outcome);
+                self.leave_and_fail(text, outcome, first, (replay, ""), seed);
             }
             None => fail(text),
         }
@@ -122,12 +122,12 @@ impl Test {
     fn leave_and_fail(
         &self,
         mut text: String,
-        told: &StoryOutcome,
+        outcome: &StoryOutcome,
         failed: &Failed,
         (replay, note): (String, &str),
         seed: u64,
     ) {
-        let left = match self.leave(told, failed, replay, seed) {
+        let left = match self.leave(outcome, failed, replay, seed) {
             Ok(folder) => format!("look at it in: {}", folder.join("timeline.html").display()),
             Err(error) => format!("no timeline was left: {error}"),
         };
@@ -137,20 +137,22 @@ impl Test {
 
     fn leave(
         &self,
-        told: &StoryOutcome,
+        outcome: &StoryOutcome,
         failed: &Failed,
         replay: String,
         seed: u64,
     ) -> std::io::Result<PathBuf> {
         let folder = self.folder.join(format!("{}-{seed}", self.name.replace("::", "-")));
         std::fs::create_dir_all(&folder)?;
-        replace(&folder.join("trace.jsonl"), |path| write_trace(&told.trace, path))?;
+        replace(&folder.join("trace.jsonl"), |path| write_trace(&outcome.trace, path))?;
         let heading = Heading {
             title: format!("{}: seed {seed}: {}", self.name, failed.violation.oracle),
-            nodes: (0..told.nodes).map(|node| format!("node {node}")).collect(),
+            nodes: (0..outcome.nodes).map(|node| format!("node {node}")).collect(),
             replay: Some(replay),
         };
-        replace(&folder.join("timeline.html"), |path| write_timeline(&heading, &told.trace, path))?;
+        replace(&folder.join("timeline.html"), |path| {
+            write_timeline(&heading, &outcome.trace, path)
+        })?;
         Ok(folder)
     }
 
@@ -172,8 +174,8 @@ impl Test {
     }
 }
 
-fn lines_of(text: &mut String, told: &StoryOutcome) {
-    for line in &told.lines {
+fn lines_of(text: &mut String, outcome: &StoryOutcome) {
+    for line in &outcome.lines {
         writeln!(text, "    {line}").expect(TAKES_ALL);
     }
 }

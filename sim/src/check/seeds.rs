@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use super::panics::quietly;
 use super::report::{Test, say};
 use super::small::make_small;
-use super::story::{Ask, Failed, StoryOutcome, tell, tell_with};
+use super::story::{Ask, Failed, StoryOutcome, run_story, run_story_with};
 use super::token::Token;
 use super::world::World;
 use crate::choices::Bytes;
@@ -53,9 +53,9 @@ where
             panic!("SIM_REPLAY={token} is no token: 17, 17.0-3 or 17.0h2-3.calm-tasks")
         });
         let ask = Ask { token, traces: true, story_lines: LINES };
-        let told = isolated(|| tell(&ask, &story));
-        if let Some(failed) = &told.failed {
-            test.report(&ask, &told, failed, false);
+        let outcome = isolated(|| run_story(&ask, &story));
+        if let Some(failed) = &outcome.failed {
+            test.report(&ask, &outcome, failed, false);
         }
         say(&format!("{} did not fail", ask.token.text()));
         return;
@@ -85,13 +85,14 @@ where
 {
     let traced = |ask: &Ask| {
         let ask = Ask { traces: true, story_lines: LINES, ..ask.clone() };
-        isolated(|| quietly(|| tell(&ask, story)))
+        isolated(|| quietly(|| run_story(&ask, story)))
     };
     let what = first.clone().what();
     let fails_alike =
-        |told: &StoryOutcome| told.failed.clone().map(Failed::what).as_ref() == Some(&what);
+        |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);
     let mut again: Vec<StoryOutcome> = (0..REPEATS).map(|_| traced(&ask(seed))).collect();
-    let has_parted = |again: &[StoryOutcome]| again.iter().any(|told| told.hash != again[0].hash);
+    let has_parted =
+        |again: &[StoryOutcome]| again.iter().any(|outcome| outcome.hash != again[0].hash);
     if has_parted(&again) || !again.iter().all(fails_alike) {
         while !has_parted(&again) && again.len() < REPEATS_MAX {
             again.push(traced(&ask(seed)));
@@ -99,13 +100,13 @@ where
         return test.report_once(seed, first, &again, fails_alike);
     }
     let small = isolated(|| quietly(|| make_small(&ask(seed), story)));
-    let told = traced(&small.ask);
-    match &told.failed {
-        Some(failed) if fails_alike(&told) => {
-            test.report(&small.ask, &told, failed, small.may_prove_nothing);
+    let outcome = traced(&small.ask);
+    match &outcome.failed {
+        Some(failed) if fails_alike(&outcome) => {
+            test.report(&small.ask, &outcome, failed, small.may_prove_nothing);
         }
         _ => {
-            again.push(told);
+            again.push(outcome);
             test.report_once(seed, first, &again, fails_alike);
         }
     }
@@ -117,7 +118,7 @@ fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
         .unwrap_or_else(|panic| resume_unwind(panic))
 }
 
-/// Tells `story` once in a world in which everything that is left to chance is read from `bytes`
+/// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
 /// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
 /// fuzz target for one's own services (`docs/fuzzing.md`): a fuzzer that sees which code an input
 /// has reached finds the schedules that seeds meet by luck.
@@ -130,9 +131,9 @@ where
     S: Future<Output = ()>,
 {
     let ask = Ask { story_lines: LINES, ..ask(0) };
-    let told = tell_with(&ask, Box::new(Bytes::new(bytes)), story);
-    if let Some(failed) = told.failed {
-        panic!("{failed}\n    {}", told.lines.join("\n    "));
+    let outcome = run_story_with(&ask, Box::new(Bytes::new(bytes)), story);
+    if let Some(failed) = outcome.failed {
+        panic!("{failed}\n    {}", outcome.lines.join("\n    "));
     }
 }
 
@@ -158,12 +159,12 @@ where
             if seed >= seeds.end || is_past(seed) {
                 return;
             }
-            let told = quietly(|| tell(&ask(seed), story));
-            let failed = told.failed.clone().or_else(|| {
+            let outcome = quietly(|| run_story(&ask(seed), story));
+            let failed = outcome.failed.clone().or_else(|| {
                 let again = twice.holds(seed - seeds.start);
-                let again = again.then(|| quietly(|| tell(&ask(seed), story)))?;
-                let has_parted = again.hash != told.hash;
-                again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(told.ended_at)))
+                let again = again.then(|| quietly(|| run_story(&ask(seed), story)))?;
+                let has_parted = again.hash != outcome.hash;
+                again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))
             });
             progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
             if let Some(failed) = failed

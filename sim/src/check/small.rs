@@ -11,7 +11,7 @@ use std::future::Future;
 use std::ops::Range;
 
 use super::seeds::ask;
-use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, tell};
+use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, run_story};
 use super::token::{Chance, KeptFault, Token};
 use super::world::World;
 use crate::fault::Timed;
@@ -26,7 +26,8 @@ const NEIGHBOURS: u64 = 4;
 /// What is left of a failing run.
 pub(super) struct Small {
     pub(super) ask: Ask,
-    /// Faults were taken away that the test may expect: no seed passes, so nothing tells.
+    /// Faults were taken away that the test may expect: no seed passes, so nothing can be
+    /// concluded.
     pub(super) may_prove_nothing: bool,
 }
 
@@ -37,19 +38,19 @@ where
     F: Fn(World) -> S + Sync,
     S: Future<Output = ()>,
 {
-    let told = tell(ask, story);
+    let outcome = run_story(ask, story);
     // Another assertion of the story is another failure.
-    let what = told.failed.map(Failed::what);
-    let kept = told.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
+    let what = outcome.failed.map(Failed::what);
+    let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
     let all = Ask { token: Token { kept: Some(kept), ..ask.token.clone() }, ..ask.clone() };
     let control = Control::find(ask.token.seed, what.as_ref(), story);
     let fails = |ask: &Ask| {
-        let told = tell(ask, story);
-        let is_alike = what.is_some() && told.failed.map(Failed::what) == what;
+        let outcome = run_story(ask, story);
+        let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
         let proves = || control.as_ref().is_none_or(|control| control.passes(&ask.token));
-        (is_alike && proves()).then_some(told.faults)
+        (is_alike && proves()).then_some(outcome.faults)
     };
-    let small = minimise(all.clone(), told.faults, RUNS_MAX, fails).scenario;
+    let small = minimise(all.clone(), outcome.faults, RUNS_MAX, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
     Small { ask: small, may_prove_nothing }
 }
@@ -80,10 +81,11 @@ where
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
         before.chain(after).find_map(|seed| {
-            let told = tell(&ask(seed), story);
-            let kept = Some(told.faults.keys().map(|&number| KeptFault::all_of(number)).collect());
+            let outcome = run_story(&ask(seed), story);
+            let kept =
+                Some(outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect());
             let token = Token { kept, ..Token::of(seed) };
-            told.failed.is_none().then(|| Self { token, story, what, tried: RefCell::default() })
+            outcome.failed.is_none().then(|| Self { token, story, what, tried: RefCell::default() })
         })
     }
 
@@ -98,8 +100,8 @@ where
         }
         let known = self.tried.borrow().iter().find(|(tried, _)| *tried == token).map(|of| of.1);
         known.unwrap_or_else(|| {
-            let told = tell(&Ask { token: token.clone(), ..ask(token.seed) }, self.story);
-            let passes = told.failed.map(Failed::what).as_ref() != self.what;
+            let outcome = run_story(&Ask { token: token.clone(), ..ask(token.seed) }, self.story);
+            let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
             self.tried.borrow_mut().push((token, passes));
             passes
         })

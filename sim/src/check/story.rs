@@ -98,17 +98,17 @@ pub(super) struct StoryOutcome {
     pub(super) ended_at: u64,
 }
 
-/// Tells `story` once, under its seed.
-pub(super) fn tell<F: Future<Output = ()>>(
+/// Runs `story` once, under its seed.
+pub(super) fn run_story<F: Future<Output = ()>>(
     ask: &Ask,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
     let choices = Without { source: Seeded::new(ask.token.seed), calm: ask.token.calm.clone() };
-    tell_with(ask, Box::new(choices), story)
+    run_story_with(ask, Box::new(choices), story)
 }
 
-/// Tells `story` once, with other choices than those of its seed.
-pub(super) fn tell_with<F: Future<Output = ()>>(
+/// Runs `story` once, with other choices than those of its seed.
+pub(super) fn run_story_with<F: Future<Output = ()>>(
     ask: &Ask,
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
@@ -130,33 +130,34 @@ pub(super) fn tell_with<F: Future<Output = ()>>(
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
     let nodes = order.count;
-    let mut telling = StoryRun::new(ask, &world, order, choices);
-    let ended = telling.run_to_its_end(story.as_mut());
-    let (place, at) = (telling.place.take(), telling.cluster.engine.now());
+    let mut story_run = StoryRun::new(ask, &world, order, choices);
+    let ended = story_run.run_to_its_end(story.as_mut());
+    let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
     let failed = ended.err().map(|violation| Failed { violation, place, at });
     // Its handles of nodes go before the nodes do.
     let ended = caught(|| drop(story));
-    let tasks = telling.cluster.engine.tasks_of_users();
-    let mut told = telling.told(failed, nodes);
+    let tasks = story_run.cluster.engine.tasks_of_users();
+    let mut outcome = story_run.outcome(failed, nodes);
     // Each by itself: a second panic while the first one unwinds would end the process.
-    let mut ended = ended.and(caught(|| drop(telling)));
+    let mut ended = ended.and(caught(|| drop(story_run)));
     let mut orders = world.orders(std::mem::take);
     for (_, node) in std::mem::take(&mut orders.nodes) {
         ended = ended.and(caught(|| drop(node)));
     }
     ended = ended.and(caught(|| drop(orders)));
     if let Err(panic) = ended {
-        let failed = Failed { violation: panic_of(&panic), place: panic.place, at: told.ended_at };
-        told.failed.get_or_insert(failed);
+        let failed =
+            Failed { violation: panic_of(&panic), place: panic.place, at: outcome.ended_at };
+        outcome.failed.get_or_insert(failed);
     }
     // Everything of the world is gone. Who still holds a waker of a task is not of the world.
-    if told.failed.is_none()
+    if outcome.failed.is_none()
         && let Some(detail) = tasks.iter().find_map(Unended::waits_outside)
     {
         let violation = Violation { oracle: "outside", detail };
-        told.failed = Some(Failed { violation, place: None, at: told.ended_at });
+        outcome.failed = Some(Failed { violation, place: None, at: outcome.ended_at });
     }
-    told
+    outcome
 }
 
 fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
@@ -315,10 +316,10 @@ impl<'a> StoryRun<'a> {
         drop(old);
     }
 
-    fn told(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
+    fn outcome(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
         if let Some(Failed { violation: Violation { oracle, detail }, .. }) = &failed {
-            let told = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
-            self.cluster.engine.with(|state| state.trace.tell(state.now, None, || told));
+            let record = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
+            self.cluster.engine.with(|state| state.trace.record(state.now, None, || record));
         }
         StoryOutcome {
             failed,
@@ -347,15 +348,15 @@ mod tests {
     fn each_swarm_has_its_own_faults() {
         let drawn = |seed, is_odd| {
             let ask = Ask { token: Token::of(seed), traces: false, story_lines: 0 };
-            let told = tell(&ask, |world| async move {
+            let outcome = run_story(&ask, |world| async move {
                 world.cluster(4, |_: &chinwag::Node| Ok::<(), String>(())).await;
                 let draw = if is_odd { World::odd_swarm } else { World::swarm };
                 draw(&world, secs(30));
                 world.run_for(secs(1)).await;
             });
-            assert_eq!(told.failed, None, "seed {seed}");
-            assert!(told.faults.keys().all(|&number| number >= SWARM_FIRST));
-            told.faults.into_values().map(|timed| timed.fault.family()).collect::<Vec<_>>()
+            assert_eq!(outcome.failed, None, "seed {seed}");
+            assert!(outcome.faults.keys().all(|&number| number >= SWARM_FIRST));
+            outcome.faults.into_values().map(|timed| timed.fault.family()).collect::<Vec<_>>()
         };
         let odd = [0, 1, 2].map(|seed| drawn(seed, true)).concat();
         assert!(odd.iter().any(|family| ODD_FAMILIES.contains(family)), "{odd:?}");

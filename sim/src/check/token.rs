@@ -82,7 +82,7 @@ pub(super) enum Chance {
     Tasks,
     /// How much a read or a write takes.
     Splits,
-    /// Early wake-ups, what is read first after a pause, whether a machine dies with its process.
+    /// Early wake-ups, what is read first after a pause, whether a host dies with its process.
     Nodes,
     /// What the story itself chooses.
     Story,

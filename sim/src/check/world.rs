@@ -23,7 +23,7 @@ use crate::trace::record::RecordKind;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A node that was shut down is gone by then, whatever it did.
 const ENDS_WITHIN: Duration = secs(2);
-/// Chooses for the story, which is on no machine.
+/// Chooses for the story, which is on no host.
 const STORY: u32 = u32::MAX;
 
 /// So many seconds.
@@ -36,7 +36,7 @@ pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// A virtual world: machines, a network between them, and true time. Cheap to clone; every clone is
+/// A virtual world: hosts, a network between them, and true time. Cheap to clone; every clone is
 /// the same world.
 ///
 /// Nodes are named by their index from 0; node 0 has the id 1. The world's time stands still while
@@ -62,9 +62,9 @@ pub(super) struct Orders {
     /// All faults are to end.
     pub(super) calm: bool,
     pub(super) look: Option<Look>,
-    /// Machines whose nodes are to be shut down.
+    /// Hosts whose nodes are to be shut down.
     pub(super) shut_down: Vec<u32>,
-    /// The node on each machine now.
+    /// The node on each host now.
     pub(super) nodes: BTreeMap<u32, Node>,
 }
 
@@ -98,7 +98,7 @@ impl World {
         self.shared.seed
     }
 
-    /// Starts `count` nodes, one on each machine, and waits until they all see each other. `boot`
+    /// Starts `count` nodes, one on each host, and waits until they all see each other. `boot`
     /// runs on each node as it starts, at every start of its process: it adds services, and
     /// spawns what else the process does.
     ///
@@ -154,13 +154,13 @@ impl World {
     {
         let handles = Handles::new(self.clone());
         let booted = handles.clone();
-        let spawn = move |node: &Node, machine| {
+        let spawn = move |node: &Node, host| {
             let (booting, booted, own) = (boot(node.clone()), booted.clone(), node.clone());
             node.spawn(async move {
                 let handle = booting.await.unwrap_or_else(|error| {
-                    panic!("`boot` fails on node {machine}: {error}");
+                    panic!("`boot` fails on node {host}: {error}");
                 });
-                booted.put(machine, &own, handle);
+                booted.put(host, &own, handle);
             });
             Ok(())
         };
@@ -172,8 +172,8 @@ impl World {
         };
         let nodes = self.start(order).await;
         let until = self.now() + secs(60);
-        while let Some(machine) = (0..).take(count).find(|&machine| !handles.has(machine)) {
-            assert!(self.now() < until, "`boot` is not done on node {machine} after a minute");
+        while let Some(host) = (0..).take(count).find(|&host| !handles.has(host)) {
+            assert!(self.now() < until, "`boot` is not done on node {host} after a minute");
             self.run_for(LOOK_EVERY).await;
         }
         (nodes, handles)
@@ -210,12 +210,12 @@ impl World {
         self.orders(|orders| orders.nodes.values().cloned().collect())
     }
 
-    /// The node that runs on machine `index` now; `None` while none does.
+    /// The node that runs on host `index` now; `None` while none does.
     pub fn node(&self, index: u32) -> Option<Node> {
         self.orders(|orders| orders.nodes.get(&index).cloned())
     }
 
-    /// The runtime of the process that runs on machine `index` now: for a [`Guest`] beside its
+    /// The runtime of the process that runs on host `index` now: for a [`Guest`] beside its
     /// node, which ends when that process does.
     ///
     /// ```
@@ -234,12 +234,12 @@ impl World {
     /// [`Guest`]: chinwag::Guest
     ///
     /// # Panics
-    /// Before [`World::cluster`], and if there is no such machine.
+    /// Before [`World::cluster`], and if there is no such host.
     pub fn runtime(&self, index: u32) -> Arc<dyn Runtime> {
         let process = {
-            let machine = &mut self.engine().state().machines[index as usize];
-            machine.is_shared = true;
-            machine.process
+            let host = &mut self.engine().state().host_states[index as usize];
+            host.is_shared = true;
+            host.process
         };
         Virtual::new(self.engine().clone(), index, process)
     }
@@ -267,7 +267,7 @@ impl World {
     }
 
     /// Something goes wrong when so much time has passed since the world began: say what. It lasts
-    /// until the calm, unless it is told how long.
+    /// until the calm, unless it is given a duration.
     pub fn at(&self, time: Duration) -> At {
         At { world: self.clone(), at: nanos(time), lasts: None }
     }
@@ -296,7 +296,7 @@ impl World {
         Calm { world: self.clone() }
     }
 
-    /// Shuts down the node on machine `index`, and returns when it has ended. The machine stays
+    /// Shuts down the node on host `index`, and returns when it has ended. The host stays
     /// empty. Does nothing if no node runs there.
     ///
     /// # Panics
@@ -316,7 +316,7 @@ impl World {
     pub fn note(&self, text: &str) {
         let mut state = self.engine().state();
         let at = state.now;
-        state.trace.tell(at, None, || RecordKind::Note { text: text.to_owned() });
+        state.trace.record(at, None, || RecordKind::Note { text: text.to_owned() });
     }
 
     fn engine(&self) -> &Arc<Inner> {

@@ -137,8 +137,8 @@ impl Deaths {
         }
     }
 
-    /// What `observer` tells of a run of a node: its index and epoch. Where a fault forges, deaths
-    /// prove nothing.
+    /// What `observer` reports about a run of a node: its index and epoch. Where a fault forges,
+    /// deaths prove nothing.
     ///
     /// # Errors
     /// As [`suspected`](Self::suspected) and [`died`](Self::died).

@@ -3,10 +3,10 @@
 //! | oracle | what it holds to |
 //! |---|---|
 //! | `incarnation_lattice` | a view of a member never goes back in (epoch, incarnation, state) |
-//! | `no_forged_incarnation` | nobody tells of a life that its owner has not begun |
+//! | `no_forged_incarnation` | nobody reports a life that its owner has not begun |
 //! | `self_is_alive` | a node that has not left holds itself alive, or is in quarantine, and its own life only rises |
 //! | `own_life` | a node raises its incarnation to refute, for other metadata, and to go into quarantine and out of it, and never after it left |
-//! | `owners_word` | address and metadata told of a life are those that its owner has had in it |
+//! | `owners_word` | address and metadata reported of a life are those that its owner has had in it |
 //! | `suspicion_time` | nobody dies who was not suspected, by the same node, for at least the minimum |
 //! | `no_resurrection` | the dead come back only in a later life |
 //! | `event_order` | joined, then suspected and recovered by turns, then died or left |

@@ -40,7 +40,7 @@ fn views() -> Views {
     views
 }
 
-fn told(events: &[Event]) -> Check {
+fn check_events(events: &[Event]) -> Check {
     let mut views = views();
     events.iter().try_for_each(|event| views.event(0, event))
 }
@@ -74,7 +74,7 @@ fn a_sound_life_is_let_pass() {
         Event::Joined(member(1, 6, 0, State::Alive)),
         Event::Left(member(1, 6, 0, State::Left)),
     ];
-    assert_eq!(told(&life), Ok(()));
+    assert_eq!(check_events(&life), Ok(()));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn views_that_go_back_are_caught() {
         ("resources", vec![Event::Lost(1)]),
     ];
     for (oracle, events) in cases {
-        assert_eq!(caught(told(&events)), oracle, "{events:?}");
+        assert_eq!(caught(check_events(&events)), oracle, "{events:?}");
     }
 }
 

@@ -175,7 +175,7 @@ impl Views {
         self.broadcasts.insert(payload.to_vec());
     }
 
-    /// `observer` is told of something.
+    /// Checks an event that `observer` emits.
     ///
     /// # Errors
     /// `event_order`, `incarnation_lattice`, `no_resurrection`, `no_forged_incarnation`,
@@ -204,7 +204,7 @@ impl Views {
         let now = rank(member);
         let at = observer as usize * self.nodes + subject as usize;
         let before = self.seen[at];
-        let told = || format!("node {observer} of node {subject}: {before:?}, then {event:?}");
+        let describe = || format!("node {observer} of node {subject}: {before:?}, then {event:?}");
         ensure(observer != subject, "event_order", || {
             format!("node {observer} is told of itself: {event:?}")
         })?;
@@ -214,16 +214,16 @@ impl Views {
         if let Some(before) = before.filter(|before| !of_both(before)) {
             let is_risen =
                 !before.2.is_live() && now.2.is_live() && (now.0, now.1) <= (before.0, before.1);
-            ensure(!is_risen, "no_resurrection", told)?;
+            ensure(!is_risen, "no_resurrection", describe)?;
             let is_lower = now < before || (now == before && !matches!(event, Event::Updated(_)));
-            ensure(!is_lower, "incarnation_lattice", told)?;
+            ensure(!is_lower, "incarnation_lattice", describe)?;
         }
-        ensure(is_in_order(before, event, now), "event_order", told)?;
+        ensure(is_in_order(before, event, now), "event_order", describe)?;
         let begun = self.issued[subject as usize].get(&now.0).copied();
         ensure(
             self.forges || begun.is_some_and(|begun| now.1 <= begun),
             "no_forged_incarnation",
-            || format!("{}; it has begun {begun:?} of that epoch", told()),
+            || format!("{}; it has begun {begun:?} of that epoch", describe()),
         )?;
         // A tombstone has no details to speak of.
         let is_owners = !now.2.is_live()
@@ -231,7 +231,7 @@ impl Views {
                 *epoch == now.0 && *addr == member.addr && *metadata == member.metadata
             });
         ensure(self.forges || is_owners, "owners_word", || {
-            format!("{}; it has had {:?}", told(), self.details[subject as usize])
+            format!("{}; it has had {:?}", describe(), self.details[subject as usize])
         })?;
         let (was_live, is_live) =
             (before.is_some_and(|before| before.2.is_live()), now.2.is_live());
@@ -247,14 +247,16 @@ impl Views {
     /// `events_fold`, `incarnation_lattice`.
     pub fn got(&self, observer: u32, subject: u32, got: Option<&Member>) -> Check {
         let (seen, got) = (self.of(observer, subject), got.map(rank));
-        let told =
+        let describe =
             || format!("node {observer} of node {subject}: events say {seen:?}, get says {got:?}");
         match (seen, got) {
-            (Some(seen), got) if seen.2.is_live() => ensure(got == Some(seen), "events_fold", told),
-            (Some(seen), Some(got)) if !got.2.is_live() => {
-                ensure(got >= seen, "incarnation_lattice", told)
+            (Some(seen), got) if seen.2.is_live() => {
+                ensure(got == Some(seen), "events_fold", describe)
             }
-            (_, got) => ensure(got.is_none_or(|got| !got.2.is_live()), "events_fold", told),
+            (Some(seen), Some(got)) if !got.2.is_live() => {
+                ensure(got >= seen, "incarnation_lattice", describe)
+            }
+            (_, got) => ensure(got.is_none_or(|got| !got.2.is_live()), "events_fold", describe),
         }
     }
 

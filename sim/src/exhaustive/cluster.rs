@@ -20,7 +20,7 @@ use crate::checker::{Check, Violation, ensure};
 use crate::clock::HostClock;
 use crate::host::{Payload, first_addr, node_at};
 use crate::mutant::{Mutant, Mutation};
-use crate::world::{TOLD, told_as};
+use crate::world::{EVENT_NAMES, event_index};
 
 /// A process that starts again does so this much later by its own clock: its epoch is another.
 const RESTART_TAKES: u64 = 1_000_000_000;
@@ -67,10 +67,10 @@ pub(super) struct Cluster {
     suspicions: Suspicions,
     machines: Machines,
     mutation: Option<Mutation>,
-    /// Events told, by [`TOLD`].
-    pub(super) told: [u64; TOLD.len()],
+    /// Events emitted, by [`EVENT_NAMES`].
+    pub(super) emitted: [u64; EVENT_NAMES.len()],
     pub(super) lines: Vec<String>,
-    is_telling: bool,
+    is_tracing: bool,
 }
 
 impl Cluster {
@@ -93,9 +93,9 @@ impl Cluster {
             suspicions: Suspicions::new(config, false),
             machines: Machines::new(nodes, config.datagram_len_max),
             mutation: mutant.map(Mutation::new),
-            told: [0; TOLD.len()],
+            emitted: [0; EVENT_NAMES.len()],
             lines: Vec::new(),
-            is_telling: false,
+            is_tracing: false,
         };
         for node in 0..cluster.count() {
             cluster.start(node)?;
@@ -104,11 +104,11 @@ impl Cluster {
     }
 
     /// From now on so many crashes and restarts may happen, and only what happens from now on is
-    /// counted and told.
-    pub(super) fn let_go(&mut self, crashes: u32, restarts: u32, tells: bool) {
-        (self.crashes_left, self.restarts_left, self.is_telling) = (crashes, restarts, tells);
+    /// counted and recorded.
+    pub(super) fn release(&mut self, crashes: u32, restarts: u32, is_tracing: bool) {
+        (self.crashes_left, self.restarts_left, self.is_tracing) = (crashes, restarts, is_tracing);
         self.suspected.clear();
-        self.told = [0; TOLD.len()];
+        self.emitted = [0; EVENT_NAMES.len()];
     }
 
     fn count(&self) -> u32 {
@@ -155,9 +155,9 @@ impl Cluster {
         match act {
             Act::Deliver(at) => {
                 let (payload, to_start) = self.flight.remove(at);
-                self.tell(|| {
+                self.record(|| {
                     let (to, says) =
-                        (payload.transmit.to.addr, crate::world::told::says(&payload.bytes));
+                        (payload.transmit.to.addr, crate::world::recording::says(&payload.bytes));
                     format!("{} -> {}: {says}", payload.from, node_at(to).unwrap_or(u32::MAX))
                 });
                 self.deliver(&payload, to_start)
@@ -165,14 +165,14 @@ impl Cluster {
             Act::Fire(node) => self.fire(node),
             Act::Crash(node) => {
                 self.crashes_left -= 1;
-                self.tell(|| format!("{node} crashes"));
+                self.record(|| format!("{node} crashes"));
                 self.processes[node as usize].machine = None;
                 self.processes[node as usize].digest = None;
                 Ok(())
             }
             Act::Restart(node) => {
                 self.restarts_left -= 1;
-                self.tell(|| format!("{node} starts again"));
+                self.record(|| format!("{node} starts again"));
                 self.processes[node as usize].at += RESTART_TAKES;
                 self.start(node)
             }
@@ -206,7 +206,7 @@ impl Cluster {
         let Some(machine) = &mut process.machine else { return Ok(()) };
         let reason = machine.timeout_reason();
         machine.handle_timeout(now);
-        self.tell(|| format!("{node}: {reason:?} is due, at {:?}", now.mono));
+        self.record(|| format!("{node}: {reason:?} is due, at {:?}", now.mono));
         self.settle(node)?;
         self.machines.fired(node, now.mono, self.due(node))
     }
@@ -302,7 +302,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A life may be told of before the step that began it is over.
+    /// A life may be reported before the step that began it is over.
     fn show_own(&mut self, node: u32) -> Check {
         let process = &mut self.processes[node as usize];
         let Some(machine) =
@@ -320,11 +320,11 @@ impl Cluster {
     fn hear(&mut self, node: u32, now: Now, event: &Event, touched: &mut Vec<u32>) -> Check {
         let altered = self.mutation.as_mut().and_then(|mutation| mutation.event(node, 0, event));
         for event in altered.as_deref().unwrap_or(std::slice::from_ref(event)) {
-            self.tell(|| format!("    {node} is told: {event:?}"));
+            self.record(|| format!("    {node} is told: {event:?}"));
             self.views.event(node, event)?;
             self.suspicions.event(node, now.mono, event)?;
-            if let Some(kind) = told_as(event) {
-                self.told[kind] += 1;
+            if let Some(kind) = event_index(event) {
+                self.emitted[kind] += 1;
             }
             let Some(member) = event.member() else { continue };
             let Some(subject) = index(member.id, self.processes.len()) else { continue };
@@ -426,8 +426,8 @@ impl Cluster {
         all.value()
     }
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
-        if self.is_telling {
+    fn record(&mut self, line: impl FnOnce() -> String) {
+        if self.is_tracing {
             self.lines.push(line());
         }
     }

@@ -9,8 +9,14 @@ fn every_order_of_two_nodes_holds_and_reaches_a_death_and_a_return() {
     let found = search(&Search { nodes: 2, depth: 7, ..Search::default() });
     assert_eq!(found.failure, None);
     assert!(found.is_complete && found.merged > 100 && found.healed > 100, "{found:?}");
-    let told = |name| found.told.iter().find(|told| told.0 == name).map_or(0, |told| told.1);
-    assert!(told("suspected") > 0 && told("died") > 0 && told("joined") > 0, "{:?}", found.told);
+    let emitted = |name| {
+        found.emitted.iter().find(|emitted| emitted.0 == name).map_or(0, |emitted| emitted.1)
+    };
+    assert!(
+        emitted("suspected") > 0 && emitted("died") > 0 && emitted("joined") > 0,
+        "{:?}",
+        found.emitted
+    );
     assert_eq!(found.states.len(), 8);
     assert_eq!(search(&Search { nodes: 2, depth: 7, ..Search::default() }).states, found.states);
 }
@@ -35,7 +41,7 @@ fn long_orders_by_chance_hold_and_heal() {
 fn a_defect_is_found_by_the_shortest_order_and_replayed() {
     for (defect, oracle) in [
         (Defect::Revives, "no_resurrection"),
-        (Defect::BuriesAtOnce, "suspicion_time"),
+        (Defect::DeclaresDeadAtOnce, "suspicion_time"),
         (Defect::OmitsDeaths, "events_fold"),
     ] {
         let mutant = Some(Mutant { defect, node: None, since: 0 });

@@ -136,8 +136,8 @@ impl Fault {
         }
     }
 
-    /// Whether it counts as having struck as soon as it begins, if a process runs there.
-    pub(crate) fn strikes_at_once(&self) -> bool {
+    /// Whether it counts as having taken effect as soon as it begins, if a process runs there.
+    pub(crate) fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
         stops || self.comes_back().is_some() || matches!(self, Self::Clock { .. })
     }

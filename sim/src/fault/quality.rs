@@ -34,7 +34,7 @@ pub struct Quality {
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub reorder: u32,
     /// Datagrams with one bit flipped, past UDP's checksum. Only a key (`docs/protocol.md` §6)
-    /// tells them from true ones.
+    /// distinguishes them from true ones.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub corrupt: u32,
     /// Datagrams that lose their end.
@@ -70,7 +70,7 @@ pub struct Quality {
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub half_open: u32,
     /// Chance that a stream is reset: what is under way on it, either way, is lost, and its
-    /// senders are told.
+    /// senders are notified.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub reset: u32,
 }

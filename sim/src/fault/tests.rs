@@ -71,7 +71,7 @@ fn a_fault_shrinks_to_those_that_stay() {
 }
 
 #[test]
-fn a_fault_is_told_in_few_words() {
+fn a_fault_is_described_in_few_words() {
     let quality = Quality { loss: 50_000, delay: Duration::from_millis(20), ..Quality::default() };
     let cut = |one_way| Fault::Cut { from: vec![0, 1, 2, 4], to: vec![3], one_way };
     for (fault, words) in [

@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn every_family_is_watched_as_the_document_says() {
         let doc = include_str!("../../docs/simulation.md");
-        let section = doc.split("### Which fault struck").nth(1).expect("the section");
+        let section = doc.split("### Which fault took effect").nth(1).expect("the section");
         let mut rows = section.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
         for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
             let row = rows.next().expect("a row");

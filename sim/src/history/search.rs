@@ -108,7 +108,7 @@ fn next<M: Model>(
         let mut after = state.clone();
         let answer = M::apply(&mut after, &operation.op);
         let is_right = match &operation.outcome {
-            Completion::Ok(told) => *told == answer,
+            Completion::Ok(observed) => *observed == answer,
             Completion::Unknown => true,
             Completion::Fail => false,
         };

@@ -53,15 +53,15 @@ fn the_result_does_not_depend_on_the_number_of_threads() {
 }
 
 #[test]
-fn a_death_is_detected_by_the_first_and_told_by_the_last_of_the_healthy() {
+fn a_death_is_detected_by_the_first_and_reported_by_the_last_of_the_healthy() {
     let slow = BTreeSet::from([7, 9]);
-    let burial = |at, observer, subject| DeclaredDeath { at, observer, subject, life: (1, 0) };
+    let declared = |at, observer, subject| DeclaredDeath { at, observer, subject, life: (1, 0) };
     let everybody = (0..128).filter(|node| !slow.contains(node));
-    let mut burials: Vec<DeclaredDeath> = vec![burial(100, 9, 7)];
-    burials.extend((200..).zip(everybody).map(|(at, observer)| burial(at, observer, 7)));
-    burials.push(burial(900, 0, 7));
-    burials.push(burial(950, 1, 9));
-    let row = detection(&burials, &slow, 50);
+    let mut declared_deaths: Vec<DeclaredDeath> = vec![declared(100, 9, 7)];
+    declared_deaths.extend((200..).zip(everybody).map(|(at, observer)| declared(at, observer, 7)));
+    declared_deaths.push(declared(900, 0, 7));
+    declared_deaths.push(declared(950, 1, 9));
+    let row = detection(&declared_deaths, &slow, 50);
     assert_eq!(row.first, [150, 900]);
     assert_eq!(row.last, [150 + 125]);
     assert_eq!(row.missed, 1);
@@ -73,7 +73,7 @@ fn every_part_alone_differs_from_swim_in_that_part() {
     let of =
         |wanted: &str| &configurations.iter().find(|(name, _)| *name == wanted).expect("named").1;
     let swim = of("SWIM");
-    assert!(!swim.told_deaths_doubted && !swim.pause_guard && !swim.buddy && !swim.nacks);
+    assert!(!swim.second_hand_deaths_doubted && !swim.pause_guard && !swim.buddy && !swim.nacks);
     assert_eq!((swim.awareness_max, swim.suspicion_max_mult), (0, 1));
     assert_eq!(*of("Buddy"), Config { buddy: true, ..swim.clone() });
     assert_eq!(*of("LHA-Probe"), Config { awareness_max: 8, nacks: true, ..swim.clone() });

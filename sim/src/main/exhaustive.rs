@@ -96,8 +96,8 @@ fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
     println!("{} states to depth {}, in {wall_s:.1} s", found.state_count(), wanted.depth);
     println!("  by depth: {:?}", found.states);
     println!("  {steps} steps, {merged} to a known state, {cut} cut at a suspicion too many");
-    for (name, count) in &found.told {
-        println!("  {name}: told {count} times");
+    for (name, count) in &found.emitted {
+        println!("  {name}: emitted {count} times");
     }
     match &found.failure {
         None => {

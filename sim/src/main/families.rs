@@ -1,4 +1,4 @@
-//! The command `families`: which fault struck in how many seeds, and which oracles watch it.
+//! The command `families`: which fault took effect in how many seeds, and which oracles watch it.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) struct FamiliesArgs {
 /// Runs both swarms at both levels and prints the table; a seed that fails is named, and makes the
 /// command fail.
 pub(super) fn command(args: &FamiliesArgs) -> bool {
-    let mut struck: BTreeMap<(bool, &str), u64> = BTreeMap::new();
+    let mut applied: BTreeMap<(bool, &str), u64> = BTreeMap::new();
     let mut has_failed = false;
     for level in [Level::Protocol, Level::Node] {
         for (name, faults) in [("swarm", Faults::Swarm(None)), ("odd", Faults::Odd(None))] {
@@ -45,9 +45,9 @@ pub(super) fn command(args: &FamiliesArgs) -> bool {
                 let what = outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default();
                 eprintln!("seed {seed} FAILED: {what}");
             }
-            for (family, count) in found.struck_seeds {
+            for (family, count) in found.applied_seeds {
                 if ODD_FAMILIES.contains(&family) == (name == "odd") {
-                    struck.insert((is_node, family), count);
+                    applied.insert((is_node, family), count);
                 }
             }
         }
@@ -55,7 +55,7 @@ pub(super) fn command(args: &FamiliesArgs) -> bool {
     println!("| fault | protocol level | node level | watched by |");
     println!("|---|---|---|---|");
     for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
-        let of = |is_node| struck.get(&(is_node, family)).copied().unwrap_or(0);
+        let of = |is_node| applied.get(&(is_node, family)).copied().unwrap_or(0);
         let oracles: Vec<String> =
             watched_by(family).iter().map(|oracle| format!("`{oracle}`")).collect();
         println!("| `{family}` | {} | {} | {} |", of(false), of(true), oracles.join(", "));
@@ -72,8 +72,8 @@ fn explore(args: &FamiliesArgs, level: Level, faults: Faults, seeds: u64) -> Sea
         ..Scenario::default()
     };
     let progress = Progress::new(seeds);
-    let told = |done| progress.done(done);
-    let found = search(&scenario, 0..seeds, args.jobs, Twice::Some, usize::MAX, &told);
+    let on_progress = |done| progress.done(done);
+    let found = search(&scenario, 0..seeds, args.jobs, Twice::Some, usize::MAX, &on_progress);
     progress.end();
     found
 }

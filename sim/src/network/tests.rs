@@ -38,26 +38,26 @@ fn with_benign_choices_every_ill_is_calm() {
     for _ in 0..100 {
         assert_eq!(network.datagram(&mut Tape::default(), 0, (0, 1), 100), calm);
     }
-    assert_eq!(network.struck, FaultCounts::default());
+    assert_eq!(network.applied, FaultCounts::default());
     assert_eq!(CALM, nanos(LATENCY_MIN));
 }
 
 #[test]
-fn each_ill_strikes_as_often_as_it_says_and_one_way_only() {
+fn each_fault_applies_as_often_as_it_says_and_one_way_only() {
     let tenth = 100_000;
     type Count = fn(&FaultCounts) -> u64;
     let cases: [(Quality, Count); 5] = [
-        (Quality { loss: tenth, ..Quality::default() }, |struck| struck.lost),
-        (Quality { duplicate: tenth, ..Quality::default() }, |struck| struck.duplicated),
-        (Quality { reorder: tenth, ..Quality::default() }, |struck| struck.reordered),
-        (Quality { corrupt: tenth, ..Quality::default() }, |struck| struck.corrupted),
-        (Quality { truncate: tenth, ..Quality::default() }, |struck| struck.truncated),
+        (Quality { loss: tenth, ..Quality::default() }, |applied| applied.lost),
+        (Quality { duplicate: tenth, ..Quality::default() }, |applied| applied.duplicated),
+        (Quality { reorder: tenth, ..Quality::default() }, |applied| applied.reordered),
+        (Quality { corrupt: tenth, ..Quality::default() }, |applied| applied.corrupted),
+        (Quality { truncate: tenth, ..Quality::default() }, |applied| applied.truncated),
     ];
     for (quality, count) in cases {
         let mut network = with(quality);
         copies(&mut network, 0, 1);
-        let struck = count(&network.struck);
-        assert!((850..1_150).contains(&struck), "{quality:?}: {struck}");
+        let applied = count(&network.applied);
+        assert!((850..1_150).contains(&applied), "{quality:?}: {applied}");
         assert_eq!(copies(&mut network, 1, 0), 10_000, "the way back is sound");
         network.end(0);
         assert_eq!(copies(&mut network, 0, 1), 10_000, "sound once it is over");
@@ -105,7 +105,7 @@ fn streams_keep_their_order_and_repeat_what_is_lost() {
     let arrivals: Vec<u64> =
         (0..1_000).map(|now| arrives(network.stream(&mut seeded, now, (0, 1), 100))).collect();
     assert!(arrivals.windows(2).all(|pair| pair[0] < pair[1]));
-    assert!((200..400).contains(&network.struck.retransmitted));
+    assert!((200..400).contains(&network.applied.retransmitted));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_cut_that_flaps_is_on_and_off_by_turns() {
     assert!(network.is_cut(0, 1));
     network.end(3);
     assert!(!network.stops(0, 1));
-    assert_eq!(network.struck.cut, [0, 0, 1]);
+    assert_eq!(network.applied.cut, [0, 0, 1]);
 }
 
 #[test]
@@ -166,17 +166,17 @@ fn one_plane_is_closed_and_the_other_open() {
     assert_eq!(copies(&mut network, 0, 1), 10_000, "datagrams cross");
     assert!(network.is_stream_cut(0, 1, false) && network.stops_stream(0, 1, false));
     assert!(!network.is_stream_cut(1, 0, false), "one way only");
-    assert_eq!(network.struck.planes, [1, 0, 0, 0]);
+    assert_eq!(network.applied.planes, [1, 0, 0, 0]);
 
     let mut network = with(Quality { opens_lost: true, ..Quality::default() });
     assert!(network.stops_stream(0, 1, true) && !network.stops_stream(0, 1, false));
     assert!(!network.refuses(0, 1) && !network.is_proxied(0, 1));
-    assert_eq!(network.struck.planes, [0, 1, 0, 0]);
+    assert_eq!(network.applied.planes, [0, 1, 0, 0]);
 
     let mut network = with(Quality { opens_refused: true, proxy: true, ..Quality::default() });
     assert!(network.refuses(0, 1) && !network.refuses(1, 0));
     assert!(network.is_proxied(0, 1) && !network.is_proxied(1, 0));
-    assert_eq!(network.struck.planes, [0, 0, 1, 1]);
+    assert_eq!(network.applied.planes, [0, 0, 1, 1]);
     network.end(0);
     assert!(!network.refuses(0, 1) && !network.is_proxied(0, 1));
 }

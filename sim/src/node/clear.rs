@@ -31,7 +31,7 @@ impl Clear {
         }
     }
 
-    /// A fault ends that [`Clear::begin`] was told of.
+    /// A fault ends that [`Clear::begin`] was called for.
     pub(crate) fn end(&mut self, now: u64, timed: &Timed) {
         if timed.fault.disturbs_calls() {
             self.active -= u32::from(!is_state(timed));

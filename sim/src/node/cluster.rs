@@ -1,4 +1,4 @@
-//! [`Cluster`]: processes on machines, what the plan does to them, and the oracles that watch.
+//! [`Cluster`]: processes on hosts, what the plan does to them, and the oracles that watch.
 
 mod agreement;
 mod impostors;
@@ -28,9 +28,9 @@ use crate::trace::Story;
 use crate::trace::record::{RecordKind, Trace};
 use crate::world::Tally;
 
-/// Names of machines that every node is given as seeds: the first so many.
+/// Names of hosts that every node is given as seeds: the first so many.
 const SEEDS: u32 = 8;
-/// A process that crashes takes its machine's word with it (a power cut) about so often, in
+/// A process that crashes takes its host's word with it (a power cut) about so often, in
 /// millionths.
 const POWER_CUT_ODDS: u32 = 300_000;
 
@@ -54,7 +54,7 @@ pub(crate) struct Setup {
     pub(crate) story_lines: usize,
     pub(crate) traces: bool,
     pub(crate) mutant: Option<Mutant>,
-    /// Machines that stay empty.
+    /// Hosts that stay empty.
     pub(crate) absent: Vec<u32>,
 }
 
@@ -70,7 +70,7 @@ struct Process {
     known: BTreeMap<u32, SocketAddr>,
 }
 
-/// A machine as its operator knows it.
+/// A host as its operator knows it.
 #[derive(Default)]
 struct Operated {
     process: Option<Process>,
@@ -87,7 +87,7 @@ struct Operated {
     commands: Vec<usize>,
 }
 
-/// A machine, the number of the process on it, and the result of its start.
+/// A host, the number of the process on it, and the result of its start.
 type Started = (u32, u32, Result<(Node, Watch), StartError>);
 
 /// What tasks of the world have for the cluster.
@@ -112,7 +112,7 @@ pub(crate) struct Cluster {
     pub(crate) views: Views,
     pub(crate) deaths: Deaths,
     pub(crate) story: Story,
-    told: [u64; 8],
+    emitted: [u64; 8],
     broadcasts: u64,
     pub(super) clear: Clear,
     /// Faults that have begun, and that are over or are never to begin.
@@ -140,7 +140,7 @@ impl Cluster {
             views: Views::new(nodes, plan.forges()),
             deaths: Deaths::new(nodes),
             story: Story::of_last(setup.story_lines),
-            told: [0; 8],
+            emitted: [0; 8],
             broadcasts: 0,
             clear: Clear::default(),
             has_begun: Vec::new(),
@@ -170,13 +170,13 @@ impl Cluster {
         self.engine.with(|state| {
             match timed.fault {
                 Fault::Offset { node, ms } => {
-                    state.machine(node).clock.step(ms);
-                    state.strike("offset");
+                    state.host_state(node).clock.step(ms);
+                    state.count_fault("offset");
                 }
                 Fault::Ipv6(node) => {
                     state.network.addresses.is_v6(node);
                     state.set_name(&name(node), node);
-                    state.strike("ipv6");
+                    state.count_fault("ipv6");
                 }
                 _ => {}
             }
@@ -250,14 +250,14 @@ impl Cluster {
         });
     }
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
+    fn record(&mut self, line: impl FnOnce() -> String) {
         let at = std::time::Duration::from_nanos(self.engine.now()).as_secs_f64();
-        self.story.tell(|| format!("{at:>12.6} {}", line()));
+        self.story.record(|| format!("{at:>12.6} {}", line()));
     }
 
     // ---- processes ----
 
-    /// A process starts on a machine that has none: a node, and what runs on it.
+    /// A process starts on a host that has none: a node, and what runs on it.
     fn start(&mut self, host: u32) {
         let site = &mut self.sites[host as usize];
         if site.process.is_some() || self.setup.absent.contains(&host) {
@@ -267,14 +267,14 @@ impl Cluster {
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
         let (runtime, process) =
-            (self.engine.runtime(host), self.engine.with(|state| state.machine(host).process));
+            (self.engine.runtime(host), self.engine.with(|state| state.host_state(host).process));
         let builder = self.builder(host, id(host)).clock_floor(floor);
         let (post, on) = (self.post.clone(), runtime.clone());
         runtime.spawn(Box::pin(async move {
             let started = builder.start_watched_on(on).await;
             lock(&post).started.push((host, process, started));
         }));
-        self.tell(|| format!("node {host} starts"));
+        self.record(|| format!("node {host} starts"));
     }
 
     /// The builder of a node with this id on `host`.
@@ -294,11 +294,11 @@ impl Cluster {
         if self.sites[host as usize].process.is_none() {
             return;
         }
-        let is_told = self.engine.with(|state| {
+        let sends_reset = self.engine.with(|state| {
             let odds = Odds::chance(POWER_CUT_ODDS);
             state.choose(Site::PowerCut, host, 0, odds) == 0
         });
-        self.engine.kill(host, is_told);
+        self.engine.kill(host, sends_reset);
         let site = &mut self.sites[host as usize];
         site.crashed_by = Some(number);
         site.commands.clear();
@@ -307,7 +307,7 @@ impl Cluster {
         site.floor = process.as_ref().map(|process| process.last_stamp).unwrap_or_default();
         drop(process);
         self.engine.with(|state| {
-            state.trace.tell(state.now, host, || RecordKind::Stop { why: "crash".into() })
+            state.trace.record(state.now, host, || RecordKind::Stop { why: "crash".into() });
         });
         self.deaths.is(host, Truth::Down(self.engine.now()));
     }
@@ -338,19 +338,19 @@ impl Cluster {
         self.has_begun[number] = true;
         self.clear.begin(self.engine.now(), &self.plan.faults[number]);
         let fault = self.plan.faults[number].fault.clone();
-        self.tell(|| format!("begins: {fault:?}"));
+        self.record(|| format!("begins: {fault:?}"));
         self.deaths.fault(&fault, self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.node(host).is_some());
         self.engine.with(|state| {
-            state.tell_fault(number, &fault);
+            state.record_fault(number, &fault);
             state.begin_fault(number, &fault);
             if let Fault::Flap { every, .. } = fault {
                 state
                     .queue
                     .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
             }
-            if (is_up && fault.strikes_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
-                state.strike(fault.family());
+            if (is_up && fault.applies_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
+                state.count_fault(fault.family());
             }
         });
         match fault {
@@ -362,7 +362,7 @@ impl Cluster {
                 self.put_in(node, &fault);
             }
             Fault::Leave(node) | Fault::Metadata(node) | Fault::Broadcast(node) => {
-                if self.engine.with(|state| state.machine(node).pauses) > 0 {
+                if self.engine.with(|state| state.host_state(node).pauses) > 0 {
                     self.sites[node as usize].commands.push(number);
                 } else {
                     self.command(number);
@@ -383,7 +383,7 @@ impl Cluster {
         site.port_offset += u16::from(how.moves);
         site.keeps_clock = how.keeps_clock;
         self.put_out(host, number);
-        self.engine.with(|state| state.machine(host).clock.step(-how.behind_ms));
+        self.engine.with(|state| state.host_state(host).clock.step(-how.behind_ms));
         self.start(host);
     }
 
@@ -392,11 +392,11 @@ impl Cluster {
             return Ok(());
         }
         let fault = self.plan.faults[number].fault.clone();
-        self.tell(|| format!("ends: {fault:?}"));
+        self.record(|| format!("ends: {fault:?}"));
         self.engine.end_fault(number, &fault);
         self.clear.end(self.engine.now(), &self.plan.faults[number]);
-        let told = RecordKind::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
-        self.engine.with(|state| state.trace.tell(state.now, fault.node(), || told));
+        let record = RecordKind::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
+        self.engine.with(|state| state.trace.record(state.now, fault.node(), || record));
         if let (Some(host), Some(how)) = (fault.node(), fault.comes_back()) {
             self.come_back(host, number, how);
         }
@@ -405,7 +405,7 @@ impl Cluster {
         }
         match fault {
             Fault::FullPause(node) | Fault::Suspend { node, .. }
-                if self.engine.with(|state| state.machine(node).pauses) == 0 =>
+                if self.engine.with(|state| state.host_state(node).pauses) == 0 =>
             {
                 for number in std::mem::take(&mut self.sites[node as usize].commands) {
                     self.command(number);
@@ -437,28 +437,28 @@ impl Cluster {
 
     fn is_well(&self, host: u32) -> bool {
         let is_reached = self.engine.with(|state| {
-            let machine = state.machine(host);
-            machine.pauses == 0 && machine.blocks == 0
+            let host_state = state.host_state(host);
+            host_state.pauses == 0 && host_state.blocks == 0
         });
         is_reached
             && self.sites[host as usize].process.as_ref().is_some_and(|process| !process.has_left)
     }
 
-    /// Nodes that are up, stay, and can be reached as far as their own machine goes.
+    /// Nodes that are up, stay, and can be reached as far as their own host goes.
     pub(crate) fn well(&self) -> Vec<u32> {
         (0..self.hosts()).filter(|&host| self.is_well(host)).collect()
     }
 
-    /// How often each family of faults has struck.
-    pub(crate) fn struck(&self) -> BTreeMap<&'static str, u64> {
+    /// How often each family of faults has taken effect.
+    pub(crate) fn applied(&self) -> BTreeMap<&'static str, u64> {
         self.engine.with(|state| {
-            let mut struck = state.strikes.clone();
+            let mut applied = state.applied.clone();
             for (family, count) in
-                state.network.struck.by_family().into_iter().filter(|(_, count)| *count > 0)
+                state.network.applied.by_family().into_iter().filter(|(_, count)| *count > 0)
             {
-                *struck.entry(family).or_default() += count;
+                *applied.entry(family).or_default() += count;
             }
-            struck
+            applied
         })
     }
 
@@ -469,14 +469,14 @@ impl Cluster {
             datagrams: state.datagrams,
             datagram_bytes: state.datagram_bytes,
             stream_bytes: state.stream_bytes,
-            told: self.told,
+            emitted: self.emitted,
             broadcasts: self.broadcasts,
             ..Tally::default()
         })
     }
 }
 
-/// What machine `host` is called.
+/// What host `host` is called.
 pub(crate) fn name(host: u32) -> String {
     format!("node{host}")
 }

@@ -36,7 +36,7 @@ impl Inner {
 /// What the last turn of a world was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EngineStep {
-    /// A task of this machine ran.
+    /// A task of this host ran.
     Ran(u32),
     /// Time went on to something that happened.
     Happened,
@@ -44,7 +44,7 @@ pub(crate) enum EngineStep {
     Idle,
 }
 
-/// A world of machines whose processes see virtual time and a virtual network, and the executor
+/// A world of hosts whose processes see virtual time and a virtual network, and the executor
 /// that runs them, on the thread that calls it.
 ///
 /// Dropping it drops every task in it.
@@ -53,7 +53,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// `hosts` machines that stand empty. `seed` is what processes get as seeds; all else is left
+    /// `hosts` hosts that stand empty. `seed` is what processes get as seeds; all else is left
     /// to `choices`.
     pub fn new(hosts: usize, seed: u64, choices: Box<dyn Choices>) -> Self {
         let bells = Arc::new(Bells::default());
@@ -61,16 +61,16 @@ impl Engine {
         Self { inner: Arc::new(Inner { state, bells }) }
     }
 
-    /// The runtime of the present process of machine `host`.
+    /// The runtime of the present process of host `host`.
     ///
     /// # Panics
-    /// If there is no such machine.
+    /// If there is no such host.
     pub fn runtime(&self, host: u32) -> Arc<dyn Runtime> {
-        let process = self.inner.state().machines[host as usize].process;
+        let process = self.inner.state().host_states[host as usize].process;
         Virtual::new(self.inner.clone(), host, process)
     }
 
-    /// Where machine `host` is, with port 0.
+    /// Where host `host` is, with port 0.
     pub fn addr(&self, host: u32) -> std::net::SocketAddr {
         crate::host::addr(host, 0)
     }
@@ -216,7 +216,7 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        let hosts = u32::try_from(self.inner.state().machines.len()).unwrap_or(u32::MAX);
+        let hosts = u32::try_from(self.inner.state().host_states.len()).unwrap_or(u32::MAX);
         for host in 0..hosts {
             self.inner.state().kill(host, false);
             self.tidy();
@@ -227,7 +227,7 @@ impl Drop for Engine {
     }
 }
 
-/// Drops what is left of a task. What panics then has nobody to tell.
+/// Drops what is left of a task. What panics then has nobody to notify.
 fn discard(task: Option<BoxFuture<()>>) {
     let _panicked_or_not = catch_unwind(AssertUnwindSafe(|| drop(task)));
 }

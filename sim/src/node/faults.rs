@@ -1,19 +1,19 @@
-//! What goes wrong with one machine, or between two of them.
+//! What goes wrong with one host, or between two of them.
 
 use std::net::SocketAddr;
 
 use super::engine::Engine;
-use super::state::{HostEvent, Machine, State};
+use super::state::{HostEvent, HostState, State};
 use crate::choices::{Odds, Site};
 use crate::clock::nanos;
 use crate::fault::{Addresses, Fault};
 use crate::trace::TraceHash;
 
-/// How often a machine whose timers fire early has them do so, in nanoseconds.
+/// How often a host whose timers fire early has them do so, in nanoseconds.
 const EARLY_EVERY: u64 = 500_000_000;
 
 impl Engine {
-    /// A fault begins, as far as it is one of the network or of a machine: processes are ended with
+    /// A fault begins, as far as it is one of the network or of a host: processes are ended with
     /// [`Engine::kill`]. `number` is what [`Engine::end_fault`] knows it by.
     pub fn begin_fault(&self, number: usize, fault: &Fault) {
         self.with(|state| state.begin_fault(number, fault));
@@ -25,43 +25,43 @@ impl Engine {
         self.inner().ring();
     }
 
-    /// Ends the process of machine `host`, with all its tasks and sockets. With `is_told` the
-    /// machine resets its connections; otherwise those at the other end find out when they send
-    /// and the machine is up again.
-    pub fn kill(&self, host: u32, is_told: bool) {
-        self.with(|state| state.kill(host, is_told));
+    /// Ends the process of host `host`, with all its tasks and sockets. With `sends_reset` the
+    /// host resets its connections; otherwise those at the other end find out when they send
+    /// and the host is up again.
+    pub fn kill(&self, host: u32, sends_reset: bool) {
+        self.with(|state| state.kill(host, sends_reset));
     }
 
-    /// A machine whose process was ended may have another: take its [`Engine::runtime`] then.
+    /// A host whose process was ended may have another: take its [`Engine::runtime`] then.
     pub fn start(&self, host: u32) {
         self.with(|state| {
-            let machine = state.machine(host);
-            (machine.is_up, machine.is_off) = (true, false);
+            let host_state = state.host_state(host);
+            (host_state.is_up, host_state.is_off) = (true, false);
         });
     }
 
-    /// Breaks the connections there are between two machines, and says how many. With `is_told`
+    /// Breaks the connections there are between two hosts, and says how many. With `sends_reset`
     /// both ends learn it at once; otherwise neither does, and nothing crosses any more.
-    pub fn break_streams(&self, a: u32, b: u32, is_told: bool) -> usize {
-        self.with(|state| state.break_streams(a, b, is_told))
+    pub fn break_streams(&self, a: u32, b: u32, sends_reset: bool) -> usize {
+        self.with(|state| state.break_streams(a, b, sends_reset))
     }
 
-    /// Tasks of machine `host` that have not ended.
+    /// Tasks of host `host` that have not ended.
     pub fn tasks_of(&self, host: u32) -> usize {
         self.with(|state| state.tasks.count(host))
     }
 
-    /// Ends of connections that the process of machine `host` holds, and ports that it is bound to.
+    /// Ends of connections that the process of host `host` holds, and ports that it is bound to.
     pub fn sockets_of(&self, host: u32) -> usize {
         self.with(|state| state.sockets_of(host))
     }
 
-    /// From now on `name` is the address of machine `host`.
+    /// From now on `name` is the address of host `host`.
     pub fn set_name(&self, name: &str, host: u32) {
         self.with(|state| state.set_name(name, host));
     }
 
-    /// The address of machine `host` with this port.
+    /// The address of host `host` with this port.
     pub(crate) fn addr_at(&self, host: u32, port: u16) -> SocketAddr {
         self.with(|state| state.network.addresses.home(host, port))
     }
@@ -82,7 +82,7 @@ impl Engine {
     }
 }
 
-impl Machine {
+impl HostState {
     /// Whether its process runs at this true nanosecond.
     pub(super) const fn runs_at(&self, now: u64) -> bool {
         self.pauses == 0 && self.stalled_until <= now
@@ -90,38 +90,38 @@ impl Machine {
 }
 
 impl State {
-    /// A fault begins, as far as it is one of the network or of a machine; what befalls processes
+    /// A fault begins, as far as it is one of the network or of a host; what befalls processes
     /// is the world's to do.
     pub(super) fn begin_fault(&mut self, number: usize, fault: &Fault) {
         self.network.begin(number, fault);
         let Some(host) = fault.node() else { return };
         let now = self.now;
-        let machine = self.machine(host);
+        let host_state = self.host_state(host);
         match *fault {
             Fault::FullPause(_) => {
-                machine.pauses += 1;
-                machine.pauses_begun += 1;
+                host_state.pauses += 1;
+                host_state.pauses_begun += 1;
             }
-            Fault::IoBlock(_) => machine.blocks += 1,
-            Fault::SlowReader { every, .. } => machine.slow.push(nanos(every)),
-            Fault::LookupFails(_) => machine.nameless += 1,
-            Fault::Names { answers, .. } => machine.answers.push(answers),
+            Fault::IoBlock(_) => host_state.blocks += 1,
+            Fault::SlowReader { every, .. } => host_state.slow.push(nanos(every)),
+            Fault::LookupFails(_) => host_state.nameless += 1,
+            Fault::Names { answers, .. } => host_state.answers.push(answers),
             Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
             Fault::Suspend { wall_stops, .. } => {
-                machine.pauses += 1;
-                machine.pauses_begun += 1;
-                machine.clock.stop(now, wall_stops);
-                self.tell_clock(host);
+                host_state.pauses += 1;
+                host_state.pauses_begun += 1;
+                host_state.clock.stop(now, wall_stops);
+                self.record_clock(host);
                 self.requeue_timers(host);
             }
             Fault::EarlyTimers(_) => {
-                machine.early_timers += 1;
+                host_state.early_timers += 1;
                 self.queue.push(now, HostEvent::Spurious(host));
             }
             Fault::Clock { step_ms, drift_ppm, .. } => {
-                machine.clock.step(step_ms);
-                machine.clock.drift(now, drift_ppm);
-                self.tell_clock(host);
+                host_state.clock.step(step_ms);
+                host_state.clock.drift(now, drift_ppm);
+                self.record_clock(host);
                 self.requeue_timers(host);
             }
             _ => {}
@@ -133,36 +133,36 @@ impl State {
         self.network.end(number);
         let Some(host) = fault.node() else { return };
         let now = self.now;
-        let machine = self.machine(host);
+        let host_state = self.host_state(host);
         match *fault {
-            Fault::FullPause(_) => machine.pauses -= 1,
+            Fault::FullPause(_) => host_state.pauses -= 1,
             Fault::IoBlock(_) => {
-                machine.blocks -= 1;
-                if machine.blocks == 0 {
+                host_state.blocks -= 1;
+                if host_state.blocks == 0 {
                     self.unblock_udp(host);
                     self.unblock_streams(host);
                 }
             }
-            Fault::EarlyTimers(_) => machine.early_timers -= 1,
+            Fault::EarlyTimers(_) => host_state.early_timers -= 1,
             Fault::SlowReader { every, .. } => {
-                let place = machine.slow.iter().position(|&slow| slow == nanos(every));
-                place.map(|place| machine.slow.swap_remove(place));
+                let place = host_state.slow.iter().position(|&slow| slow == nanos(every));
+                place.map(|place| host_state.slow.swap_remove(place));
             }
-            Fault::LookupFails(_) => machine.nameless -= 1,
+            Fault::LookupFails(_) => host_state.nameless -= 1,
             Fault::Names { answers, .. } => {
-                let place = machine.answers.iter().position(|&other| other == answers);
-                place.map(|place| machine.answers.remove(place));
+                let place = host_state.answers.iter().position(|&other| other == answers);
+                place.map(|place| host_state.answers.remove(place));
             }
             Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
             Fault::Suspend { .. } => {
-                machine.pauses -= 1;
-                machine.clock.go_on(now);
-                self.tell_clock(host);
+                host_state.pauses -= 1;
+                host_state.clock.go_on(now);
+                self.record_clock(host);
                 self.requeue_timers(host);
             }
             Fault::Clock { .. } => {
-                machine.clock.drift(now, 0);
-                self.tell_clock(host);
+                host_state.clock.drift(now, 0);
+                self.record_clock(host);
                 self.requeue_timers(host);
             }
             _ => {}
@@ -176,10 +176,10 @@ impl State {
         // The waker stays: a wake-up for nothing is not the one that was asked for.
         let wakers: Vec<_> = of_host.filter_map(|timing| timing.waker.clone()).collect();
         if !wakers.is_empty() {
-            self.strike("early_timers");
+            self.count_fault("early_timers");
         }
         self.wakers.extend(wakers);
-        if self.machine(host).early_timers > 0 {
+        if self.host_state(host).early_timers > 0 {
             let after = self.choose(Site::EarlyWake, host, 0, Odds::up_to(256));
             self.queue.push(
                 self.now + EARLY_EVERY + u64::from(after) * 1_000_000,
@@ -192,13 +192,13 @@ impl State {
     /// present poll on.
     pub(super) fn stall(&mut self, host: u32, time: u64) {
         let (now, until) = (self.now, self.now + time);
-        let machine = self.machine(host);
-        if machine.stalled_until < now {
-            machine.stalled_since = now;
+        let host_state = self.host_state(host);
+        if host_state.stalled_until < now {
+            host_state.stalled_since = now;
         }
-        machine.stalled_until = until.max(machine.stalled_until);
+        host_state.stalled_until = until.max(host_state.stalled_until);
         // What has a deadline may be late because of it.
-        machine.pauses_begun += 1;
+        host_state.pauses_begun += 1;
         self.queue.push(until, HostEvent::GoesOn);
     }
 
@@ -206,8 +206,8 @@ impl State {
     /// its tasks see now may have come so long ago.
     pub(super) fn stalled_for(&mut self, host: u32) -> u64 {
         let now = self.now;
-        let machine = self.machine(host);
-        if machine.stalled_until == now { now - machine.stalled_since } else { 0 }
+        let host_state = self.host_state(host);
+        if host_state.stalled_until == now { now - host_state.stalled_since } else { 0 }
     }
 
     /// Takes out everything that holds a waker, to be dropped under no lock.

@@ -81,7 +81,7 @@ struct Entry {
     to: u32,
     runs: u32,
     ended: Option<Ending>,
-    /// What its caller was told, if it failed.
+    /// The error that its caller got, if it failed.
     status: Option<Status>,
 }
 
@@ -89,7 +89,7 @@ struct Entry {
 struct Books {
     entries: Vec<Entry>,
     open: BTreeMap<u64, u32>,
-    /// Handlers that have begun and neither ended nor been dropped, by machine.
+    /// Handlers that have begun and neither ended nor been dropped, by host.
     running: BTreeMap<u32, i64>,
     calls: Calls,
     watched: watch::Watched,
@@ -149,7 +149,7 @@ impl Ledger {
         lock(&self.books).violation.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether a call of another machine to `host` is open, and a handler answers it.
+    /// Whether a call of another host to `host` is open, and a handler answers it.
     pub(super) fn is_called(&self, host: u32) -> bool {
         let books = lock(&self.books);
         let entries =
@@ -158,7 +158,7 @@ impl Ledger {
         calls.any(|entry| entry.to == host && entry.from != host)
     }
 
-    /// Nobody on these machines waits for a call any more, and no handler runs on them.
+    /// Nobody on these hosts waits for a call any more, and no handler runs on them.
     pub(super) fn is_quiet(&self, hosts: &[u32]) -> Check {
         let books = lock(&self.books);
         let waiting: Vec<_> = books.open.iter().filter(|(_, from)| hosts.contains(from)).collect();

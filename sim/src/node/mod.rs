@@ -10,11 +10,11 @@
 //!   tasks       who was woken, and who runs next
 //!   runtime     impl Runtime: what a process sees
 //!   clear       since when nothing disturbs calls
-//!   state       machines, timers, what happens next
+//!   state       hosts, timers, what happens next
 //!   udp, tcp    sockets
 //!   names       what look-ups find
 //!   crypto      algorithms for encrypted streams that repeat
-//!   faults      what goes wrong with machines
+//!   faults      what goes wrong with hosts
 //! ```
 //!
 //! No runtime of the outside is entered, so what asks for one (a stray `tokio::time::sleep`) panics
@@ -28,13 +28,13 @@ mod faults;
 mod ledger;
 mod names;
 mod oddities;
+mod recording;
 mod run;
 mod runtime;
 mod state;
 mod streams;
 mod tasks;
 mod tcp;
-mod told;
 mod udp;
 mod workload;
 

@@ -7,7 +7,7 @@ use crate::fault::Answers;
 use crate::host::{FIRST_PORT, addr};
 
 impl State {
-    /// From now on `name` is the address of machine `host`.
+    /// From now on `name` is the address of host `host`.
     pub(crate) fn set_name(&mut self, name: &str, host: u32) {
         let ip = self.network.addresses.home(host, 0).ip();
         self.names.insert(name.to_owned(), ip);
@@ -15,12 +15,12 @@ impl State {
 
     /// A look-up begins on `host`: whether it fails, and how it is answered if it does not.
     pub(super) fn begin_lookup(&mut self, host: u32) -> (bool, Option<Answers>) {
-        let machine = self.machine(host);
-        machine.lookups += 1;
-        let (fails, answers) = (machine.nameless > 0, machine.answers.last().copied());
+        let host_state = self.host_state(host);
+        host_state.lookups += 1;
+        let (fails, answers) = (host_state.nameless > 0, host_state.answers.last().copied());
         let family = if fails { Some("lookup") } else { answers.map(Answers::family) };
         if let Some(family) = family {
-            self.strike(family);
+            self.count_fault(family);
         }
         (fails, answers)
     }
@@ -39,11 +39,11 @@ impl State {
         match answers {
             Some(Answers::Partial) if (place + host as usize) % 2 == 1 => None,
             Some(Answers::Changing) => {
-                let next = place + self.machines[host as usize].lookups as usize;
+                let next = place + self.host_states[host as usize].lookups as usize;
                 self.names.values().nth(next % self.names.len()).map(|&ip| vec![of(ip)])
             }
             Some(Answers::Foreign) => {
-                let nobody = u32::try_from(self.machines.len()).unwrap_or(0) + 8;
+                let nobody = u32::try_from(self.host_states.len()).unwrap_or(0) + 8;
                 let own = self.network.addresses.home(host, port);
                 Some(vec![own, addr(nobody, FIRST_PORT)])
             }

@@ -41,7 +41,7 @@ const LOOKS_EVERY: u32 = 15;
 #[derive(Default)]
 pub(super) struct Square {
     nodes: Mutex<BTreeMap<u32, Node>>,
-    /// The machine, counted from 1, whose guest service is about to be removed; 0 for none.
+    /// The host, counted from 1, whose guest service is about to be removed; 0 for none.
     rush: AtomicU32,
 }
 

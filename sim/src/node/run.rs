@@ -50,8 +50,8 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
     let ended = run.drive(scenario);
     run.square.clear();
     if let Err(Violation { oracle, detail }) = &ended {
-        let told = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
-        run.cluster.engine.with(|state| state.trace.tell(state.now, None, || told));
+        let record = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
+        run.cluster.engine.with(|state| state.trace.record(state.now, None, || record));
     }
     let Run { mut cluster, converged, healed, .. } = run;
     let failure = ended.err().map(|violation| Failure {
@@ -71,7 +71,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
         false_deaths: cluster.deaths.false_deaths,
         excused: cluster.deaths.excused.clone(),
         flaps: cluster.deaths.flaps,
-        struck: cluster.struck(),
+        applied: cluster.applied(),
         trace: cluster.engine.with(|state| std::mem::take(&mut state.trace)).into_records(),
         story: std::mem::take(&mut cluster.story).into_lines(),
         tape: cluster.engine.take_tape(),
@@ -169,7 +169,7 @@ impl Run {
                 }
             }
         };
-        self.tell(REACHES_WITHIN, "rpc_heals", story)
+        self.run_story(REACHES_WITHIN, "rpc_heals", story)
     }
 
     /// Nobody waits for a call any more. A fault between nodes that never ends may slow down those
@@ -207,7 +207,7 @@ impl Run {
                 node.shutdown().await;
             }
         };
-        self.tell(ENDS_WITHIN, "shutdown", story)?;
+        self.run_story(ENDS_WITHIN, "shutdown", story)?;
         let ends = self.cluster.engine.now() + ENDS_WITHIN;
         self.cluster.run_until(ends)?;
         for host in well {
@@ -217,7 +217,7 @@ impl Run {
     }
 
     /// Runs a story that must end within so many nanoseconds.
-    fn tell(
+    fn run_story(
         &mut self,
         within: u64,
         oracle: &'static str,

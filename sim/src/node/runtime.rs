@@ -24,7 +24,7 @@ use crate::fault::Answers;
 const LOOKUP_TAKES: Duration = Duration::from_millis(1);
 const LOOKUP_FAILS_AFTER: Duration = Duration::from_secs(2);
 
-/// The runtime of one process on one machine. It goes on telling the time when that process has
+/// The runtime of one process on one host. It goes on giving the time when that process has
 /// ended, and does nothing else.
 pub(crate) struct Virtual {
     world: Arc<Inner>,
@@ -66,8 +66,8 @@ impl Virtual {
 }
 
 fn is_there(state: &State, host: u32, process: u32) -> bool {
-    let machine = &state.machines[host as usize];
-    machine.is_up && machine.process == process
+    let host_state = &state.host_states[host as usize];
+    host_state.is_up && host_state.process == process
 }
 
 impl Runtime for Virtual {
@@ -158,7 +158,7 @@ fn ready<T>(done: Option<T>) -> Poll<T> {
     done.map_or(Poll::Pending, Poll::Ready)
 }
 
-/// A timer on a machine's clock, or on true time.
+/// A timer on a host's clock, or on true time.
 pub(crate) struct VirtualTimer {
     world: Arc<Inner>,
     id: u64,

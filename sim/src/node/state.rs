@@ -1,5 +1,5 @@
-//! Everything of a node-level world but its tasks' futures: one value, behind one lock, that tells
-//! what happens next.
+//! Everything of a node-level world but its tasks' futures: one value, behind one lock, that
+//! decides what happens next.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,9 +21,9 @@ use crate::queue::Queue;
 use crate::trace::frames::{Frame, words};
 use crate::trace::record::{RecordKind, Trace, Way};
 use crate::trace::{TraceHash, short_digest};
-use crate::world::told::says;
+use crate::world::recording::says;
 
-/// Ports that a machine gives out by itself begin here (IANA's dynamic range).
+/// Ports that a host gives out by itself begin here (IANA's dynamic range).
 const PORT_DYNAMIC_MIN: u16 = 49_152;
 /// Polls at one instant of true time after which every further one takes a microsecond: a task that
 /// asks again and again until time has passed sees time pass.
@@ -43,7 +43,7 @@ pub(crate) enum HostEvent {
         pipe: usize,
     },
     Timer(u64),
-    /// A machine's timers wake their tasks too early, for nothing.
+    /// A host's timers wake their tasks too early, for nothing.
     Spurious(u32),
     /// A reader that was slow reads again.
     Readable {
@@ -59,7 +59,7 @@ pub(crate) enum HostEvent {
 /// What the world's own doing is, when its time has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The process of this machine starts.
+    /// The process of this host starts.
     Start(u32),
     /// The fault with this number begins.
     Begin(usize),
@@ -69,12 +69,12 @@ pub(crate) enum Step {
     End(usize),
 }
 
-/// A port of one machine.
+/// A port of one host.
 pub(crate) type Port = (u32, u16);
 
-/// One machine, and how it fares.
+/// One host, and how it fares.
 #[derive(Debug, Default)]
-pub(crate) struct Machine {
+pub(crate) struct HostState {
     pub(crate) clock: HostClock,
     /// The number of the process that runs on it, from 0.
     pub(crate) process: u32,
@@ -98,27 +98,27 @@ pub(crate) struct Machine {
     pub(crate) answers: Vec<Answers>,
     pub(crate) lookups: u32,
     pub(crate) early_timers: u32,
-    /// Datagrams that wait in the machine because it is blocked, and their bytes.
+    /// Datagrams that wait in the host because it is blocked, and their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) unsent_len: usize,
     next_port: u16,
     seeds: u32,
 }
 
-impl Machine {
+impl HostState {
     fn new() -> Self {
         Self { is_up: true, next_port: PORT_DYNAMIC_MIN, ..Self::default() }
     }
 }
 
-impl Machine {
+impl HostState {
     /// Between two reads of a slow reader.
     pub(crate) fn reads_every(&self) -> Option<u64> {
         self.slow.iter().copied().max()
     }
 }
 
-/// A timer of a machine, or of the world itself.
+/// A timer of a host, or of the world itself.
 #[derive(Debug)]
 pub(crate) struct Timing {
     pub(crate) host: Option<u32>,
@@ -136,7 +136,7 @@ pub(crate) struct State {
     choices: Box<dyn Choices>,
     asked: BTreeMap<(Site, u32, u32), u32>,
     pub(crate) network: Network,
-    pub(crate) machines: Vec<Machine>,
+    pub(crate) host_states: Vec<HostState>,
     pub(crate) tasks: Tasks,
     pub(crate) woken: Woken,
     pub(crate) timers: BTreeMap<u64, Timing>,
@@ -157,8 +157,8 @@ pub(crate) struct State {
     pub(crate) hash: TraceHash,
     pub(crate) trace: Trace,
     payloads: u64,
-    /// How often each family has struck, as far as the network does not count it.
-    pub(crate) strikes: BTreeMap<&'static str, u64>,
+    /// How often each family has taken effect, as far as the network does not count it.
+    pub(crate) applied: BTreeMap<&'static str, u64>,
     pub(crate) events: u64,
     pub(crate) polls: u64,
     pub(crate) datagrams: u64,
@@ -181,7 +181,7 @@ impl State {
             choices,
             asked: BTreeMap::new(),
             network: Network::new(hosts),
-            machines: (0..hosts).map(|_| Machine::new()).collect(),
+            host_states: (0..hosts).map(|_| HostState::new()).collect(),
             tasks: Tasks::new(hosts, bells),
             woken: Woken::default(),
             timers: BTreeMap::new(),
@@ -198,7 +198,7 @@ impl State {
             hash: TraceHash::default(),
             trace: Trace::default(),
             payloads: 0,
-            strikes: BTreeMap::new(),
+            applied: BTreeMap::new(),
             events: 0,
             polls: 0,
             datagrams: 0,
@@ -208,22 +208,25 @@ impl State {
         }
     }
 
-    pub(crate) fn machine(&mut self, host: u32) -> &mut Machine {
-        &mut self.machines[host as usize]
+    pub(crate) fn host_state(&mut self, host: u32) -> &mut HostState {
+        &mut self.host_states[host as usize]
     }
 
-    /// What a machine reads on its clocks; without a machine, true time.
+    /// What a host reads on its clocks; without a host, true time.
     pub(crate) fn now_of(&self, host: Option<u32>) -> Now {
         match host {
-            Some(host) => self.machines[host as usize].clock.read(self.now),
+            Some(host) => self.host_states[host as usize].clock.read(self.now),
             None => HostClock::right().read(self.now),
         }
     }
 
-    /// The furthest that any machine's wall clock has been, in microseconds.
+    /// The furthest that any host's wall clock has been, in microseconds.
     pub(crate) fn wall_max(&mut self) -> u64 {
-        let now =
-            self.machines.iter().map(|machine| machine.clock.read(self.now).wall.as_micros()).max();
+        let now = self
+            .host_states
+            .iter()
+            .map(|host_state| host_state.clock.read(self.now).wall.as_micros())
+            .max();
         self.wall_max = self.wall_max.max(now.unwrap_or(0));
         self.wall_max
     }
@@ -251,21 +254,22 @@ impl State {
 
     /// A seed for one more node of the present process of `host`.
     pub(crate) fn seed_of(&mut self, host: u32) -> u64 {
-        let machine = &mut self.machines[host as usize];
-        machine.seeds += 1;
-        let place =
-            u64::from(host) << 48 | u64::from(machine.process) << 24 | u64::from(machine.seeds);
+        let host_state = &mut self.host_states[host as usize];
+        host_state.seeds += 1;
+        let place = u64::from(host) << 48
+            | u64::from(host_state.process) << 24
+            | u64::from(host_state.seeds);
         mix(self.seed ^ mix(place))
     }
 
     /// A fault of this family did something.
-    pub(crate) fn strike(&mut self, family: &'static str) {
-        *self.strikes.entry(family).or_default() += 1;
+    pub(crate) fn count_fault(&mut self, family: &'static str) {
+        *self.applied.entry(family).or_default() += 1;
     }
 
     /// Writes a payload into the trace, and numbers it. `frames` are those in a stretch of a
     /// stream.
-    pub(crate) fn tell_send(
+    pub(crate) fn record_send(
         &mut self,
         host: u32,
         peer: u32,
@@ -275,7 +279,7 @@ impl State {
     ) -> u64 {
         self.payloads += 1;
         let id = self.payloads;
-        self.trace.tell(self.now, host, || RecordKind::Send {
+        self.trace.record(self.now, host, || RecordKind::Send {
             peer,
             id,
             way,
@@ -300,7 +304,7 @@ impl State {
             self.tasks.enqueue(id);
         }
         loop {
-            let runs = |host| self.machines[host as usize].runs_at(self.now);
+            let runs = |host| self.host_states[host as usize].runs_at(self.now);
             let (host, waiting) = self.tasks.next_host(runs)?;
             let most = u32::try_from(waiting.min(PICKED_FROM_MAX) - 1).unwrap_or(0);
             let odds = Odds { per_million: SCHEDULE_ODDS, most };
@@ -380,7 +384,7 @@ impl State {
     fn queue_timer(&mut self, id: u64) {
         let Some(timing) = self.timers.get_mut(&id) else { return };
         let clock =
-            timing.host.map_or(HostClock::right(), |host| self.machines[host as usize].clock);
+            timing.host.map_or(HostClock::right(), |host| self.host_states[host as usize].clock);
         let at = clock.true_time(timing.deadline).max(self.now);
         if timing.deadline != Instant::FAR_FUTURE && at < timing.queued_at.min(NEVER) {
             timing.queued_at = at;
@@ -402,7 +406,7 @@ impl State {
         }
     }
 
-    /// The clock of a machine runs at another rate: its timers come at other times.
+    /// The clock of a host runs at another rate: its timers come at other times.
     pub(crate) fn requeue_timers(&mut self, host: u32) {
         let of_host = self.timers.iter_mut().filter(|(_, timing)| timing.host == Some(host));
         let ids: Vec<u64> = of_host
@@ -416,7 +420,7 @@ impl State {
 
     // ---- addresses ----
 
-    /// The port that a socket of `host` gets at `wanted`, if that is an address of the machine;
+    /// The port that a socket of `host` gets at `wanted`, if that is an address of the host;
     /// `None` is not.
     pub(crate) fn port_for(
         &mut self,
@@ -432,9 +436,9 @@ impl State {
         }
         let mut port = wanted.port();
         while port == 0 {
-            let machine = self.machine(host);
-            let next = machine.next_port;
-            machine.next_port = next.checked_add(1).unwrap_or(PORT_DYNAMIC_MIN);
+            let host_state = self.host_state(host);
+            let next = host_state.next_port;
+            host_state.next_port = next.checked_add(1).unwrap_or(PORT_DYNAMIC_MIN);
             if !is_taken(self, (host, next)) {
                 port = next;
             }
@@ -442,7 +446,7 @@ impl State {
         Some(port)
     }
 
-    /// The machine that `to` is an address of, seen from `host`.
+    /// The host that `to` is an address of, seen from `host`.
     pub(crate) fn host_at(&self, host: u32, to: SocketAddr) -> Option<u32> {
         if to.ip().is_loopback() || to.ip().is_unspecified() {
             return Some(host);
@@ -459,26 +463,26 @@ impl State {
         let home = if bound.ip().is_unspecified() { book.home(host, bound.port()) } else { bound };
         let (source, why) = book.source(self.now, host, home);
         if let Some(family) = why {
-            self.strike(family);
+            self.count_fault(family);
         }
         source
     }
 
     // ---- processes ----
 
-    /// Ends the process of `host`: its tasks, its sockets. With `is_told`, its machine tells those
-    /// it was connected to; otherwise they find out when they send to it.
-    pub(crate) fn kill(&mut self, host: u32, is_told: bool) {
-        let machine = self.machine(host);
-        machine.process += 1;
-        machine.is_shared = false;
-        (machine.is_up, machine.is_off) = (false, !is_told);
-        machine.stalled_until = 0;
-        machine.unsent.clear();
-        machine.unsent_len = 0;
+    /// Ends the process of `host`: its tasks, its sockets. With `sends_reset`, its host notifies
+    /// those it was connected to; otherwise they find out when they send to it.
+    pub(crate) fn kill(&mut self, host: u32, sends_reset: bool) {
+        let host_state = self.host_state(host);
+        host_state.process += 1;
+        host_state.is_shared = false;
+        (host_state.is_up, host_state.is_off) = (false, !sends_reset);
+        host_state.stalled_until = 0;
+        host_state.unsent.clear();
+        host_state.unsent_len = 0;
         let killed = self.tasks.kill(host);
         self.trash.extend(killed);
         self.udp.retain(|port, _| port.0 != host);
-        self.close_streams_of(host, is_told);
+        self.close_streams_of(host, sends_reset);
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Bells {
 #[derive(Default)]
 pub(crate) struct Woken {
     pub(crate) tasks: Vec<TaskId>,
-    /// The story that drives the world, which is on no machine.
+    /// The story that drives the world, which is on no host.
     pub(crate) story: bool,
     /// A task was spawned.
     pub(crate) has_grown: bool,
@@ -198,10 +198,10 @@ struct Slot {
 pub(crate) struct Tasks {
     slots: Vec<Slot>,
     free: Vec<usize>,
-    /// Per machine.
+    /// Per host.
     queues: Vec<VecDeque<TaskId>>,
     counts: Vec<usize>,
-    /// Machines with somebody in their queue, whose turn is next first.
+    /// Hosts with somebody in their queue, whose turn is next first.
     turns: VecDeque<u32>,
     bells: Arc<Bells>,
 }
@@ -244,7 +244,7 @@ impl Tasks {
         self.enqueue(id);
     }
 
-    /// Puts a task that was woken into its machine's queue, unless it has ended.
+    /// Puts a task that was woken into its host's queue, unless it has ended.
     pub(crate) fn enqueue(&mut self, id: TaskId) {
         let Some(task) =
             self.slots[id.slot].task.as_ref().filter(|_| self.slots[id.slot].turn == id.turn)
@@ -258,7 +258,7 @@ impl Tasks {
         queue.push_back(id);
     }
 
-    /// The machine whose turn it is, and how many of its tasks wait. Machines that stand still are
+    /// The host whose turn it is, and how many of its tasks wait. Hosts that stand still are
     /// passed over.
     pub(crate) fn next_host(&self, runs: impl Fn(u32) -> bool) -> Option<(u32, usize)> {
         let host = self.turns.iter().copied().find(|&host| runs(host))?;
@@ -304,7 +304,7 @@ impl Tasks {
         }
     }
 
-    /// Ends all tasks of a machine; what is left of them is to be dropped once no lock is held.
+    /// Ends all tasks of a host; what is left of them is to be dropped once no lock is held.
     pub(crate) fn kill(&mut self, host: u32) -> Vec<BoxFuture<()>> {
         let mut killed = Vec::new();
         for (slot, entry) in self.slots.iter_mut().enumerate() {
@@ -327,13 +327,13 @@ impl Tasks {
         of_users.map(|bell| Unended(Arc::downgrade(bell), bell.name())).collect()
     }
 
-    /// Tasks of a machine that have not ended, in words.
+    /// Tasks of a host that have not ended, in words.
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
         let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
         tasks.filter(|task| task.host == host).map(|task| task.bell.name()).collect()
     }
 
-    /// Tasks of a machine that have not ended.
+    /// Tasks of a host that have not ended.
     pub(crate) fn count(&self, host: u32) -> usize {
         self.counts[host as usize]
     }

@@ -71,7 +71,7 @@ struct Pipe {
     unread: VecDeque<u8>,
     /// Bytes of the window that are taken, as the writer knows.
     taken: usize,
-    /// Bytes that were read and not told yet.
+    /// Bytes that were read and not reported yet.
     read: usize,
     has_ended: bool,
     has_end_arrived: bool,
@@ -126,7 +126,7 @@ impl State {
         port: u16,
         waker: &Waker,
     ) -> Option<io::Result<u64>> {
-        let is_blocked = self.machine(host).blocks > 0;
+        let is_blocked = self.host_state(host).blocks > 0;
         let Some(listening) = self.listeners.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
@@ -218,9 +218,9 @@ impl State {
         };
         let pipe = &mut conn.pipes[1 - end];
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
-        let machine = &self.machines[host as usize];
-        if pipe.unread.is_empty() || machine.blocks > 0 || conn.ends[end].is_resting {
-            if pipe.unread.is_empty() && machine.blocks == 0 {
+        let host_state = &self.host_states[host as usize];
+        if pipe.unread.is_empty() || host_state.blocks > 0 || conn.ends[end].is_resting {
+            if pipe.unread.is_empty() && host_state.blocks == 0 {
                 if let Some(error) = conn.ends[end].error {
                     return Some(Err(error.into()));
                 }
@@ -231,7 +231,7 @@ impl State {
             conn.ends[end].reader = Some(waker.clone());
             return None;
         }
-        let slow = machine.reads_every();
+        let slow = host_state.reads_every();
         let most = pipe.unread.len().min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
         let len = most - self.split(host, peer, most);
         let conn = self.conns.get_mut(&id)?;
@@ -242,13 +242,14 @@ impl State {
         second.copy_from_slice(&back[..second.len()]);
         pipe.unread.drain(..len);
         pipe.read += len;
-        // Told when it matters, not at every read: a half of the window is a batch.
-        let tells = pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
-        let room = if tells { std::mem::take(&mut pipe.read) } else { 0 };
+        // Reported when it matters, not at every read: a half of the window is a batch.
+        let updates_window =
+            pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
+        let room = if updates_window { std::mem::take(&mut pipe.read) } else { 0 };
         if let Some(every) = slow {
             conn.ends[end].is_resting = true;
             self.queue.push(self.now + every, HostEvent::Readable { conn: id, end });
-            self.strike("slow_reader");
+            self.count_fault("slow_reader");
         }
         if room > 0 {
             self.send_packet(id, end, Packet::Room(room));
@@ -292,7 +293,7 @@ impl State {
         self.hash.add(self.now, 0x19 << 32 | u64::from(host), digest(&bytes) ^ u64::from(peer));
         let conn = self.conns.get_mut(&id).filter(|_| self.trace.is_on());
         let frames = conn.map_or_else(Vec::new, |conn| conn.frames.read(end, &bytes));
-        let number = self.tell_send(host, peer, Way::Stream, &bytes, frames);
+        let number = self.record_send(host, peer, Way::Stream, &bytes, frames);
         self.send_packet(id, end, Packet::Data(number, bytes));
         Some(Ok(len))
     }

@@ -1,4 +1,4 @@
-//! Sockets, timers and machines under faults, each on two machines.
+//! Sockets, timers and hosts under faults, each on two hosts.
 
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
@@ -111,7 +111,7 @@ fn a_process_that_stands_still_takes_nothing_in_and_misses_nothing() {
 }
 
 #[test]
-fn what_a_blocked_machine_sends_waits_and_so_does_what_it_is_sent() {
+fn what_a_blocked_host_sends_waits_and_so_does_what_it_is_sent() {
     let engine = engine(2);
     engine.run(async {
         let (mut one, at_one) = engine.udp(0).await;
@@ -136,10 +136,10 @@ fn what_a_blocked_machine_sends_waits_and_so_does_what_it_is_sent() {
     });
 }
 
-/// Its machine says so, or is silent until it is back; then it knows nothing of the connection.
+/// Its host says so, or is silent until it is back; then it knows nothing of the connection.
 #[test]
 fn a_process_that_dies_leaves_nothing_behind() {
-    for is_told in [true, false] {
+    for sends_reset in [true, false] {
         let engine = engine(2);
         engine.run(async {
             let (mut one, two) = engine.streams(0, 1).await;
@@ -152,7 +152,7 @@ fn a_process_that_dies_leaves_nothing_behind() {
                 std::future::pending::<()>().await;
             }));
             engine.sleep(0, Duration::from_secs(1)).await;
-            engine.kill(1, is_told);
+            engine.kill(1, sends_reset);
             assert_eq!(Arc::strong_count(&ended), 1, "the task is dropped");
             assert_eq!((engine.sockets_of(1), engine.tasks_of(1)), (0, 0));
             assert!(runtime.bind_udp(addr).await.is_err(), "the process is over");
@@ -160,7 +160,7 @@ fn a_process_that_dies_leaves_nothing_behind() {
             engine.sleep(0, Duration::from_secs(10)).await;
             let mut buf = [0; 1];
             let heard = poll_with(Waker::noop(), |cx| one.poll_read(cx, &mut buf));
-            assert_eq!(heard.is_ready(), is_told);
+            assert_eq!(heard.is_ready(), sends_reset);
             engine.start(1);
             let error = read(&mut *one, &mut buf).await.expect_err("nobody knows it");
             assert_eq!(error.kind(), ErrorKind::ConnectionReset);
@@ -193,7 +193,7 @@ fn a_connection_is_broken_with_word_or_without() {
 }
 
 #[test]
-fn timers_go_by_the_machine_s_own_clock_and_are_never_early_by_it() {
+fn timers_go_by_the_host_s_own_clock_and_are_never_early_by_it() {
     let engine = engine(2);
     engine.run(async {
         let fast = Fault::Clock { node: 1, step_ms: -5_000, drift_ppm: 100_000 };

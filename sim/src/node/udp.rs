@@ -12,7 +12,7 @@ use crate::trace::record::{RecordKind, Way};
 
 /// The largest payload of a datagram over IPv4.
 const DATAGRAM_LEN_MAX: usize = 65_507;
-/// Nanoseconds that it takes within one machine.
+/// Nanoseconds that it takes within one host.
 pub(super) const LOOPBACK: u64 = 10_000;
 
 /// A datagram under way.
@@ -68,7 +68,8 @@ impl State {
         waker: &Waker,
         buf: &mut [u8],
     ) -> Option<io::Result<(usize, SocketAddr)>> {
-        let (is_blocked, slow) = (self.machine(host).blocks > 0, self.machine(host).reads_every());
+        let (is_blocked, slow) =
+            (self.host_state(host).blocks > 0, self.host_state(host).reads_every());
         let Some(udp) = self.udp.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
@@ -81,7 +82,7 @@ impl State {
         if let Some(every) = slow {
             udp.is_resting = true;
             self.queue.push(self.now + every, HostEvent::UdpReadable((host, port)));
-            self.strike("slow_reader");
+            self.count_fault("slow_reader");
         }
         let len = bytes.len().min(buf.len());
         buf[..len].copy_from_slice(&bytes[..len]);
@@ -98,8 +99,8 @@ impl State {
         bytes: &[u8],
         to: SocketAddr,
     ) -> Option<io::Result<()>> {
-        let is_blocked = self.machine(host).blocks > 0;
-        let is_full = self.machine(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
+        let is_blocked = self.host_state(host).blocks > 0;
+        let is_full = self.host_state(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
         let Some(udp) = self.udp.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
@@ -116,21 +117,21 @@ impl State {
         self.datagram_bytes += bytes.len() as u64;
         self.hash.add(self.now, 0x17 << 32 | u64::from(host), digest(bytes));
         if is_blocked {
-            let machine = self.machine(host);
-            machine.unsent_len += bytes.len();
-            machine.unsent.push((from, to, bytes.to_vec()));
+            let host_state = self.host_state(host);
+            host_state.unsent_len += bytes.len();
+            host_state.unsent.push((from, to, bytes.to_vec()));
         } else {
             self.carry_datagram(host, from, to, bytes);
         }
         Some(Ok(()))
     }
 
-    /// What waited in a machine that was blocked goes out, and whoever waits for its sockets looks
+    /// What waited in a host that was blocked goes out, and whoever waits for its sockets looks
     /// again.
     pub(super) fn unblock_udp(&mut self, host: u32) {
-        let machine = self.machine(host);
-        machine.unsent_len = 0;
-        for (from, to, bytes) in std::mem::take(&mut machine.unsent) {
+        let host_state = self.host_state(host);
+        host_state.unsent_len = 0;
+        for (from, to, bytes) in std::mem::take(&mut host_state.unsent) {
             self.carry_datagram(host, from, to, &bytes);
         }
         let wakers: Vec<Waker> = self
@@ -150,13 +151,17 @@ impl State {
             self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
             return;
         }
-        let id = self.tell_send(host, to_host, Way::Datagram, bytes, Vec::new());
-        let (now, before) = (self.now, self.network.struck);
+        let id = self.record_send(host, to_host, Way::Datagram, bytes, Vec::new());
+        let (now, before) = (self.now, self.network.applied);
         let (network, choices) = self.network();
         let fates = network.datagram(choices, now, (host, to_host), bytes.len());
         if fates == [None; 2] {
-            let why = network.struck.since(&before);
-            self.trace.tell(now, host, || RecordKind::Drop { peer: to_host, id, why: why.into() });
+            let why = network.applied.since(&before);
+            self.trace.record(now, host, || RecordKind::Drop {
+                peer: to_host,
+                id,
+                why: why.into(),
+            });
         }
         for fate in fates.into_iter().flatten() {
             let mut copy = bytes.to_vec();
@@ -181,26 +186,26 @@ impl State {
         let Datagram { id, from_host, from, to_host, to, bytes } = datagram;
         let (from, is_mapped) = self.network.addresses.seen_by(to_host, from);
         if is_mapped {
-            self.strike("mapped");
+            self.count_fault("mapped");
         }
         let lost =
             |why: &'static str| move || RecordKind::Drop { peer: to_host, id, why: why.into() };
         let Some(udp) = self.udp.get_mut(&(to_host, to.port())) else {
-            self.trace.tell(self.now, from_host, lost("nobody"));
+            self.trace.record(self.now, from_host, lost("nobody"));
             return;
         };
-        // What is bound to one address of a machine does not hear the others.
+        // What is bound to one address of a host does not hear the others.
         let is_loopback = to.ip().is_loopback();
         if !udp.bound.ip().is_unspecified() && udp.bound.ip().is_loopback() != is_loopback {
             return;
         }
         if udp.inbox_len + bytes.len() > INBOX_LEN_MAX {
-            self.trace.tell(self.now, from_host, lost("buffer full"));
+            self.trace.record(self.now, from_host, lost("buffer full"));
             return;
         }
         udp.inbox_len += bytes.len();
         let waker = udp.reader.take();
-        self.trace.tell(self.now, to_host, || RecordKind::Arrive { peer: from_host, id });
+        self.trace.record(self.now, to_host, || RecordKind::Arrive { peer: from_host, id });
         self.hash.add(
             self.now,
             0x14 << 32 | u64::from(to_host),

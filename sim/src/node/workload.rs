@@ -262,7 +262,7 @@ impl User {
             node.add_service(Work(again)).map_err(|error| error.to_string())?;
         }
         if self.has(Defect::LeavesTasks) {
-            let process = self.world.state().machine(self.host).process;
+            let process = self.world.state().host_state(self.host).process;
             let runtime = Virtual::new(self.world.clone(), self.host, process);
             runtime.spawn(Box::pin(std::future::pending()));
         }
@@ -283,7 +283,7 @@ impl User {
     }
 
     pub(super) fn pauses_so_far(&self) -> u32 {
-        self.world.state().machine(self.host).pauses_begun
+        self.world.state().host_state(self.host).pauses_begun
     }
 
     async fn calls(self, node: Node) {

@@ -199,7 +199,7 @@ impl Frames {
             return self.hello(side, &header);
         }
         let (kind, flags) = (kind_of(header[8]), header[9]);
-        let frame = self.told(side, kind, whole, &header);
+        let frame = self.describe(side, kind, whole, &header);
         let is_message = matches!(kind, Kind::Request | Kind::OneWay | Kind::Answer | Kind::Chunk);
         let is_in_fragments = is_message && flags & MORE != 0;
         if is_in_fragments {
@@ -226,7 +226,7 @@ impl Frames {
     }
 
     /// A frame with the names of its method and its call.
-    fn told(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
+    fn describe(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
         let (len, call, flags) = (u32_at(header, 0), u32_at(header, 4), header[9]);
         let method = self.sides[side].methods.get(usize::from(u16_at(header, 10))).cloned();
         let frame = self.frame(kind, len);

@@ -1,7 +1,7 @@
 //! What happened in a run, one record an event: kept only if asked for, written as JSON lines,
 //! drawn as a timeline.
 //!
-//! Nothing here knows what kind of world it was: the protocol level and the node level tell the
+//! Nothing here knows what kind of world it was: the protocol level and the node level write the
 //! same records. `docs/simulation.md` shows the lines; [`RecordKind`] is their schema.
 
 use std::collections::VecDeque;
@@ -159,7 +159,7 @@ fn as_seconds<S: Serializer>(at: &u64, serializer: S) -> Result<S::Ok, S::Error>
     serializer.serialize_f64(std::time::Duration::from_nanos(*at).as_secs_f64())
 }
 
-/// Keeps records, if it is told to.
+/// Keeps records, if it is asked to.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     is_on: bool,
@@ -179,7 +179,7 @@ impl Trace {
 
     /// Adds a record at true nanosecond `at`; `what` is only asked if records are kept.
     #[inline]
-    pub fn tell(
+    pub fn record(
         &mut self,
         at: u64,
         node: impl Into<Option<u32>>,
@@ -258,10 +258,10 @@ mod tests {
     #[test]
     fn nothing_is_kept_nor_asked_for_when_off() {
         let mut trace = Trace::new(false);
-        trace.tell(1, 0, || unreachable!("not asked"));
+        trace.record(1, 0, || unreachable!("not asked"));
         assert!(trace.into_records().is_empty());
         let mut trace = Trace::new(true);
-        trace.tell(1, None, || RecordKind::Note { text: "kept".into() });
+        trace.record(1, None, || RecordKind::Note { text: "kept".into() });
         assert_eq!(trace.into_records().len(), 1);
     }
 }

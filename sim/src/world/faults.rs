@@ -46,8 +46,8 @@ impl World {
         machine.join(now);
         host.machine = Some(machine);
         let epoch = host.epoch(self.now).get();
-        self.trace.tell(self.now, node, || RecordKind::Start { epoch });
-        self.tell_clock(node);
+        self.trace.record(self.now, node, || RecordKind::Start { epoch });
+        self.record_clock(node);
         if impostor.is_none() {
             if self.setup.checks {
                 self.views.started(node);
@@ -61,10 +61,10 @@ impl World {
     pub(super) fn begin(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
-        self.story.tell(|| {
+        self.story.record(|| {
             format!("{:>12.6} begins: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
         });
-        self.tell_fault(number, &fault);
+        self.record_fault(number, &fault);
         self.deaths.fault(&fault, self.plan.is_mild());
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
@@ -86,7 +86,7 @@ impl World {
             Fault::Suspend { wall_stops, .. } => {
                 host.pauses += 1;
                 host.clock.stop(at, wall_stops);
-                self.tell_clock(node);
+                self.record_clock(node);
                 self.rearm(node);
             }
             Fault::Crash { .. }
@@ -101,7 +101,7 @@ impl World {
             Fault::Clock { step_ms, drift_ppm, .. } => {
                 host.clock.drift(at, drift_ppm);
                 host.clock.step(step_ms);
-                self.tell_clock(node);
+                self.record_clock(node);
                 self.rearm(node);
             }
             Fault::Leave(_) | Fault::Metadata(_) | Fault::Broadcast(_) => {
@@ -114,11 +114,11 @@ impl World {
             Fault::Crash { .. } | Fault::RestartBehind { .. } => {}
             Fault::Twin { .. } | Fault::Foreign(_) => {}
             Fault::Offset { .. } | Fault::Ipv6(_) | Fault::Addresses { .. } => {}
-            Fault::TakeOver { .. } => self.strike("take_over"),
+            Fault::TakeOver { .. } => self.count_fault("take_over"),
             Fault::Link { .. } | Fault::Cut { .. } | Fault::Flap { .. } => {}
         }
-        if is_up && fault.strikes_at_once() {
-            self.strike(fault.family());
+        if is_up && fault.applies_at_once() {
+            self.count_fault(fault.family());
         }
         if is_up { self.put_in(node, &fault) } else { Ok(()) }
     }
@@ -132,7 +132,7 @@ impl World {
         host.stop();
         self.timers.clear(node);
         self.deaths.is(node, Truth::Down(self.now));
-        self.trace.tell(self.now, node, || RecordKind::Stop { why: "crash".into() });
+        self.trace.record(self.now, node, || RecordKind::Stop { why: "crash".into() });
     }
 
     /// A cut that comes and goes turns, until its fault has ended.
@@ -149,10 +149,10 @@ impl World {
     pub(super) fn end(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
-        self.story.tell(|| {
+        self.story.record(|| {
             format!("{:>12.6} ends: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
         });
-        self.trace.tell(at, fault.node(), || RecordKind::End {
+        self.trace.record(at, fault.node(), || RecordKind::End {
             fault: u32::try_from(number).unwrap_or(u32::MAX),
         });
         self.network.end(number);
@@ -183,7 +183,7 @@ impl World {
             Fault::Suspend { .. } => {
                 host.pauses -= 1;
                 host.clock.go_on(at);
-                self.tell_clock(node);
+                self.record_clock(node);
                 self.resume(node)
             }
             Fault::SlowReader { every, .. } => {
@@ -193,7 +193,7 @@ impl World {
             }
             Fault::Clock { .. } => {
                 host.clock.drift(at, 0);
-                self.tell_clock(node);
+                self.record_clock(node);
                 self.rearm(node);
                 Ok(())
             }
@@ -229,9 +229,9 @@ impl World {
         match fault {
             Fault::Leave(_) => machine.leave(now),
             Fault::Metadata(_) => {
-                let told = machine.local().metadata.with("told", &number.to_string());
-                // A node that has left refuses; there is nobody to tell.
-                let _ = machine.set_metadata(now, told.unwrap_or_default());
+                let changed = machine.local().metadata.with("told", &number.to_string());
+                // A node that has left refuses; there is nobody to notify.
+                let _ = machine.set_metadata(now, changed.unwrap_or_default());
             }
             Fault::Broadcast(_) => {
                 let payload = (number as u64).to_le_bytes();
@@ -241,7 +241,7 @@ impl World {
             }
             _ => {}
         }
-        self.strike(family);
+        self.count_fault(family);
         self.settle(node).map(|_| ())
     }
 
@@ -301,14 +301,14 @@ impl World {
         let is_slow = !host.slow.is_empty();
         let (from, to, number) = (payload.from, node, payload.number);
         if !host.hold(payload) {
-            self.trace.tell(self.now, from, || RecordKind::Drop {
+            self.trace.record(self.now, from, || RecordKind::Drop {
                 peer: to,
                 id: number,
                 why: "buffer full".into(),
             });
         }
         if is_slow {
-            self.strike("slow_reader");
+            self.count_fault("slow_reader");
             self.read_later(node);
         }
     }

@@ -32,7 +32,8 @@ impl World {
         self.close_connections(node);
         self.hosts[node as usize].stop();
         self.timers.clear(node);
-        self.trace.tell(self.now, node, || RecordKind::Stop { why: "not its own process".into() });
+        self.trace
+            .record(self.now, node, || RecordKind::Stop { why: "not its own process".into() });
     }
 
     /// What the process that runs on the host of `node` says of itself, for those who hear it.

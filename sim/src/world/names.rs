@@ -1,4 +1,4 @@
-//! What a machine is told when it asks for the addresses of its seeds.
+//! What a machine is given when it asks for the addresses of its seeds.
 
 use std::net::SocketAddr;
 
@@ -17,11 +17,11 @@ impl World {
         host.lookups += 1;
         let (answers, generation) = (host.answers.last().copied(), host.generation);
         if host.nameless > 0 {
-            self.strike("lookup");
+            self.count_fault("lookup");
             return self.answer(node, now, &[]);
         }
         if let Some(answers) = answers {
-            self.strike(answers.family());
+            self.count_fault(answers.family());
         }
         match answers {
             Some(Answers::Never) => {}

@@ -26,7 +26,7 @@ impl World {
         let Payload { transmit, peer, bytes, .. } = payload;
         let what = 5 << 32 | u64::from(transmit.plane == Plane::Stream) << 31 | u64::from(node);
         self.hash.add(self.now, what, payload.digest ^ u64::from(payload.from));
-        self.tell_arrival(node, payload);
+        self.record_arrival(node, payload);
         let altered =
             self.mutation.as_mut().map(|mutation| mutation.input(node, self.now, payload));
         let bytes = match &altered {
@@ -36,7 +36,7 @@ impl World {
         };
         let (from, is_mapped) = self.network.addresses.seen_by(node, peer.addr);
         if is_mapped && transmit.plane == Plane::Datagram {
-            *self.strikes.entry("mapped").or_default() += 1;
+            *self.applied.entry("mapped").or_default() += 1;
         }
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
@@ -112,7 +112,7 @@ impl World {
                 payload = self.spares.take();
                 sent += 1;
             } else if let Some(event) = machine.poll_event() {
-                self.tell(node, &event)?;
+                self.emit(node, &event)?;
             } else if machine.poll_lookup() {
                 self.look_up(node, now);
             } else {
@@ -147,7 +147,7 @@ impl World {
         }
         let host = &self.hosts[node as usize];
         let Some(machine) = &host.machine else { return Ok(()) };
-        for subject in self.told.drain(..) {
+        for subject in self.reported.drain(..) {
             self.views.got(node, subject, machine.get(id(subject)).as_ref())?;
         }
         let mut local = machine.local();
@@ -206,7 +206,7 @@ impl World {
             if let Some(stamp) = stamp {
                 self.clocks.sent(node, now.wall, stamp)?;
             }
-            // A life may be told before the step that began it is over.
+            // A life may be reported before the step that began it is over.
             if let Some(machine) = &host.machine
                 && machine.version() != host.own_version
             {
@@ -254,7 +254,7 @@ impl World {
             let (source, why) = self.network.addresses.source(self.now, node, home);
             payload.peer.addr = source;
             if let Some(family) = why {
-                self.strike(family);
+                self.count_fault(family);
             }
         }
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
@@ -267,12 +267,12 @@ impl World {
         self.carried += 1;
         let number = self.carried;
         payload.number = number;
-        self.tell_send(node, to, number, transmit, &payload.bytes);
+        self.record_send(node, to, number, transmit, &payload.bytes);
         let len = payload.bytes.len();
         if is_stream {
-            let resets = self.network.struck.reset;
+            let resets = self.network.applied.reset;
             let fate = self.network.stream(&mut *self.choices, self.now, (node, to), len);
-            if self.network.struck.reset > resets {
+            if self.network.applied.reset > resets {
                 self.break_connection(node, to);
                 self.break_connection(to, node);
             }
@@ -282,17 +282,17 @@ impl World {
                     let (generation, to) = (payload.generation, transmit.to);
                     let failed = StreamFailed { node, generation, to, is_refused: false };
                     self.queue.push(until, WorldEvent::StreamFailed(Box::new(failed)));
-                    self.tell_drop(&payload, "half_open");
+                    self.record_drop(&payload, "half_open");
                     self.spares.give(payload);
                 }
             }
             return;
         }
-        let before = self.trace.is_on().then_some(self.network.struck);
+        let before = self.trace.is_on().then_some(self.network.applied);
         let [first, second] = self.network.datagram(&mut *self.choices, self.now, (node, to), len);
         if let (None, Some(before)) = (first, before) {
-            let why = self.network.struck.since(&before);
-            self.tell_drop(&payload, why);
+            let why = self.network.applied.since(&before);
+            self.record_drop(&payload, why);
         }
         let again = second.map(|fate| (fate, payload.clone()));
         match first {
@@ -321,38 +321,40 @@ impl World {
         self.queue.push(self.now + fate.takes, WorldEvent::Arrive(payload));
     }
 
-    fn tell(&mut self, node: u32, event: &Event) -> Check {
+    fn emit(&mut self, node: u32, event: &Event) -> Check {
         if let Some(mutation) = &mut self.mutation
             && let Some(events) = mutation.event(node, self.now, event)
         {
-            return events.iter().try_for_each(|event| self.told(node, event));
+            return events.iter().try_for_each(|event| self.observe_event(node, event));
         }
-        self.told(node, event)
+        self.observe_event(node, event)
     }
 
-    fn told(&mut self, node: u32, event: &Event) -> Check {
+    fn observe_event(&mut self, node: u32, event: &Event) -> Check {
         let now = self.now;
-        self.tell_event(node, event);
-        self.story.tell(|| {
+        self.record_event(node, event);
+        self.story.record(|| {
             format!(
                 "{:>12.6} node {node}: {event:?}",
                 std::time::Duration::from_nanos(now).as_secs_f64()
             )
         });
-        self.count_told(event);
+        self.count_emitted(event);
         if let Some(member) = event.member() {
             let (epoch, incarnation, state) = rank(member);
             let claim = mix(epoch << 2 | state as u64) ^ u64::from(incarnation);
             self.hash.add(now, 8 << 32 | u64::from(node), mix(member.id.get()) ^ claim);
         }
-        if let (Some(burials), Event::Died(member)) = (&mut self.burials, event) {
+        if let (Some(declared_deaths), Event::Died(member)) = (&mut self.declared_deaths, event) {
             let life = (member.epoch.get(), member.incarnation.get());
-            burials.extend(index(member.id, self.setup.nodes).map(|subject| DeclaredDeath {
-                at: now,
-                observer: node,
-                subject,
-                life,
-            }));
+            declared_deaths.extend(
+                index(member.id, self.setup.nodes).map(|subject| DeclaredDeath {
+                    at: now,
+                    observer: node,
+                    subject,
+                    life,
+                }),
+            );
         }
         if !self.setup.checks || self.hosts[node as usize].impostor.is_some() {
             return Ok(());
@@ -364,7 +366,7 @@ impl World {
         else {
             return Ok(());
         };
-        self.told.push(subject);
+        self.reported.push(subject);
         let is_change = !matches!(event, Event::Updated(_));
         if self.rests
             && is_change
@@ -402,7 +404,7 @@ impl World {
                 self.deaths.is(node, Truth::Left);
             }
             self.hosts[node as usize].stop();
-            self.trace.tell(self.now, node, || RecordKind::Stop { why: "left".into() });
+            self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });
         }
     }
 
@@ -418,7 +420,7 @@ impl World {
             let (nth, span) = (host.wakes, at - self.now);
             if self.choose(Site::EarlyWake, node, nth, Odds::chance(62_500)) > 0 {
                 at = self.now + span.div_ceil(2);
-                self.strike("early_timers");
+                self.count_fault("early_timers");
             }
         }
         if self.timers.get(node) != Some(at) {
@@ -434,7 +436,7 @@ impl World {
 
     /// As [`fail_stream`](Self::fail_stream), and whether the connection was refused.
     pub(super) fn fail_stream_as(&mut self, payload: &Payload, is_refused: bool) -> Check {
-        self.tell_drop(payload, "stream failed");
+        self.record_drop(payload, "stream failed");
         let Payload { from, generation, transmit, .. } = *payload;
         if let Some(node) = self.network.addresses.host_at(self.now, transmit.to.addr) {
             self.network.reset_stream(from, node);

@@ -7,7 +7,7 @@ mod protocol;
 use chinwag_sim::fault::Fault;
 use chinwag_sim::mutant::{Defect, Mutant};
 use chinwag_sim::run::{RunOutcome, Scenario, run};
-use chinwag_sim::world::TOLD;
+use chinwag_sim::world::EVENT_NAMES;
 
 const SECOND: u64 = 1_000_000_000;
 const DOC: &str = include_str!("../../../docs/simulation.md");
@@ -29,9 +29,12 @@ const fn impostor(defect: Defect) -> Option<Fault> {
 fn sound(scenario: &Scenario) -> RunOutcome {
     let outcome = run(scenario);
     assert_eq!(outcome.failure, None);
-    for told in ["joined", "suspected", "recovered", "died", "updated"] {
-        let at = TOLD.iter().position(|name| *name == told).expect("a known name");
-        assert!(outcome.tally.told[at] > 0, "{told} is reached, so that a defect in it can show");
+    for emitted in ["joined", "suspected", "recovered", "died", "updated"] {
+        let at = EVENT_NAMES.iter().position(|name| *name == emitted).expect("a known name");
+        assert!(
+            outcome.tally.emitted[at] > 0,
+            "{emitted} is reached, so that a defect in it can show"
+        );
     }
     assert!(outcome.tally.broadcasts > 0);
     outcome

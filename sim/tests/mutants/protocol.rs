@@ -23,21 +23,21 @@ const CASES: [Case; 26] = [
     ("sends the same stamp again", Defect::RepeatsStamp, Some(5), "hlc_rises"),
     ("sends stamps of ten seconds later", Defect::StampsAhead, Some(5), "hlc_bound"),
     (
-        "tells a change under the incarnation before",
+        "reports a change under the incarnation before",
         Defect::ForgetsIncarnations,
         None,
         "incarnation_lattice",
     ),
     (
-        "tells an incarnation that is not begun",
+        "reports an incarnation that is not begun",
         Defect::InventsIncarnations,
         None,
         "no_forged_incarnation",
     ),
-    ("tells other metadata than the owner's", Defect::AltersDetails, Some(0), "owners_word"),
-    ("tells that a dead member is back", Defect::Revives, None, "no_resurrection"),
-    ("tells new details as a new member", Defect::MistakesUpdates, None, "event_order"),
-    ("declares dead as soon as it suspects", Defect::BuriesAtOnce, None, "suspicion_time"),
+    ("reports other metadata than the owner's", Defect::AltersDetails, Some(0), "owners_word"),
+    ("reports that a dead member is back", Defect::Revives, None, "no_resurrection"),
+    ("reports new details as a new member", Defect::MistakesUpdates, None, "event_order"),
+    ("declares dead as soon as it suspects", Defect::DeclaresDeadAtOnce, None, "suspicion_time"),
     ("takes a suspect for an ended process", Defect::TrustsRefusals, None, "refusal"),
     ("gives a member's place to a second node of its id", Defect::TrustsTwins, None, "accuracy"),
     (
@@ -46,7 +46,7 @@ const CASES: [Case; 26] = [
         None,
         "no_forged_incarnation",
     ),
-    ("does not tell of deaths", Defect::OmitsDeaths, None, "events_fold"),
+    ("does not report deaths", Defect::OmitsDeaths, None, "events_fold"),
     ("gives a broadcast out twice", Defect::RepeatsBroadcasts, Some(0), "broadcast_once"),
     ("holds itself suspect", Defect::DoubtsItself, Some(5), "self_is_alive"),
     ("thinks worse of itself than the score goes", Defect::Despairs, Some(0), "awareness"),
@@ -96,7 +96,7 @@ fn scenario(mutant: Option<Mutant>) -> Scenario {
 
 #[test]
 fn without_a_defect_nothing_is_caught() {
-    assert!(sound(&scenario(None)).struck.contains_key("early_timers"));
+    assert!(sound(&scenario(None)).applied.contains_key("early_timers"));
 }
 
 #[test]

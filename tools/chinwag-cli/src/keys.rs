@@ -60,16 +60,16 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
 }
 
 fn standings(answers: &[Answered<Keys>]) -> BTreeMap<KeyId, Standing> {
-    let told = || {
+    let describe = || {
         let answers = answers.iter();
         answers.filter_map(|answer| Some((answer.member.id, answer.result.as_ref().ok()?)))
     };
     let mut standings: BTreeMap<KeyId, Standing> = BTreeMap::new();
-    for key in told().flat_map(|(_, keys)| &keys.accepted) {
+    for key in describe().flat_map(|(_, keys)| &keys.accepted) {
         standings.entry(KeyId::new(*key)).or_default();
     }
     for (key, standing) in &mut standings {
-        for (id, keys) in told() {
+        for (id, keys) in describe() {
             if keys.in_use == key.get() {
                 standing.used_by.push(id);
             }
@@ -141,7 +141,7 @@ pub(crate) async fn remove(session: &Session, key: KeyId) -> Result<(), Failure>
     }
 }
 
-/// Says which members did what they were told, and why others did not.
+/// Says which members did what they were asked, and why others did not.
 fn report(
     session: &Session,
     answers: Vec<Answered<()>>,

@@ -82,7 +82,7 @@ pub(crate) struct Change {
 struct Look {
     begun: Now,
     answers: Vec<Answered<Counts>>,
-    /// `None` if no member tells.
+    /// `None` if no member reports.
     gone: Option<Vec<GoneMember>>,
 }
 

@@ -18,7 +18,7 @@ use runtime::Broken;
 /// well.
 const LIMIT: Duration = Duration::from_secs(3);
 
-/// Times that a fault may go unnoticed: on a machine that is busy enough a timer that fires early
+/// Times that a fault may go unnoticed: on a host that is busy enough a timer that fires early
 /// may still be polled late.
 const ATTEMPTS_MAX: usize = 5;
 
@@ -85,13 +85,13 @@ faults! {
     a_peer_at_the_wrong_address: WrongPeer is caught by tcp::bytes_go_both_ways;
     a_half_close_that_resets: ClosesBothWays
         is caught by tcp::a_half_closed_stream_still_carries_the_other_half;
-    a_reset_that_is_not_told: HidesErrors is caught by tcp::a_reset_ends_reading_and_writing;
+    a_reset_that_is_not_reported: HidesErrors is caught by tcp::a_reset_ends_reading_and_writing;
     a_stream_that_stays_open: KeepsStreams
         is caught by tcp::a_dropped_stream_ends_the_others_reading;
     a_writer_that_is_never_held_back: NoBackPressure
         is caught by tcp::a_reader_that_does_not_read_holds_the_writer_back;
     a_vectored_write_that_is_cut_short: OneSlice is caught by tcp::many_slices_arrive_in_order;
-    a_refusal_that_is_not_told: ConnectHangs is caught by tcp::nobody_listens;
+    a_refusal_that_is_not_reported: ConnectHangs is caught by tcp::nobody_listens;
     a_connect_that_must_not_be_dropped: DroppedConnectHangs
         is caught by tcp::a_dropped_connect_harms_nothing;
     a_listener_that_keeps_its_port: KeepsPorts

@@ -210,9 +210,9 @@ impl Task {
         let give_up = self.runtime.now().mono + STARVATION;
         loop {
             let is_woken = Arc::new(AtomicBool::new(false));
-            let (told, outer) = (is_woken.clone(), cx.waker().clone());
+            let (signal, outer) = (is_woken.clone(), cx.waker().clone());
             let polled = self.poll_inside(&waker(move || {
-                told.store(true, Ordering::SeqCst);
+                signal.store(true, Ordering::SeqCst);
                 outer.wake_by_ref();
             }));
             let is_exhausted =

@@ -105,7 +105,7 @@ impl Life {
         registration.register(cx.waker());
         let is_quiet = is_quiet();
         let mut leave = lock(&self.leave);
-        // Both at one moment: members may be told over a connection that is opened for it.
+        // Both at one moment: members may be notified over a connection that is opened for it.
         leave.is_complete |= is_quiet && leave.report.is_some() && !self.is_closed();
         if leave.is_complete {
             return Poll::Ready(leave.report);

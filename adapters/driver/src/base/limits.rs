@@ -137,7 +137,7 @@ pub const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
 /// do, is waited for.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a member may take to tell a guest who the members are, connecting included, before the
+/// How long a member may take to send a guest the member list, connecting included, before the
 /// guest asks another one: what `rpc::Config::hello_timeout` gives a connection.
 pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 

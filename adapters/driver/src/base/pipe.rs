@@ -57,7 +57,7 @@ struct State {
 enum End {
     /// There are no more.
     Finished,
-    /// The call is over: well, or with what the taker is told once.
+    /// The call is over: successfully, or with an error that the reader gets once.
     Over(Option<Status>),
 }
 
@@ -140,7 +140,7 @@ impl Pipe {
     /// The call is over. Chunks that are here can still be taken.
     pub(crate) fn end(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
         let mut state = lock(&self.state);
-        // Whoever was told that there are no more chunks has been told all that there is to say.
+        // A reader that has seen the end of the chunks gets nothing more.
         state.end.get_or_insert_with(|| End::Over(status.cloned()));
         wakers.extend(state.reader.take());
         wakers.extend(state.writer.take());

@@ -223,9 +223,9 @@ pub trait Stream: Send {
     }
 }
 
-/// Wall-clock time told by a monotonic clock, for [`Runtime::now`]: the system is asked for it once
-/// a millisecond at most, since the two readings of a clock are a good part of what a small call
-/// costs. A step of the wall clock is seen that much later.
+/// Wall-clock time derived from a monotonic clock, for [`Runtime::now`]: the system is asked for it
+/// once a millisecond at most, since the two readings of a clock are a good part of what a small
+/// call costs. A step of the wall clock is seen that much later.
 #[derive(Debug, Default)]
 pub struct WallClock {
     /// Nanoseconds from the monotonic clock's origin to wall-clock time, wrapping.

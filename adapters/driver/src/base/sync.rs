@@ -12,9 +12,9 @@ pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How one task is told that there is something to do. Ringing a bell that already rings costs one
-/// atomic swap. Its waker is user code, as any is: it is cloned, dropped and woken while nothing is
-/// locked.
+/// How one task is notified that there is something to do. Ringing a bell that already rings costs
+/// one atomic swap. Its waker is user code, as any is: it is cloned, dropped and woken while
+/// nothing is locked.
 ///
 /// The task calls [`Bell::begin`] at the start of each poll and looks at everything after it;
 /// whoever changes something the task should look at does so before [`Bell::ring`]. So no change is

@@ -189,7 +189,7 @@ impl Queue {
 
 impl QueueState {
     fn push(&mut self, event: &Event) {
-        // Room for the `Lost` before the event and for the event: what is shed is told of where it
+        // Room for the `Lost` before the event and for the event: what is shed is reported where it
         // is missing.
         let is_gap = self.lost > 0;
         if self.events.len() + usize::from(is_gap) >= WATCH_EVENTS_MAX {

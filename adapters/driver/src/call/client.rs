@@ -107,7 +107,7 @@ impl<S: Service> Client<S> {
     /// it is an `Overloaded` error.
     ///
     /// # Errors
-    /// A [`Status`] that tells why it was not queued.
+    /// A [`Status`] that says why it was not queued.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,

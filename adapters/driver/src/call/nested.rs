@@ -10,7 +10,7 @@ use crate::serve::context::Context;
 use crate::serve::service::Service;
 
 impl Context {
-    /// A client for nested calls. Whatever it is told about its timeout, its calls end when this
+    /// A client for nested calls. Whatever timeout it is given, its calls end when this
     /// one does; their spans are children of the handler's.
     pub fn client<S>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))

@@ -2,10 +2,30 @@
 //! and the system's error.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use chinwag_core::rpc::{CloseReason, Code, Status};
 
-use super::handle::State;
+use super::handle::{Link, State};
+
+/// Logs the end of a connection. `ended` is `None` if the connection was dropped while open.
+pub(super) fn log_end(link: &Link, remote: Option<SocketAddr>, ended: Option<&CloseReason>) {
+    let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
+    match ended {
+        Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) => {
+            let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
+            tracing::warn!(
+                target: "chinwag::link",
+                link, "cannot talk to the node at {addr}: {reason}"
+            );
+        }
+        // Of a foreign cluster membership says so, once.
+        Some(reason) => {
+            tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");
+        }
+        None => tracing::debug!(target: "chinwag::link", link, ?peer, "connection dropped"),
+    }
+}
 
 impl State {
     /// Has the failure of a call that this side ended name the peer and the system's error.

@@ -448,7 +448,7 @@ impl Future for Call {
             }
             this.entry = None;
             let Entry::Ended(ended, held) = state.calls.release(entry) else {
-                unreachable!("an entry is free only after its future has let go of it")
+                unreachable!("an entry is free only after its future has released it")
             };
             drop(state);
             this.link.release(held);

@@ -190,11 +190,11 @@ impl RemoteEnd {
         let sent = {
             let mut state = self.link.state.lock();
             let sent = state.machine.send(now, self.stream, sent_as(body), attachments);
-            // The machine ends a call before it is asked how: that is told, and wakes, with the
+            // The machine ends a call before it is asked how: that is reported, and wakes, with the
             // call's event.
-            let is_untold =
+            let is_unreported =
                 matches!(sent, Err(StreamError::Ended)) && state.ports.get(self.stream).is_some();
-            if is_untold || matches!(sent, Err(StreamError::Blocked)) {
+            if is_unreported || matches!(sent, Err(StreamError::Blocked)) {
                 // Under the lock: what says that there is room comes after this.
                 let replaced = { lock(&self.port.writer).replace(waker) };
                 drop(state);

@@ -19,6 +19,7 @@ use chinwag_core::membership::StreamPeer;
 use chinwag_core::rpc::{CloseReason, Event, PeerHello, Receiver, Transmit};
 use chinwag_core::time::{Instant, Now};
 
+use super::ending::log_end;
 use super::handle::{Link, State};
 use super::writing::write;
 use crate::base::inbox::DialFailure;
@@ -434,25 +435,7 @@ impl LinkTask {
             self.node.inbox.post_foreigner(from, theirs.to_string());
         }
         self.node.life.notice_drain();
-        self.report();
-    }
-
-    fn report(&self) {
-        let (link, peer) = (self.link.key, self.link.peer().map(|peer| peer.id.get()));
-        match &self.ended {
-            Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. })) => {
-                let addr = self.remote.map(|addr| addr.to_string()).unwrap_or_default();
-                tracing::warn!(
-                    target: "chinwag::link",
-                    link, "cannot talk to the node at {addr}: {reason}"
-                );
-            }
-            // Of a foreign cluster membership says so, once.
-            Some(reason) => {
-                tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");
-            }
-            None => tracing::debug!(target: "chinwag::link", link, ?peer, "connection dropped"),
-        }
+        log_end(&self.link, self.remote, self.ended.as_ref());
     }
 }
 

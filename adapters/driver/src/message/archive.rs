@@ -44,7 +44,7 @@ thread_local! {
 static SENT: Mutex<Pool> = Mutex::new(Pool { buffers: Vec::new(), len: 0 });
 
 /// Bytes of the buffers of long messages that are being sent.
-static LENT_LEN: AtomicUsize = AtomicUsize::new(0);
+static IN_USE_LEN: AtomicUsize = AtomicUsize::new(0);
 
 struct Pool {
     buffers: Vec<AlignedVec<ALIGN>>,
@@ -61,8 +61,8 @@ impl Pool {
 
     /// Keeps as much as is being sent, since as much is about to be encoded again; and a little in
     /// any case.
-    fn give(&mut self, buffer: AlignedVec<ALIGN>, lent_len: usize) {
-        let len_max = lent_len.max(ARCHIVES_LEN_MAX);
+    fn give(&mut self, buffer: AlignedVec<ALIGN>, in_use_len: usize) {
+        let len_max = in_use_len.max(ARCHIVES_LEN_MAX);
         self.len += buffer.capacity();
         self.buffers.push(buffer);
         while self.len > len_max && self.take().is_some() {}
@@ -74,7 +74,7 @@ struct Pooled(AlignedVec<ALIGN>);
 
 impl Pooled {
     fn new(buffer: AlignedVec<ALIGN>) -> Self {
-        LENT_LEN.fetch_add(buffer.capacity(), Ordering::Relaxed);
+        IN_USE_LEN.fetch_add(buffer.capacity(), Ordering::Relaxed);
         Self(buffer)
     }
 }
@@ -88,8 +88,9 @@ impl AsRef<[u8]> for Pooled {
 impl Drop for Pooled {
     fn drop(&mut self) {
         let buffer = std::mem::take(&mut self.0);
-        let lent_len = LENT_LEN.fetch_sub(buffer.capacity(), Ordering::Relaxed) - buffer.capacity();
-        lock(&SENT).give(buffer, lent_len);
+        let in_use_len =
+            IN_USE_LEN.fetch_sub(buffer.capacity(), Ordering::Relaxed) - buffer.capacity();
+        lock(&SENT).give(buffer, in_use_len);
     }
 }
 
@@ -158,10 +159,10 @@ mod tests {
     #[test]
     fn what_is_kept_is_bounded() {
         let mut pool = Pool { buffers: Vec::new(), len: 0 };
-        for lent in (0..100).rev() {
-            pool.give(AlignedVec::with_capacity(1 << 20), lent << 20);
+        for in_use in (0..100).rev() {
+            pool.give(AlignedVec::with_capacity(1 << 20), in_use << 20);
             assert!(
-                pool.len <= ARCHIVES_LEN_MAX.max(lent << 20),
+                pool.len <= ARCHIVES_LEN_MAX.max(in_use << 20),
                 "what is being sent, or a little"
             );
         }

@@ -195,8 +195,8 @@ impl<R> Builder<R> {
         self
     }
 
-    /// The address told to others, where it is not the one listened on: behind a translator, or
-    /// listening on all interfaces. Port 0 stands for the port that is bound.
+    /// The address advertised to others, where it is not the one listened on: behind a translator,
+    /// or listening on all interfaces. Port 0 stands for the port that is bound.
     #[must_use]
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise = Some(addr);

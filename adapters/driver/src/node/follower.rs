@@ -43,7 +43,7 @@ impl Follower {
         Self { shared, view, rng }
     }
 
-    /// Follows the source that tells its view over `stream`, and then one source after the other.
+    /// Follows the source that sends its view over `stream`, and then one source after the other.
     /// While none answers, what is known of the members stays.
     pub(super) async fn run(mut self, mut stream: StreamCall<Follow>) {
         loop {
@@ -147,7 +147,7 @@ impl Follower {
         .await
     }
 
-    /// Has `member` tell its view, and returns once it has told all of it.
+    /// Has `member` send its view, and returns once it has sent all of it.
     async fn follow(&mut self, member: NodeId) -> Result<StreamCall<Follow>, String> {
         let target = Target::new(self.shared.clone(), member, self.shared.next_caller());
         let client = Client::<Guests>::new(target).without_timeout();
@@ -162,7 +162,7 @@ impl Follower {
 
     /// Takes one chunk in.
     async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
-        let chunk = stream.next().await.ok_or("it tells no more")?;
+        let chunk = stream.next().await.ok_or("its stream has ended")?;
         let chunk = chunk.map_err(|status| status.to_string())?;
         let events = self.view.handle_chunk(&chunk).map_err(|error| error.to_string())?;
         if !events.is_empty() {
@@ -187,7 +187,7 @@ async fn within<T>(
 /// Why a guest did not connect. Nothing of it is left.
 #[non_exhaustive]
 pub enum ConnectError {
-    /// What the builder was told cannot work.
+    /// The builder's settings are invalid.
     Start(StartError),
     /// No member answered: each that was asked, by its seed, address or id, and what came of it.
     Unreachable(Vec<(String, String)>),
@@ -200,7 +200,7 @@ impl fmt::Display for ConnectError {
         match self {
             Self::Start(error) => error.fmt(f),
             Self::Unreachable(tried) if tried.is_empty() => {
-                f.write_str("the guest was not told of any member: give it a seed, as `host:port`")
+                f.write_str("the guest does not know of any member: give it a seed, as `host:port`")
             }
             Self::Unreachable(tried) => {
                 f.write_str("no member answered")?;
@@ -240,7 +240,7 @@ mod tests {
         let listen: SocketAddr = ([10, 0, 0, 1], 1).into();
         let start = Node::builder(1, listen).cluster("test").start_on(runtime.clone());
         let node = runtime.block_on(start).expect("it starts");
-        assert!(node.remove_service::<Guests>(), "it does not tell itself who the members are");
+        assert!(node.remove_service::<Guests>(), "it does not serve the member list");
         let tries = Arc::new(AtomicUsize::new(0));
         let counted = tries.clone();
         let provider = move || {

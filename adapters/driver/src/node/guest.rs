@@ -42,10 +42,10 @@ use crate::stats::interceptor::Interceptor;
 /// A program that calls the services of a cluster without being a member: a tool, a batch job, a
 /// web front end. Cheap to clone: every clone is the same guest.
 ///
-/// It knows the members, and chooses among them, as a [`Node`] does: one of them tells it, and
-/// another one when that is gone. It is in nobody's view, counts in no quorum, listens on no port,
-/// and offers no services. Services see that a guest calls ([`Caller::is_guest`], or
-/// [`CallInfo::is_guest`] in an interceptor), and may refuse.
+/// It knows the members, and chooses among them, as a [`Node`] does: one of them sends it the
+/// member list, and another one when that is gone. It is in nobody's view, counts in no quorum,
+/// listens on no port, and offers no services. Services see that a guest calls
+/// ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an interceptor), and may refuse.
 ///
 /// Dropping the last clone ends it.
 ///
@@ -342,8 +342,8 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.interceptor(Role::Outbound, interceptor))
     }
 
-    /// Connects to the first member that answers, and returns once that has told who the members
-    /// are. Seeds are tried one after the other, each of their addresses for at most
+    /// Connects to the first member that answers, and returns once that has reported who the
+    /// members are. Seeds are tried one after the other, each of their addresses for at most
     /// [`FOLLOW_TIMEOUT`](crate::limits::FOLLOW_TIMEOUT).
     ///
     /// # Errors

@@ -80,7 +80,7 @@ impl Node {
         self.shared().node.bound
     }
 
-    /// Where it tells others that it is reached.
+    /// Returns the address that the node advertises to others.
     pub fn advertised_addr(&self) -> SocketAddr {
         self.shared().node.addr()
     }
@@ -258,8 +258,8 @@ impl Node {
         self.shared().node.life.is_leaving()
     }
 
-    /// Leaves the cluster in good order. The others are told at once, and report the node as left,
-    /// not as dead. From then on it refuses new calls of theirs as
+    /// Leaves the cluster in good order. The others are notified at once, and report the node as
+    /// left, not as dead. From then on it refuses new calls of theirs as
     /// [`Unavailable`](crate::Code::Unavailable), never run, so that balanced clients go elsewhere;
     /// calls in flight, both ways, and their streams go on, and handlers may still call others.
     ///

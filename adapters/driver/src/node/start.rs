@@ -69,9 +69,9 @@ impl<R> Builder<R> {
             Place::Member { addr, bound } => (addr, bound, false),
             Place::Guest => (nowhere, nowhere, true),
         };
-        // Membership insists on an address that can be one; a guest's is told to nobody.
-        let told = if is_guest { SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) } else { addr };
-        let local = Local { id: self.id, epoch: Epoch::at(now.wall), addr: told, metadata };
+        // Membership insists on an address that can be one; a guest's is advertised to nobody.
+        let announced = if is_guest { SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) } else { addr };
+        let local = Local { id: self.id, epoch: Epoch::at(now.wall), addr: announced, metadata };
         let mut machine = Membership::new(self.config, local, clock.clone(), seed, now)
             .map_err(StartError::Config)?;
         if let Some(security) = &security {
@@ -112,7 +112,7 @@ impl<R> Builder<R> {
     }
 }
 
-/// The first seed that is on another host, while this node tells others an address that means
+/// The first seed that is on another host, while this node advertises an address that means
 /// something on its own host alone.
 fn unreachable_from(addr: SocketAddr, seeds: &SeedList) -> Option<&str> {
     let is_local = |ip: IpAddr| match ip.to_canonical() {
@@ -206,7 +206,7 @@ pub(super) async fn is_own_address(
     advertised == bound || runtime.bind_udp(SocketAddr::new(advertised, 0)).await.is_ok()
 }
 
-/// Where others reach a node that is bound at `bound` and was told to advertise `wanted`.
+/// Where others reach a node that is bound at `bound` and was configured to advertise `wanted`.
 pub(super) fn advertised(wanted: Option<SocketAddr>, bound: SocketAddr) -> SocketAddr {
     match wanted {
         Some(addr) if addr.port() == 0 => SocketAddr::new(addr.ip(), bound.port()),

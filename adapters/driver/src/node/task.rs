@@ -321,7 +321,7 @@ impl NodeTask {
         true
     }
 
-    /// What an event means for those who wait, and what an operator is told.
+    /// What an event means for those who wait, and what is logged for the operator.
     fn act_on(&mut self, event: &Event) {
         self.was_joined |= matches!(event, Event::Joined(_));
         // Of a node that never had company the log says what came of each seed instead.

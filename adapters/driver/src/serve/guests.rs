@@ -51,28 +51,28 @@ impl StreamHandler<Follow> for Guests {
     ) -> Result<Raw, Status> {
         let board = &cx.shared().board;
         loop {
-            let mut telling = GuestFeed::new(board);
-            for chunk in whole(telling.watch.members()) {
+            let mut feed = GuestFeed::new(board);
+            for chunk in whole(feed.watch.members()) {
                 outgoing.send(&chunk.into()).await?;
             }
-            if telling.local.state == State::Left {
+            if feed.local.state == State::Left {
                 // The end of the leave may be among the changes that were lost.
                 return Ok(Vec::new().into());
             }
-            while let Some(changed) = telling.next().await {
+            while let Some(changed) = feed.next().await {
                 if !changed.is_empty() {
                     outgoing.send(&changes(&changed).into()).await?;
                 }
-                if telling.has_left {
+                if feed.has_left {
                     return Ok(Vec::new().into());
                 }
             }
-            // The guest was too slow, and changes were lost: it is told everything again.
+            // The guest was too slow, and changes were lost: it is sent everything again.
         }
     }
 }
 
-/// What one guest has been told, and what is new since.
+/// What one guest has been sent, and what is new since.
 struct GuestFeed<'a> {
     board: &'a Board,
     watch: Watch,

@@ -136,7 +136,7 @@ impl Shared {
         let mut over = Vec::new();
         for event in events {
             if let Some(security) = &self.node.security {
-                tell(security, event);
+                update_security(security, event);
             }
             if let Event::Joined(member) = event {
                 self.links.forget_failures(member.addr);
@@ -221,7 +221,7 @@ fn held(event: &Event) -> Option<&Member> {
 }
 
 /// What an event says about who encrypts.
-fn tell(security: &Security, event: &Event) {
+fn update_security(security: &Security, event: &Event) {
     if let Some(member) = held(event) {
         security.handle_member(member);
     } else if let Event::Died(member) | Event::Left(member) = event {

@@ -13,7 +13,7 @@ use chinwag_tokio::{
     Service, Status, StreamHandler, Streaming, Tokio, View,
 };
 
-/// Runs `story` on two threads, and no other story meanwhile: some fill the machine, and one says
+/// Runs `story` on two threads, and no other story meanwhile: some fill the host, and one says
 /// how soon something happens.
 pub(crate) fn on_threads(story: impl Future<Output = ()>) {
     static TURN: Mutex<()> = Mutex::new(());

@@ -71,7 +71,7 @@ fn handlers_that_never_return_hold_nobody_up() {
 }
 
 /// A node on a runtime of its own that can be frozen: its sockets stay open, and nobody reads or
-/// writes them any more. To the others that is a machine that has lost its power.
+/// writes them any more. To the others that is a host that has lost its power.
 struct Freezable {
     freeze: tokio::sync::oneshot::Sender<()>,
     thread: std::thread::JoinHandle<tokio::runtime::Runtime>,

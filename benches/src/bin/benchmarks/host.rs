@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::thread;
 
-/// Whose versions are told, as far as they take part.
+/// The crates whose versions are listed, if they take part.
 const PACKAGES: [&str; 14] = [
     "async-std",
     "chitchat",
@@ -50,7 +50,7 @@ fn unknown() -> String {
     "unknown".into()
 }
 
-/// As Linux tells it.
+/// As Linux reports it.
 fn cpu() -> String {
     let info = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let name = info.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));

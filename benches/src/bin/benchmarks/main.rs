@@ -33,7 +33,7 @@ struct Args {
     /// When the run began
     #[arg(long)]
     began: String,
-    /// The machine's load before it began
+    /// The host's load before it began
     #[arg(long)]
     load: f64,
     /// Whether it was the short run
@@ -54,7 +54,7 @@ const BENCHES: [(&str, &str); 9] = [
     ("instructions", "Instructions"),
 ];
 
-#[expect(clippy::print_stderr, reason = "what is wrong is told")]
+#[expect(clippy::print_stderr, reason = "what is wrong is reported")]
 fn main() -> ExitCode {
     match run(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,

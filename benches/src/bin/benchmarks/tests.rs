@@ -41,8 +41,8 @@ fn nobody_ahead_is_said_as_well() {
 }
 
 #[test]
-fn a_busy_machine_is_told_at_the_head() {
-    assert!(Page::new(&[], 1.7, true).finish().contains("**Busy machine.** Its load was 1.70"));
+fn a_busy_host_is_reported_at_the_head() {
+    assert!(Page::new(&[], 1.7, true).finish().contains("**Busy host.** Its load was 1.70"));
     assert!(!page(&table()).contains("Busy"));
 }
 

@@ -79,7 +79,7 @@ pub(crate) enum Decision {
     /// The record becomes what the claim says.
     Take,
     Refuse,
-    /// Both live: the held run stays, and both are told.
+    /// Both live: the held run stays, and both are notified.
     Conflict,
     /// The claimant waits until the held run has been silent for as long as is forgiven.
     Wait,

@@ -50,15 +50,15 @@ impl Claims {
             None => None,
         };
         let details = update.details.as_ref().zip(metadata);
-        let is_told_death =
+        let is_second_hand_death =
             claim.state == State::Dead && known.state.is_live() && !claim.is_eviction();
-        if is_told_death
+        if is_second_hand_death
             && self.is_doubted(inputs.config, update, via)
             && !self.suspicions.has_heard_out(slot, claim.life(), inputs.now)
         {
             self.doubt(inputs, slot, claim, details, changed);
             if let Some(suspicion) = self.suspicions.get_mut(slot) {
-                suspicion.told = suspicion.told.take().or(update.death().map(Arc::new));
+                suspicion.reported = suspicion.reported.take().or(update.death().map(Arc::new));
                 if update.cause == Some(Cause::Refused) {
                     changed.effects.push(Effect::LookInto(slot));
                 }
@@ -83,7 +83,7 @@ impl Claims {
             self.table.backdate(slot, Since::ago(inputs.now, age));
         }
         self.settle(inputs, slot, known, via, changed);
-        if is_told_death && update.cause == Some(Cause::Refused) {
+        if is_second_hand_death && update.cause == Some(Cause::Refused) {
             changed.effects.push(Effect::PassOn(update.id));
         }
     }
@@ -160,10 +160,10 @@ impl Claims {
         metadata
     }
 
-    /// §4.5.1: a death told of a member that is live here is no verdict yet. Alive, it is suspected
-    /// for the minimum time and told at once, so that it can refute (D11 of other
+    /// §4.5.1: a second-hand death of a member that is live here is no verdict yet. Alive, it is
+    /// suspected for the minimum time and notified at once, so that it can refute (D11 of other
     /// implementations, which declare it dead without asking it). Suspected for less than that,
-    /// it gets the rest of it: the same bad observer may have told of suspicion and death in one
+    /// it gets the rest of it: the same bad observer may have gossiped suspicion and death in one
     /// breath.
     fn doubt(
         &mut self,
@@ -186,7 +186,7 @@ impl Claims {
             return;
         }
         let known = self.table.get(slot).rank();
-        let suspicion = Suspicion::of_told_death(claim.life(), inputs.config, inputs.now);
+        let suspicion = Suspicion::of_second_hand_death(claim.life(), inputs.config, inputs.now);
         let claim = Rank { state: State::Suspect, ..claim };
         changed.ended = self.ended(known, claim, slot);
         self.adopt(inputs, slot, claim, details);
@@ -204,12 +204,12 @@ impl Claims {
     ) {
         let life = (update.epoch, update.incarnation);
         let (members, config) = (self.cluster_size(), inputs.config);
-        // Nobody's probe has failed: it is a doubt that a told death has begun elsewhere (§4.5.1),
-        // and told on. Were it taken for an accusation, the same death told here would end
-        // it at once.
+        // Nobody's probe has failed: it is a doubt that a second-hand death has begun elsewhere
+        // (§4.5.1), and gossiped. Were it taken for an accusation, the same death gossiped to this
+        // node would end it at once.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         let suspicion = if is_doubt {
-            Suspicion::of_told_death(life, config, inputs.now)
+            Suspicion::of_second_hand_death(life, config, inputs.now)
         } else {
             Suspicion::new(life, update.id, &update.accusers, members, config, inputs.now)
         };
@@ -292,12 +292,12 @@ impl Claims {
         changed
     }
 
-    /// What a suspicion that ends as a death says of it (§4.14): as it was told, else that those
-    /// who accuse the member have heard nothing of it.
+    /// What a suspicion that ends as a death says of it (§4.14): as it was reported, else that
+    /// those who accuse the member have heard nothing of it.
     fn suspected_death(&self, slot: Slot) -> Arc<Death> {
         let suspicion = self.suspicions.get(slot);
-        let told = suspicion.and_then(|suspicion| suspicion.told.clone());
-        told.unwrap_or_else(|| {
+        let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
+        reported.unwrap_or_else(|| {
             let accusers = suspicion.map(|suspicion| suspicion.accusers.iter().copied());
             let is_heard = suspicion.is_some_and(|suspicion| suspicion.is_heard);
             let cause = if is_heard { Cause::OneWay } else { Cause::Silence };
@@ -397,13 +397,13 @@ impl Claims {
         self.trim_tombstones(inputs.config, changed);
     }
 
-    /// Whether the told death of a live member is no verdict yet (§4.5.1). One whose host says so
-    /// is, if a live member says that over its own connection (§4.15.5), and so is the member's own
-    /// word (§4.16). In quarantine the others know better (§4.16.3).
+    /// Whether the second-hand death of a live member is no verdict yet (§4.5.1). One whose host
+    /// says so is, if a live member says that over its own connection (§4.15.5), and so is the
+    /// member's own word (§4.16). In quarantine the others know better (§4.16.3).
     fn is_doubted(&self, config: &Config, update: &Update<'_>, via: Via) -> bool {
         let is_refused = update.cause == Some(Cause::Refused) && config.counts_refusals();
         let is_in_quarantine = self.table.local().state == State::Dead;
-        (config.told_deaths_doubted || via.is_transfer())
+        (config.second_hand_deaths_doubted || via.is_transfer())
             && !(is_refused && via == Via::Link)
             && !is_in_quarantine
             && !is_own_word(update.id, update.cause, &update.accusers)

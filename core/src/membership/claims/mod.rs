@@ -1,4 +1,4 @@
-//! What is believed of every member, and what others are still to be told of it: the one place
+//! What is believed of every member, and what is still to be gossiped: the one place
 //! where belief about a member changes (`docs/protocol.md` §4.2, §4.5).
 //!
 //! ```text
@@ -16,10 +16,10 @@
 mod dispute;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod gossip;
 pub(crate) mod holder;
 mod merge;
 mod own;
-mod told;
 
 #[cfg(test)]
 mod tests;
@@ -93,7 +93,7 @@ pub(crate) enum Effect {
     /// A live member has come into the view: what rests while there is none begins, if it is the
     /// first.
     EndSolitude,
-    /// This member is back. Both sides have much to tell, so an exchange follows soon.
+    /// This member is back. Both sides have much news, so an exchange follows soon.
     SyncSoon(NodeId),
     /// The last other live member is gone.
     Isolate,
@@ -103,7 +103,7 @@ pub(crate) enum Effect {
     Reconnect,
     /// This member is pinged at once with what is thought of it, so that it can refute.
     Warn(Slot),
-    /// A death by refusal was told of this member, and passes on at once (§4.15.5).
+    /// A death by refusal was reported for this member, and passes on at once (§4.15.5).
     PassOn(NodeId),
     /// A death by refusal is doubted, and looked into.
     LookInto(Slot),
@@ -135,7 +135,7 @@ const RELAYED: usize = 2;
 #[derive(Debug)]
 pub(crate) struct Claims {
     table: Table,
-    /// What waits to be told: [`OF_MEMBERS`], [`OWN`] and [`RELAYED`].
+    /// What waits to be gossiped: [`OF_MEMBERS`], [`OWN`] and [`RELAYED`].
     queues: [Rumors; 3],
     /// Which of the queues filled the last payload first.
     first_queue: usize,
@@ -164,7 +164,7 @@ impl Claims {
         &self.table
     }
 
-    /// What waits to be told of members.
+    /// What waits to be gossiped of members.
     #[inline]
     pub(crate) fn rumors(&self) -> &Rumors {
         &self.queues[OF_MEMBERS]
@@ -175,7 +175,7 @@ impl Claims {
         [OWN, RELAYED].map(|queue| self.queues[queue].len())
     }
 
-    /// Whether anything waits to be told.
+    /// Whether anything waits to be gossiped.
     pub(crate) fn has_news(&self) -> bool {
         !self.queues.iter().all(Rumors::is_empty)
     }

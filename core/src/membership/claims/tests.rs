@@ -101,7 +101,7 @@ fn the_greater_claim_holds_and_every_change_says_what_it_asks_for() {
         (alive, (3, 0, Suspect, false), Stale, None, Some((3, 1, Alive))),
         (alive, (3, 1, Suspect, false), Applied, Some("suspected"), Some((3, 1, Suspect))),
         (alive, (3, 2, Alive, true), Applied, Some("updated"), Some((3, 2, Alive))),
-        // §4.5.1: a told death is doubted.
+        // §4.5.1: a second-hand death is doubted.
         (alive, (3, 1, Dead, false), Applied, Some("suspected"), Some((3, 1, Suspect))),
         (alive, (3, 1, Left, false), Applied, Some("left"), Some((3, 1, Left))),
         (alive, (2, 9, Left, true), Stale, None, Some((3, 1, Alive))),
@@ -294,8 +294,8 @@ fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
     };
     slots.iter().step_by(2).for_each(|&slot| answer(&mut bench, slot));
     for id in last + 1..last + 30 {
-        let told = bench.hear(&claim(id, alive), Via::Gossip);
-        assert_eq!(told.effects[..], [Effect::Ask(Via::Gossip)], "its address is asked first");
+        let gossiped = bench.hear(&claim(id, alive), Via::Gossip);
+        assert_eq!(gossiped.effects[..], [Effect::Ask(Via::Gossip)], "its address is asked first");
         assert_eq!(bench.rank(id), None);
         let ended = bench.hear(&claim(id, alive), Via::Decided).ended.expect("one has to go");
         assert_eq!((ended.rtt, bench.rank(ended.id.get())), (None, None));

@@ -33,8 +33,8 @@ pub(super) struct Case {
     pub(super) ends: Instant,
     /// The numbers of its pings.
     pub(super) seqs: SmallVec<[u32; 8]>,
-    /// As it was told; then the node needs no other observer.
-    pub(super) told: Option<Arc<Death>>,
+    /// As it was reported; then the node needs no other observer.
+    pub(super) reported: Option<Arc<Death>>,
     stage: Stage,
     /// Whether its host has accepted a dial once.
     is_accepted: bool,
@@ -61,7 +61,7 @@ impl Case {
             addr,
             ends,
             seqs: SmallVec::new(),
-            told: None,
+            reported: None,
             stage: Stage::Dialing,
             is_accepted: false,
             refusals: 0,
@@ -239,7 +239,7 @@ impl Case {
         if self.stage != Stage::Silent || !self.is_refused() {
             return false;
         }
-        if let Some(death) = &self.told {
+        if let Some(death) = &self.reported {
             out.push(Effect::DeclareDead(self.subject, death.clone()));
             return true;
         }

@@ -124,7 +124,7 @@ pub(crate) enum Effect {
     DialOther(SocketAddr),
     /// Ping this run at this address.
     Ping(Run, SocketAddr),
-    /// Tell an observer what is known of a run.
+    /// Send an observer what is known of a run.
     Vote(NodeId, Run, Vote),
     /// The run is dead.
     DeclareDead(Run, Arc<Death>),
@@ -279,8 +279,9 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Somebody tells that `run` has died like this, in a way that has to be looked into (§4.15.5).
-    pub(crate) fn told(
+    /// Somebody reports that `run` has died like this, in a way that has to be looked into
+    /// (§4.15.5).
+    pub(crate) fn reported(
         &mut self,
         inputs: RefusalInputs,
         run: Run,
@@ -289,7 +290,7 @@ impl Refusals {
         out: &mut Vec<Effect>,
     ) {
         if let Some(case) = self.case(inputs, run, addr, out) {
-            case.told.get_or_insert(death);
+            case.reported.get_or_insert(death);
         }
         self.refresh();
     }

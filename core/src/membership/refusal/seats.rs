@@ -33,7 +33,7 @@ const LOCAL_MIN: usize = 3;
 /// Members next to the node on a ring that are looked at: those that it observes, and further ones,
 /// since the seats of those that are suspect pass on.
 const NEAR_MAX: usize = 4;
-/// Other data centres that a node tells of a death.
+/// Other data centres that a node notifies of a death.
 const ABROAD_MAX: usize = 8;
 
 /// Some members.

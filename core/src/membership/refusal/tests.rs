@@ -244,14 +244,14 @@ fn a_dial_that_is_accepted_once_and_then_refused_is_a_refusal() {
 }
 
 #[test]
-fn a_death_that_is_told_needs_a_refusal_and_silence() {
+fn a_second_hand_death_needs_a_refusal_and_silence() {
     let death = Arc::new(Death::new(Cause::Refused, [4, 5].map(NodeId::new)));
     for (dialed, dies) in
         [(Dialed::Refused, true), (Dialed::Failed, false), (Dialed::Connected, false)]
     {
         let mut bench = Bench::new();
         let inputs = bench.inputs();
-        bench.machine.told(inputs, SUBJECT, home(9), death.clone(), &mut bench.said);
+        bench.machine.reported(inputs, SUBJECT, home(9), death.clone(), &mut bench.said);
         bench.dialed(9, dialed).pass(PINGED);
         assert_eq!(bench.death(), dies.then(|| Death::clone(&death)), "{dialed:?}");
     }

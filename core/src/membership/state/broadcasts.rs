@@ -177,7 +177,7 @@ impl Broadcasts {
 mod tests {
     use super::*;
 
-    /// §4.10: each number once, in any order, for as long as it can be told.
+    /// §4.10: each number once, in any order, for as long as the window covers it.
     #[test]
     fn a_window_admits_each_number_once_and_no_number_it_cannot_tell() {
         let mut window = Window::new(Epoch::new(1));

@@ -150,10 +150,10 @@ pub struct Config {
     pub confirmations: usize,
     /// Whether a message to a suspect carries the suspicion (Lifeguard's Buddy). Default true.
     pub buddy: bool,
-    /// Whether a death that others tell of is doubted until the minimum suspicion is over
-    /// (§4.5.1). Without it a member that is told dead is dead at once, as in SWIM. Deaths in
+    /// Whether a second-hand death is doubted until the minimum suspicion is over
+    /// (§4.5.1). Without it a member that is reported dead is dead at once, as in SWIM. Deaths in
     /// table transfers are always doubted. Default true.
-    pub told_deaths_doubted: bool,
+    pub second_hand_deaths_doubted: bool,
     /// Whether probes are those that the papers on SWIM and Lifeguard describe, to be compared with
     /// them: each node probes all members in random order, nothing but an ack shows that one lives
     /// (§4.3.6), a nack is no accusation, and news waits for the gossip tick. Default false.
@@ -204,7 +204,7 @@ pub struct Config {
     /// How long a dead or left member is remembered, at most. Default 24 h.
     pub tombstone_lifetime: Duration,
     /// Dead and left members remembered, 16 to [`TOMBSTONES_MAX`]: a death is remembered at least
-    /// until it is told on. Default 4,096.
+    /// until it is gossiped. Default 4,096.
     pub tombstones_max: usize,
 
     /// Members that must acknowledge a leave, if there are as many, 1 to 16: a leave that nobody
@@ -242,7 +242,7 @@ impl Config {
             suspicion_max_mult: 6,
             confirmations: 1,
             buddy: true,
-            told_deaths_doubted: true,
+            second_hand_deaths_doubted: true,
             probes_as_published: false,
             refusals: true,
             quarantine: false,
@@ -280,7 +280,7 @@ impl Config {
         }
     }
 
-    /// For nodes on one machine: tests, examples, development.
+    /// For nodes on one host: tests, examples, development.
     pub fn local() -> Self {
         Self {
             probe_interval: Duration::from_millis(500),
@@ -332,7 +332,7 @@ impl Config {
             suspicion_max_mult: 1,
             buddy: false,
             nacks: false,
-            told_deaths_doubted: false,
+            second_hand_deaths_doubted: false,
             probes_as_published: true,
             refusals: false,
             quarantine: false,

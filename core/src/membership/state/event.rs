@@ -1,4 +1,4 @@
-//! What a node is told: [`Event`], and the [`Snapshot`] that folding events gives.
+//! What membership emits: [`Event`], and the [`Snapshot`] that folding events gives.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -69,8 +69,8 @@ pub enum Event {
     /// The link of this node has been good for long enough: it is a member again.
     Readmitted,
     /// Others cannot reach this node at the address that it advertises: a member has tried when
-    /// this node joined. It will be declared dead by those whom it does not talk to. Told at most
-    /// once in [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
+    /// this node joined. It will be declared dead by those whom it does not talk to. Emitted at
+    /// most once in [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
     Unreached {
         /// The advertised address.
         addr: SocketAddr,
@@ -80,7 +80,7 @@ pub enum Event {
     /// members that observe it, each at most once in ten minutes.
     Unreachable(Member),
     /// No other live member is in the view: the last one is gone, or the first round of joining
-    /// found nobody (§4.8.1). Told once until another member is there.
+    /// found nobody (§4.8.1). Emitted once until another member is there.
     Isolated,
     /// A node of another cluster talks to this one, or was talked to; said once per address or
     /// name, for a bounded number of them.
@@ -111,8 +111,8 @@ pub enum Event {
         /// What.
         payload: Bytes,
     },
-    /// The leave is done: enough members acknowledged it, there was nobody to tell, or its time ran
-    /// out.
+    /// The leave is done: enough members acknowledged it, there was nobody to notify, or its time
+    /// ran out.
     LeaveCompleted {
         /// Members that acknowledged.
         acked: u32,

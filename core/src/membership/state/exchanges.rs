@@ -18,7 +18,7 @@ pub(crate) struct Exchange {
     pub(crate) ends: Instant,
     /// The table version when it began: what was learnt since is not sent back.
     pub(crate) version: u64,
-    /// Claims taken before it began, to tell whether it has taught anything.
+    /// Claims taken before it began, to find out whether it has taught anything.
     pub(crate) applied: u64,
     pub(crate) is_joining: bool,
 }

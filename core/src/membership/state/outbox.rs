@@ -64,7 +64,7 @@ pub(crate) struct Intent {
     /// The member it goes to, when what we think of it is to be said if it is not good (Buddy).
     pub(crate) peer: Option<Slot>,
     /// Whether the local node's own record goes along.
-    pub(crate) tells_own: bool,
+    pub(crate) has_own_claim: bool,
     /// Whether waiting rumours may fill it up: only towards addresses that are known to be the
     /// member's.
     pub(crate) carries_rumors: bool,
@@ -78,7 +78,7 @@ impl Intent {
             plane,
             body,
             peer: Some(slot),
-            tells_own: false,
+            has_own_claim: false,
             carries_rumors: true,
         }
     }
@@ -201,7 +201,14 @@ impl Outbox {
 
     /// Queues a message with nothing beside it.
     pub(crate) fn answer(&mut self, to: Destination, plane: Plane, body: Body) {
-        self.send(Intent { to, plane, body, peer: None, tells_own: false, carries_rumors: false });
+        self.send(Intent {
+            to,
+            plane,
+            body,
+            peer: None,
+            has_own_claim: false,
+            carries_rumors: false,
+        });
     }
 
     /// Pings the member in `slot`.
@@ -242,7 +249,7 @@ impl Outbox {
 
     /// Queues an event for the user.
     #[inline]
-    pub(crate) fn tell(&mut self, event: Event) {
+    pub(crate) fn emit(&mut self, event: Event) {
         if self.events.len() >= EVENTS_MAX {
             // A gap in the middle would make what follows unreadable, so everything waiting is
             // given up.

@@ -46,7 +46,8 @@ impl Ring {
         self.slots.get(at).copied()
     }
 
-    /// Puts `slot` at a uniformly random position. `moved` is told where each slot now stands.
+    /// Puts `slot` at a uniformly random position. `moved` is called with where each slot now
+    /// stands.
     pub(crate) fn insert(&mut self, slot: Slot, rng: &mut Rng, mut moved: impl FnMut(Slot, u32)) {
         let last = self.slots.len();
         // By an eighth, as the records.

@@ -30,7 +30,7 @@ pub(crate) struct RoundTrips {
 struct RoundTrip {
     smoothed: u32,
     /// As it was when it last was news.
-    told: u32,
+    reported: u32,
 }
 
 impl RoundTrips {
@@ -73,8 +73,8 @@ impl RoundTrips {
 }
 
 impl RoundTrip {
-    /// Returns whether it is noticeably another one than it was told as. A sample counts for a
-    /// quarter, not for an eighth as in TCP: there is one in as many probe intervals as there are
+    /// Returns whether it is noticeably different from the value last reported. A sample counts for
+    /// a quarter, not for an eighth as in TCP: there is one in as many probe intervals as there are
     /// members.
     fn observe(&mut self, sample: Duration) -> bool {
         let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
@@ -82,10 +82,11 @@ impl RoundTrip {
             0 => sample,
             known => (known - known / 4 + sample / 4).max(1),
         };
-        let is_news = self.told == 0
-            || self.smoothed.abs_diff(self.told) > (self.told / 4).saturating_add(NOISE_MICROS);
+        let is_news = self.reported == 0
+            || self.smoothed.abs_diff(self.reported)
+                > (self.reported / 4).saturating_add(NOISE_MICROS);
         if is_news {
-            self.told = self.smoothed;
+            self.reported = self.smoothed;
         }
         is_news
     }

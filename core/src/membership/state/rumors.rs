@@ -1,10 +1,10 @@
-//! What is to be told: the rumour queue (`docs/protocol.md` §4.6).
+//! What is to be gossiped: the rumour queue (`docs/protocol.md` §4.6).
 //!
 //! One entry a member, which stands for whatever the table says of it when it is sent, so the
 //! newest claim replaces older ones by construction; and one a user broadcast. Entries are kept by
 //! how often they have been sent, in linked lists over one slab: taking, promoting, replacing and
 //! removing an entry cost the same at any length. When a large cluster starts, everybody has a
-//! rumour about everybody, so an entry is small and the slab is given up when all is told.
+//! rumour about everybody, so an entry is small and the slab is given up when all is gossiped.
 
 use alloc::vec::Vec;
 

@@ -9,7 +9,7 @@ use crate::time::{Instant, nanos};
 /// longest age on the wire.
 const BIAS: u64 = 1 << 62;
 
-/// Since when a member is in its state. A peer may tell of a time before this node's clock began,
+/// Since when a member is in its state. A peer may report a time before this node's clock began,
 /// which an [`Instant`] cannot say: the age of a tombstone would begin again at every node younger
 /// than it (§4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

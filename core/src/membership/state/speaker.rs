@@ -32,12 +32,12 @@ impl Speaker {
 /// How a claim came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
-    /// Beside other messages: worth telling on.
+    /// Beside other messages: worth gossiping.
     Gossip,
     /// The same, over the connection of a live member at its run: a death by refusal is believed
     /// (§4.15.5).
     Link,
-    /// In a table transfer: told on only while few rumours wait (§4.7).
+    /// In a table transfer: gossiped only while few rumours wait (§4.7).
     Transfer,
     /// In a table transfer, over the connection of a live member at its run (§4.9).
     MemberTransfer,

@@ -74,7 +74,7 @@ pub struct Stats {
     pub broadcasts_shed: u64,
     /// User broadcasts dropped as already seen.
     pub broadcasts_seen: u64,
-    /// User broadcasts dropped as too old to tell, or of an unknown origin.
+    /// User broadcasts dropped as too old to check, or of an unknown origin.
     pub broadcasts_stale: u64,
     /// Requests to relay a probe that were answered with a nack at once.
     pub relays_refused: u64,

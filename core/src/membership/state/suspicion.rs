@@ -31,11 +31,11 @@ pub(crate) type Hasher = core::hash::BuildHasherDefault<crate::membership::state
 pub(crate) struct Suspicion {
     pub(crate) life: (Epoch, Incarnation),
     pub(crate) accusers: Accusers,
-    /// Whether it was a death told by others that began it (§4.5): such a telling cannot end it
+    /// Whether a second-hand death began it (§4.5): such a report cannot end it
     /// too.
-    pub(crate) is_of_told_death: bool,
-    /// What others have told of the member's death, if they have.
-    pub(crate) told: Option<Arc<Death>>,
+    pub(crate) is_of_second_hand_death: bool,
+    /// What others have reported of the member's death, if they have.
+    pub(crate) reported: Option<Arc<Death>>,
     /// Whether the member has accused somebody meanwhile: it is heard, and answers nobody
     /// (§4.16.2).
     pub(crate) is_heard: bool,
@@ -90,7 +90,7 @@ impl Suspicions {
     }
 
     /// Adds accusers of the same incarnation. Answers whether there was a new one, which is worth
-    /// telling others.
+    /// gossiping to others.
     pub(crate) fn confirm(&mut self, slot: Slot, subject: NodeId, accusers: &[NodeId]) -> bool {
         let Some(suspicion) = self.running.get_mut(&slot) else { return false };
         let before = suspicion.accusers.len();
@@ -107,7 +107,7 @@ impl Suspicions {
     }
 
     /// Whether this life of the member has been suspected here, on an accusation, for the minimum
-    /// time: then a told death ends it at once (§4.5.1).
+    /// time: then a second-hand death ends it at once (§4.5.1).
     pub(crate) fn has_heard_out(
         &self,
         slot: Slot,
@@ -115,7 +115,9 @@ impl Suspicions {
         now: Instant,
     ) -> bool {
         self.get(slot).is_some_and(|running| {
-            running.life == life && !running.is_of_told_death && running.began + running.min <= now
+            running.life == life
+                && !running.is_of_second_hand_death
+                && running.began + running.min <= now
         })
     }
 
@@ -163,8 +165,8 @@ impl Suspicion {
         let mut suspicion = Self {
             life,
             accusers: Accusers::new(),
-            is_of_told_death: false,
-            told: None,
+            is_of_second_hand_death: false,
+            reported: None,
             is_heard: false,
             began,
             deadline: began,
@@ -177,9 +179,9 @@ impl Suspicion {
         suspicion
     }
 
-    /// One that a told death begins: whoever told has waited, so the member has the minimum to
-    /// refute.
-    pub(crate) fn of_told_death(
+    /// One that a second-hand death begins: whoever reported has waited, so the member has the
+    /// minimum to refute.
+    pub(crate) fn of_second_hand_death(
         life: (Epoch, Incarnation),
         config: &Config,
         began: Instant,
@@ -188,8 +190,8 @@ impl Suspicion {
         Self {
             life,
             accusers: Accusers::new(),
-            is_of_told_death: true,
-            told: None,
+            is_of_second_hand_death: true,
+            reported: None,
             is_heard: false,
             began,
             deadline: began + min,

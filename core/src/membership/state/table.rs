@@ -103,7 +103,7 @@ pub(crate) struct Table {
     digest: [u64; BUCKETS],
     version: u64,
     /// The latest epoch among forgotten tombstones: a stale claim that somebody of such an epoch
-    /// lives cannot be told from news (§4.9).
+    /// lives cannot be distinguished from news (§4.9).
     forgotten: Option<Epoch>,
 }
 
@@ -385,7 +385,7 @@ impl Table {
         self.enlist(slot, Since::at(now), rng);
     }
 
-    /// Makes a tombstone as old as `since`, which a transfer has told.
+    /// Makes a tombstone as old as `since`, which a transfer has reported.
     pub(crate) fn backdate(&mut self, slot: Slot, since: Since) {
         if let Some((was, _)) = self.gone.get_mut(&slot) {
             self.tombstones.remove(&(*was, slot));

@@ -94,7 +94,7 @@ fn indirect_probes_work_from_second_addresses() {
     let mut net = with_two_addresses(43, 8);
     net.partition(&[1], &[2]);
     net.run_for(secs(300));
-    assert_eq!((net.count_told("suspected"), net.count_told("died")), (0, 0));
+    assert_eq!((net.count_emitted("suspected"), net.count_emitted("died")), (0, 0));
 }
 
 /// §4.6, §4.9.6: who forges sources makes a node ask few addresses, each with one ping.
@@ -110,20 +110,20 @@ fn forged_sources_are_asked_within_a_budget() {
     assert!(sent <= crate::membership::ADDRESSES_ASKED_MAX, "{sent} datagrams");
 }
 
-/// §4.8.5: a joiner that advertises an address where nobody is, is told so, once.
+/// §4.8.5: a joiner that advertises an address where nobody is, reports that, once.
 #[test]
-fn who_cannot_be_reached_is_told() {
+fn who_cannot_be_reached_is_reported() {
     let mut net = Net::converged(45, Config::lan(), 3);
     net.start(3, &[0]);
     net.run_for(secs(5));
-    let told = |net: &Net, host: usize| {
+    let emitted = |net: &Net, host: usize| {
         let events = net.hosts[host].events.iter();
         events.filter(|(_, event)| event.name() == "unreached").count()
     };
-    assert_eq!(told(&net, 3), 0, "it can be reached");
+    assert_eq!(emitted(&net, 3), 0, "it can be reached");
     net.start_behind(4, addr(250), &[0]);
     net.run_for(secs(5));
-    assert_eq!(told(&net, 4), 1);
+    assert_eq!(emitted(&net, 4), 1);
 }
 
 /// §4.9.7: a node that says that it has moved is held there by everybody, whether the address
@@ -148,7 +148,11 @@ fn a_running_node_moves() {
         assert!(is_there(&net));
         let mut lifelines = net.hosts.iter().flat_map(|host| host.machine.lifelines());
         assert_eq!(lifelines.any(|to| to.id == Some(id(2))), is_own_host);
-        assert_eq!((net.count_told("died"), net.count_told("conflict")), (0, 0), "{keeps_old}");
+        assert_eq!(
+            (net.count_emitted("died"), net.count_emitted("conflict")),
+            (0, 0),
+            "{keeps_old}"
+        );
         assert_eq!(net.hosts[2].machine.local().epoch, before.epoch);
     }
     let mut net = Net::converged(47, Config::lan(), 2);

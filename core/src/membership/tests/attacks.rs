@@ -101,7 +101,7 @@ fn attacks_by_datagram_cost_little_and_hide_nothing() {
     for (name, attack, limit) in rows {
         let (mut net, came) = run(Some(attack));
         let cost = (sent(&net) as f64 - usual as f64) / came as f64;
-        assert_eq!(net.count_told("died"), 0, "{name}");
+        assert_eq!(net.count_emitted("died"), 0, "{name}");
         let members = net.hosts.iter().map(|host| host.machine.live_count()).max();
         let later = detection(&mut net).as_secs_f64() / known_after.as_secs_f64();
         eprintln!(

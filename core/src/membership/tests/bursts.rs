@@ -26,10 +26,10 @@ fn bursts_of_several_origins_reach_everybody() {
             }
         }
         assert_eq!(heard.len(), 9, "host {host}");
-        for (from, mut told) in heard {
-            told.sort_unstable();
-            assert!(told.iter().map(|(number, _)| *number).eq(1..=200), "{from} at host {host}");
-            assert!(told.is_sorted_by_key(|(_, stamp)| *stamp), "stamps rise with the numbers");
+        for (from, mut emitted) in heard {
+            emitted.sort_unstable();
+            assert!(emitted.iter().map(|(number, _)| *number).eq(1..=200), "{from} at host {host}");
+            assert!(emitted.is_sorted_by_key(|(_, stamp)| *stamp), "stamps rise with the numbers");
         }
     }
 }
@@ -46,8 +46,8 @@ fn a_burst_of_broadcasts_holds_up_no_news() {
         }
         net.crash(9);
         let begun = net.now;
-        let is_told = |net: &Net| net.count_told("died") == 15;
-        assert!(net.run_until(secs(120), is_told));
+        let is_reported = |net: &Net| net.count_emitted("died") == 15;
+        assert!(net.run_until(secs(120), is_reported));
         net.now.since(begun)
     };
     let (quiet, busy) = (time_of(0), time_of(256));

@@ -19,9 +19,9 @@ fn a_crashed_member_is_declared_dead_everywhere_and_only_it() {
     net.crash(3);
     assert!(net.run_until(secs(40), Net::is_converged));
     for observer in (0..10).filter(|&observer| observer != 3) {
-        assert_eq!(net.told(observer, 3), ["joined", "suspected", "died"], "at {observer}");
+        assert_eq!(net.emitted(observer, 3), ["joined", "suspected", "died"], "at {observer}");
     }
-    assert_eq!(net.count_told("died"), 9);
+    assert_eq!(net.count_emitted("died"), 9);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_member_stalled_for_two_seconds_is_not_declared_dead() {
         let mut net = Net::converged(seed, Config::local(), 5);
         net.stall(2, secs(2));
         net.run_for(secs(15));
-        assert_eq!(net.count_told("died"), 0, "seed {seed}");
+        assert_eq!(net.count_emitted("died"), 0, "seed {seed}");
         assert!(net.is_converged(), "seed {seed}");
     }
 }
@@ -50,8 +50,8 @@ fn a_restart_replaces_the_old_run_at_once() {
     net.run_for(millis(100));
     net.start(2, &[0]);
     assert!(net.run_until(secs(3), Net::is_converged));
-    assert_eq!(net.count_told("died"), 0);
-    assert_eq!(net.told(0, 2), ["joined", "superseded", "joined"]);
+    assert_eq!(net.count_emitted("died"), 0);
+    assert_eq!(net.emitted(0, 2), ["joined", "superseded", "joined"]);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn streams_alone_are_enough() {
     }
     assert!(net.run_until(secs(10), Net::is_converged));
     net.run_for(secs(30));
-    assert_eq!(net.count_told("suspected"), 0);
+    assert_eq!(net.count_emitted("suspected"), 0);
     net.crash(4);
     assert!(net.run_until(secs(40), Net::is_converged));
 }
@@ -105,7 +105,7 @@ fn a_blocked_datagram_plane_kills_nobody() {
     let mut net = Net::converged(9, Config::lan(), 6);
     net.no_datagrams = true;
     net.run_for(secs(60));
-    assert_eq!(net.count_told("died"), 0);
+    assert_eq!(net.count_emitted("died"), 0);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn loss_kills_nobody() {
         let mut net = Net::converged(seed, Config::lan(), 20);
         net.loss_percent = 10;
         net.run_for(secs(120));
-        assert_eq!(net.count_told("died"), 0, "seed {seed}");
+        assert_eq!(net.count_emitted("died"), 0, "seed {seed}");
     }
 }
 
@@ -131,9 +131,9 @@ fn a_leave_is_never_a_death() {
         }));
         net.crash(2);
         net.run_for(secs(30));
-        assert_eq!(net.count_told("died"), 0, "seed {seed}");
+        assert_eq!(net.count_emitted("died"), 0, "seed {seed}");
         for observer in [0, 1, 3, 4, 5] {
-            assert_eq!(net.told(observer, 2).last(), Some(&"left"), "seed {seed} at {observer}");
+            assert_eq!(net.emitted(observer, 2).last(), Some(&"left"), "seed {seed} at {observer}");
         }
     }
 }

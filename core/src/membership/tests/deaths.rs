@@ -9,7 +9,7 @@ use super::net::{Net, addr, id, millis, secs};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::{Cause, Config, Death, Event, State};
 
-/// What `observer` was told of the death of `subject`, the last time.
+/// What `observer` emitted about the death of `subject`, the last time.
 fn death(net: &Net, observer: usize, subject: usize) -> Option<Death> {
     let mut events = net.hosts[observer].events.iter().rev();
     events.find_map(|(_, event)| match event {
@@ -44,7 +44,7 @@ fn s4_14_a_run_that_is_replaced_ends_before_the_next_joins() {
     let is_back =
         |net: &Net| net.hosts[1].machine.get(id(2)).is_some_and(|member| member.epoch != old);
     assert!(net.run_until(secs(3), is_back));
-    assert_eq!(net.told(1, 2), ["joined", "superseded", "joined"]);
+    assert_eq!(net.emitted(1, 2), ["joined", "superseded", "joined"]);
     let ended = net.hosts[1].events.iter().find_map(|(_, event)| match event {
         Event::Died(member) => Some((member.epoch, member.state)),
         _ => None,
@@ -53,15 +53,15 @@ fn s4_14_a_run_that_is_replaced_ends_before_the_next_joins() {
     assert_eq!(death(&net, 1, 2), Some(Death::new(Cause::Superseded, [])));
 }
 
-/// A death is recorded as it is told, also when the suspicion that it begins has to run out.
+/// A death is recorded as it is reported, also when the suspicion that it begins has to run out.
 #[test]
-fn s4_14_a_told_death_keeps_its_cause() {
+fn s4_14_a_second_hand_death_keeps_its_cause() {
     let mut net = Net::converged(3, Config::lan(), 3);
     let subject = net.hosts[2].machine.local();
     let evicted = Death::new(Cause::Evicted, [id(1)]);
-    let told = Forge::of(&net, 1).death(id(2), subject.epoch, subject.incarnation, &evicted);
+    let emitted = Forge::of(&net, 1).death(id(2), subject.epoch, subject.incarnation, &evicted);
     net.crash(2);
-    net.inject(0, addr(1), &told);
+    net.inject(0, addr(1), &emitted);
     assert_eq!(net.hosts[0].machine.get(id(2)).expect("it is known").state, State::Suspect);
     assert!(net.run_until(secs(60), |net| death(net, 0, 2).is_some()));
     assert_eq!(death(&net, 0, 2), Some(evicted));
@@ -79,7 +79,7 @@ fn a_run_of_the_future_has_not_ended() {
         }
         net.run_for(secs(30));
         assert!(net.is_converged(), "{state:?}");
-        assert_eq!((net.count_told("died"), net.count_told("left")), (0, 0));
+        assert_eq!((net.count_emitted("died"), net.count_emitted("left")), (0, 0));
         net.crash(3);
         net.run_for(secs(20));
         net.start(3, &[0]);

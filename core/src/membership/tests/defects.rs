@@ -127,10 +127,11 @@ fn d6_a_merge_is_no_confirmation() {
     let mut net = Net::converged(5, Config::lan(), 8);
     let subject = net.hosts[7].machine.local();
     let mut forge = Forge::of(&net, 1);
-    let told = forge.claim(subject.id, subject.epoch, subject.incarnation, State::Suspect, None);
+    let gossiped =
+        forge.claim(subject.id, subject.epoch, subject.incarnation, State::Suspect, None);
     for _ in 0..5 {
-        // The same accusation, told again and again by the same member and by others.
-        net.inject(0, addr(1), &told);
+        // The same accusation, gossiped again and again by the same member and by others.
+        net.inject(0, addr(1), &gossiped);
         for relay in 2..5 {
             let bytes = Forge::of(&net, relay).accusation(
                 subject.id,
@@ -191,7 +192,7 @@ fn d8_a_forgotten_member_is_not_revived_by_stale_word() {
     net.inject(0, addr(1), &stale);
     net.run_for(secs(5));
     assert_eq!(net.hosts[0].machine.get(gone.id), None);
-    assert_eq!(net.told(0, 3).iter().filter(|&&told| told == "joined").count(), 1);
+    assert_eq!(net.emitted(0, 3).iter().filter(|&&gossiped| gossiped == "joined").count(), 1);
     // A newcomer of a later epoch is believed at once.
     let fresh = Epoch::at(net.clock().wall);
     let news = Forge::of(&net, 1).alive(NodeId::new(99), fresh, Incarnation::ZERO, addr(99));
@@ -217,7 +218,7 @@ fn d8_a_forgotten_member_that_answers_is_taken() {
 fn d9_the_dead_do_not_count() {
     let mut net = Net::converged(9, Config::lan(), 5);
     net.crash(4);
-    assert!(net.run_until(secs(30), |net| net.told(0, 4).contains(&"died")));
+    assert!(net.run_until(secs(30), |net| net.emitted(0, 4).contains(&"died")));
     assert_eq!(net.hosts[0].machine.live_count(), 3);
     assert_eq!(net.hosts[0].machine.snapshot().members().len(), 3);
 }
@@ -262,7 +263,7 @@ fn d10_the_dead_are_found_by_one_that_has_moved() {
     let epoch = Epoch::at(net.clock().wall);
     net.start_as(0, id(0), addr(10), epoch, &[1]);
     net.run_for(secs(2));
-    assert!(net.hosts[0].machine.get(id(2)).is_some(), "told of while it is not dead yet");
+    assert!(net.hosts[0].machine.get(id(2)).is_some(), "listed while it is not dead yet");
     net.run_for(secs(60));
     net.crash(1);
     for host in [0, 2] {
@@ -274,10 +275,10 @@ fn d10_the_dead_are_found_by_one_that_has_moved() {
     assert!(net.run_until(secs(30), Net::is_converged));
 }
 
-/// §4.5.1: a death told of a member that is alive here is not believed before it was asked,
-/// however often it is told.
+/// §4.5.1: a second-hand death of a member that is alive here is not believed before it was asked,
+/// however often it is gossiped.
 #[test]
-fn d11_a_told_death_is_no_verdict() {
+fn d11_a_second_hand_death_is_no_verdict() {
     let mut net = Net::converged(11, Config::lan(), 5);
     let subject = net.hosts[3].machine.local();
     for _ in 0..10 {
@@ -299,13 +300,13 @@ fn d11_a_told_death_is_no_verdict() {
         "refuted in one round trip"
     );
     net.run_for(secs(60));
-    assert_eq!(net.count_told("died"), 0);
+    assert_eq!(net.count_emitted("died"), 0);
 }
 
-/// §4.5.1: a told death of a member that has been suspected here for the minimum is believed: its
-/// origin has waited.
+/// §4.5.1: a second-hand death of a member that has been suspected here for the minimum is
+/// believed: its origin has waited.
 #[test]
-fn d11_a_told_death_ends_a_suspicion() {
+fn d11_a_second_hand_death_ends_a_suspicion() {
     let mut net = Net::converged(12, Config { confirmations: 3, ..Config::lan() }, 5);
     net.crash(3);
     for other in [1, 2, 4] {
@@ -324,10 +325,10 @@ fn d11_a_told_death_ends_a_suspicion() {
     assert_eq!(net.hosts[0].machine.get(subject.id).unwrap().state, State::Dead);
 }
 
-/// §4.5.1: one bad observer that tells of a suspicion and of its verdict in one breath buries
+/// §4.5.1: one bad observer that gossips a suspicion and its verdict together kills
 /// nobody who is well.
 #[test]
-fn d11_a_suspicion_and_a_death_told_in_one_breath_are_no_verdict() {
+fn d11_a_suspicion_and_a_death_gossiped_together_are_no_verdict() {
     let mut net = Net::converged(14, Config::lan(), 5);
     let subject = net.hosts[3].machine.local();
     for state in [State::Suspect, State::Dead, State::Dead] {
@@ -340,16 +341,16 @@ fn d11_a_suspicion_and_a_death_told_in_one_breath_are_no_verdict() {
     assert_eq!(
         net.hosts[0].machine.get(subject.id).unwrap().state,
         State::Alive,
-        "told, and refuted at once"
+        "gossiped, and refuted at once"
     );
     net.run_for(secs(60));
-    assert_eq!(net.count_told("died"), 0);
+    assert_eq!(net.count_emitted("died"), 0);
 }
 
 /// §4.5.1: and of one who is gone, the verdict comes after the minimum, not after the whole
 /// suspicion.
 #[test]
-fn d11_a_death_told_too_early_leaves_the_minimum() {
+fn d11_a_death_gossiped_too_early_leaves_the_minimum() {
     let mut net = Net::converged(15, Config::lan(), 5);
     net.crash(3);
     let subject = net.hosts[0].machine.get(id(3)).unwrap();
@@ -379,5 +380,9 @@ fn d12_a_missed_join_is_tried_again() {
     net.cut.clear();
     assert!(net.run_until(secs(16), Net::is_converged), "within the longest wait");
     let isolated = |(_, event): &&(_, Event)| matches!(event, Event::Isolated);
-    assert_eq!(net.hosts[3].events.iter().filter(isolated).count(), 1, "told once, at the start");
+    assert_eq!(
+        net.hosts[3].events.iter().filter(isolated).count(),
+        1,
+        "reported once, at the start"
+    );
 }

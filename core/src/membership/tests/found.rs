@@ -58,7 +58,7 @@ fn departure(net: &Net, subject: usize, age: u32) -> Update<'static> {
     }
 }
 
-/// §4.4: a tombstone that is told to be older than any is kept is no timer that the node slept
+/// §4.4: a tombstone that is reported to be older than any is kept is no timer that the node slept
 /// through.
 #[test]
 fn a_departure_of_any_age_is_no_pause() {
@@ -70,7 +70,7 @@ fn a_departure_of_any_age_is_no_pause() {
         let bytes = Forge::of(&net, 1).payload(|bytes| encode::update(bytes, &about));
         net.inject(0, addr(1), &bytes);
         net.run_for(secs(1));
-        assert!(net.told(0, 2).contains(&"left"));
+        assert!(net.emitted(0, 2).contains(&"left"));
         assert_eq!(net.hosts[0].machine.stats().pauses, 0, "age {age}");
     }
 }
@@ -182,7 +182,7 @@ fn claim_of_1<'a>(
 }
 
 /// Tells node 0 so, as node 2 would.
-fn told(net: &mut Net, update: &Update<'_>) {
+fn emitted(net: &mut Net, update: &Update<'_>) {
     let bytes = Forge::of(net, 2).payload(|bytes| encode::update(bytes, update));
     net.inject(0, addr(2), &bytes);
 }
@@ -195,12 +195,12 @@ fn details_of_the_same_incarnation_do_not_replace_those_known() {
     let known = net.hosts[0].machine.get(id(1)).unwrap();
     let at = known.incarnation.get();
     let otherwise = claim_of_1(&net, State::Suspect, (at, at), &[2], b"\x01a\x01b");
-    told(&mut net, &otherwise);
+    emitted(&mut net, &otherwise);
     let now = net.hosts[0].machine.get(id(1)).unwrap();
     assert_eq!((now.state, &now.metadata), (State::Suspect, &known.metadata));
     // One that is later holds.
     let later = claim_of_1(&net, State::Alive, (at + 1, at + 1), &[], b"\x01a\x01b");
-    told(&mut net, &later);
+    emitted(&mut net, &later);
     assert_eq!(net.hosts[0].machine.get(id(1)).unwrap().metadata.get("a"), Some("b"));
 }
 
@@ -212,17 +212,17 @@ fn a_refused_claim_adds_no_accusers() {
     // Suspected in a later incarnation, whose details are not known yet.
     let accused =
         Update { details: None, ..claim_of_1(&net, State::Suspect, (at + 1, at), &[2], b"") };
-    told(&mut net, &accused);
+    emitted(&mut net, &accused);
     let broken = claim_of_1(&net, State::Suspect, (at + 1, at + 1), &[3], b"\x01b\x00\x01a\x00");
     let before = net.hosts[0].machine.poll_timeout();
     let applied = net.hosts[0].machine.stats().updates_applied;
-    told(&mut net, &broken);
+    emitted(&mut net, &broken);
     let stats = net.hosts[0].machine.stats();
     assert_eq!((stats.updates_applied, stats.updates_refused), (applied, 1));
     assert_eq!(net.hosts[0].machine.poll_timeout(), before);
     // The same accuser in a sound claim counts.
     let sound = claim_of_1(&net, State::Suspect, (at + 1, at + 1), &[3], b"");
-    told(&mut net, &sound);
+    emitted(&mut net, &sound);
     assert_eq!(net.hosts[0].machine.stats().updates_applied, applied + 1);
 }
 
@@ -234,9 +234,9 @@ fn later_details_beside_a_doubted_death_hold() {
     let at = net.hosts[0].machine.get(id(1)).unwrap().incarnation.get();
     let accused =
         Update { details: None, ..claim_of_1(&net, State::Suspect, (at + 1, at), &[2], b"") };
-    told(&mut net, &accused);
+    emitted(&mut net, &accused);
     let death = claim_of_1(&net, State::Dead, (at + 1, at + 1), &[], b"\x01a\x01b");
-    told(&mut net, &death);
+    emitted(&mut net, &death);
     let now = net.hosts[0].machine.get(id(1)).unwrap();
     assert_eq!((now.state, now.metadata.get("a")), (State::Suspect, Some("b")));
 }

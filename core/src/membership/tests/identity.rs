@@ -31,7 +31,7 @@ fn know_2_at(net: &Net, observers: &[usize], at: core::net::SocketAddr) -> bool 
 }
 
 fn conflicts(net: &Net, host: usize) -> usize {
-    net.told(host, 2).iter().filter(|&&told| told == "conflict").count()
+    net.emitted(host, 2).iter().filter(|&&emitted| emitted == "conflict").count()
 }
 
 /// §4.9.2: the incumbent of an id stays for as long as it answers, everywhere and always, and both
@@ -48,7 +48,7 @@ fn a_live_incumbent_keeps_its_id() {
         assert!(know_2_at(&net, &[0, 1, 3], incumbent.addr));
     }
     for host in [0, 2, 4] {
-        assert_eq!(conflicts(&net, host), 1, "{host} is told once");
+        assert_eq!(conflicts(&net, host), 1, "{host} is notified once");
     }
     assert!(!net.hosts[4].machine.is_joined());
     assert_eq!(net.hosts[2].machine.local().epoch, incumbent.epoch);
@@ -86,7 +86,7 @@ fn a_restart_at_a_new_address_takes_over() {
         start_twin(&mut net, 4, epoch, &[0]);
         assert!(net.run_until(millis(100), |net| know_2_at(net, &[0], addr(44))), "{seed}");
         assert!(net.run_until(secs(1), |net| know_2_at(net, &[0, 1, 3], addr(44))), "{seed}");
-        assert_eq!((net.count_told("died"), net.count_told("conflict")), (0, 0), "{seed}");
+        assert_eq!((net.count_emitted("died"), net.count_emitted("conflict")), (0, 0), "{seed}");
     }
 }
 
@@ -110,7 +110,7 @@ fn a_restart_at_the_same_address_takes_milliseconds() {
             let limit = if is_behind { 1_000 } else { 40 };
             assert!(net.run_until(millis(limit), is_in), "{seed}, {is_behind}");
             assert!(net.run_until(secs(2), Net::is_converged), "{seed}, {is_behind}");
-            assert_eq!((net.count_told("died"), net.count_told("conflict")), (0, 0));
+            assert_eq!((net.count_emitted("died"), net.count_emitted("conflict")), (0, 0));
         }
     }
 }
@@ -126,7 +126,7 @@ fn a_restart_elsewhere_with_a_clock_behind_is_no_conflict() {
         net.run_for(millis(50));
         start_twin(&mut net, 4, Epoch::new(old.get() - 60_000), &[0, 1]);
         assert!(net.run_until(secs(1), |net| know_2_at(net, &[0, 1, 3], addr(44))), "{seed}");
-        assert_eq!((net.count_told("died"), net.count_told("conflict")), (0, 0), "{seed}");
+        assert_eq!((net.count_emitted("died"), net.count_emitted("conflict")), (0, 0), "{seed}");
         assert!(net.hosts[4].machine.local().epoch > old);
     }
 }
@@ -149,12 +149,12 @@ fn a_silent_incumbent_is_waited_for() {
             let events = &net.hosts[5].events;
             let waits = events.iter().filter(|(_, event)| event.name() == "waiting").count();
             assert_eq!(waits, 1, "{seed}, {is_behind}");
-            let died = |net: &Net| net.told(0, 2).contains(&"died");
+            let died = |net: &Net| net.emitted(0, 2).contains(&"died");
             assert!(net.run_until(secs(30), died), "{seed}, {is_behind}");
             let observers = [0, 1, 3, 4];
             let is_in = |net: &Net| know_2_at(net, &observers, addr(45));
             assert!(net.run_until(secs(12), is_in), "{seed}, {is_behind}");
-            assert_eq!(net.count_told("conflict"), 0, "{seed}, {is_behind}");
+            assert_eq!(net.count_emitted("conflict"), 0, "{seed}, {is_behind}");
         }
     }
 }
@@ -170,7 +170,7 @@ fn an_incumbent_that_was_held_up_keeps_its_id() {
     start_twin(&mut net, 5, epoch, &[0]);
     net.run_for(secs(40));
     assert!(know_2_at(&net, &[0, 1, 3, 4], incumbent.addr));
-    assert_eq!(net.count_told("died"), 0);
+    assert_eq!(net.count_emitted("died"), 0);
     assert!(conflicts(&net, 0) == 1 && conflicts(&net, 5) == 1);
 }
 
@@ -192,7 +192,7 @@ fn a_claim_without_a_claimant_changes_nothing() {
         assert_eq!((known.addr, known.epoch), (subject.addr, subject.epoch));
         assert_eq!(net.hosts[0].machine.sizes().checks, 0);
     }
-    assert_eq!((net.count_told("conflict"), net.count_told("died")), (0, 0));
+    assert_eq!((net.count_emitted("conflict"), net.count_emitted("died")), (0, 0));
 }
 
 /// §4.9: the farewell of a claimant that was refused takes nobody away.
@@ -206,13 +206,13 @@ fn a_claimant_that_leaves_takes_nobody_along() {
     net.inject(0, addr(1), &bytes);
     net.run_for(secs(5));
     assert!(know_2_at(&net, &[0, 1], incumbent.addr));
-    assert!(!net.told(0, 2).contains(&"left"));
+    assert!(!net.emitted(0, 2).contains(&"left"));
 }
 
 /// §4.9.3: a node that hears of its id elsewhere asks there. A rival that lives is reported and
-/// told, once; the node does not fight.
+/// notified, once; the node does not fight.
 #[test]
-fn a_rival_is_reported_and_told() {
+fn a_rival_is_reported_and_notified() {
     let mut net = Net::converged(17, Config::lan(), 3);
     let own = net.hosts[2].machine.local();
     let later = Epoch::new(own.epoch.get() + 60_000);
@@ -266,8 +266,8 @@ fn two_runs_that_move_past_one_epoch_get_two() {
 }
 
 /// §4.9.2: a later run elsewhere that is over takes the id from nobody who answers. The run that
-/// answers hears of it from whoever is told, and moves past it: others may hold the later run as
-/// dead, and would not let an earlier one in.
+/// answers hears of it from whoever receives the claim, and moves past it: others may hold the
+/// later run as dead, and would not let an earlier one in.
 #[test]
 fn a_live_run_moves_past_a_later_one_that_others_say_is_over() {
     for state in [State::Dead, State::Left] {
@@ -301,7 +301,7 @@ fn a_run_that_has_not_answered_does_not_follow_one_that_has_ended() {
 }
 
 /// §4.9: when two parts of a cluster held two runs of one id, the earliest holds everywhere once
-/// they have met; the other one is told.
+/// they have met; the other one is notified.
 #[test]
 fn the_earliest_of_two_runs_holds_after_a_partition() {
     for seed in 0..5 {
@@ -321,31 +321,31 @@ fn the_earliest_of_two_runs_holds_after_a_partition() {
         assert!(net.run_until(secs(300), holds), "{seed}");
         net.run_for(secs(120));
         assert!(holds(&net), "{seed}");
-        assert!(conflicts(&net, 6) > 0, "{seed}: the later run is told");
+        assert!(conflicts(&net, 6) > 0, "{seed}: the later run is notified");
         assert_eq!(net.hosts[2].machine.local().epoch, first.epoch, "{seed}");
     }
 }
 
-/// §4.9.2: a conflict that lasts is told again after ten minutes, and not before.
+/// §4.9.2: a conflict that lasts is reported again after ten minutes, and not before.
 #[test]
-fn a_lasting_conflict_is_told_again() {
+fn a_lasting_conflict_is_reported_again() {
     let mut net = Net::converged(19, Config::lan(), 3);
     net.run_for(millis(50));
     let epoch = now(&net);
     start_twin(&mut net, 3, epoch, &[0]);
     let since = net.now;
     net.run_for(secs(1_300));
-    let told: alloc::vec::Vec<Instant> = net.hosts[0]
+    let emitted: alloc::vec::Vec<Instant> = net.hosts[0]
         .events
         .iter()
         .filter(|(_, event)| event.name() == "conflict")
         .map(|&(at, _)| at)
         .collect();
-    assert_eq!(told.len(), 3, "{since:?} {told:?}");
+    assert_eq!(emitted.len(), 3, "{since:?} {emitted:?}");
 }
 
-/// §4.9.3: another node of the same id that asks for the table is reported and told; an earlier run
-/// at the node's own address is its past.
+/// §4.9.3: another node of the same id that asks for the table is reported and notified; an earlier
+/// run at the node's own address is its past.
 #[test]
 fn a_rival_that_asks_for_the_table_is_reported() {
     let mut net = Net::converged(18, Config::lan(), 3);

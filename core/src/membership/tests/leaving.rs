@@ -24,7 +24,7 @@ fn a_whole_cluster_stops_at_once() {
             }
             let late = net.hosts.iter().filter(|host| !host.machine.is_done()).count();
             assert_eq!(late, 0, "{seed}: of {count}");
-            assert_eq!(net.count_told("died"), 0);
+            assert_eq!(net.count_emitted("died"), 0);
         }
     }
 }
@@ -40,7 +40,7 @@ fn who_leaves_during_its_join_is_never_dead() {
         assert!(net.run_until(secs(2), |net| net.hosts[4].machine.is_done()));
         net.crash(4);
         net.run_for(secs(60));
-        assert_eq!(net.count_told("died"), 0, "after {after} ms");
+        assert_eq!(net.count_emitted("died"), 0, "after {after} ms");
         for observer in 0..4 {
             let known = net.hosts[observer].machine.get(id(4));
             assert!(known.is_none_or(|member| member.state == State::Left), "after {after} ms");
@@ -68,8 +68,9 @@ fn an_evicted_run_does_not_come_back() {
         let death = net.hosts[observer].machine.get(id(2)).unwrap().death.unwrap();
         assert_eq!((death.cause, &death.observers[..]), (Cause::Evicted, &[id(0)][..]));
     }
-    let is_told = |net: &Net| net.hosts[2].events.iter().any(|(_, event)| *event == Event::Evicted);
-    assert!(is_told(&net));
+    let is_reported =
+        |net: &Net| net.hosts[2].events.iter().any(|(_, event)| *event == Event::Evicted);
+    assert!(is_reported(&net));
     for _ in 0..60 {
         net.run_for(secs(1));
         assert!(is_out(&net));
@@ -93,7 +94,8 @@ fn an_eviction_waits_for_who_is_away() {
     assert!(net.hosts[2].events.iter().any(|(_, event)| *event == Event::Evicted));
     for observer in [0, 1, 3, 4] {
         assert_eq!(net.hosts[observer].machine.get(id(2)).unwrap().state, State::Dead);
-        let joined = net.told(observer, 2).iter().filter(|&&told| told == "joined").count();
+        let joined =
+            net.emitted(observer, 2).iter().filter(|&&emitted| emitted == "joined").count();
         assert_eq!(joined, 1, "nobody takes it in again");
     }
 }

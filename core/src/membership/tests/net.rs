@@ -260,8 +260,8 @@ impl Net {
         self.crash(host);
     }
 
-    /// Resets all connections of `host`: its peers learn it, and if `is_told` so does the host.
-    pub(crate) fn break_connections(&mut self, host: usize, is_told: bool) {
+    /// Resets all connections of `host`: its peers learn it, and if `sends_reset` so does the host.
+    pub(crate) fn break_connections(&mut self, host: usize, sends_reset: bool) {
         let peer_of = |host: &Host| {
             let Member { id, epoch, addr, .. } = host.machine.local();
             StreamPeer { id, epoch, addr }
@@ -276,7 +276,7 @@ impl Net {
                 continue;
             }
             self.notify(other, Notice::Lost(subject));
-            if is_told {
+            if sends_reset {
                 self.notify(host, Notice::Lost(peer));
             }
         }
@@ -561,8 +561,8 @@ impl Net {
         })
     }
 
-    /// What `observer` was told of `subject`, by name.
-    pub(crate) fn told(&self, observer: usize, subject: usize) -> Vec<&'static str> {
+    /// What `observer` emitted about `subject`, by name.
+    pub(crate) fn emitted(&self, observer: usize, subject: usize) -> Vec<&'static str> {
         let about = |event: &Event| match event {
             Event::Updated(_) => None,
             Event::Conflict { id, .. } => Some((event.name(), *id)),
@@ -574,8 +574,10 @@ impl Net {
         events.filter(|&(_, who)| who == id(subject)).map(|(name, _)| name).collect()
     }
 
-    pub(crate) fn count_told(&self, name: &str) -> usize {
+    pub(crate) fn count_emitted(&self, name: &str) -> usize {
         let pairs = (0..self.hosts.len()).flat_map(|a| (0..self.hosts.len()).map(move |b| (a, b)));
-        pairs.map(|(a, b)| self.told(a, b).iter().filter(|&&told| told == name).count()).sum()
+        pairs
+            .map(|(a, b)| self.emitted(a, b).iter().filter(|&&emitted| emitted == name).count())
+            .sum()
     }
 }

@@ -71,7 +71,7 @@ fn s4_16_a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways
         assert_eq!(net.hosts[BAD].machine.local().state, State::Alive);
         assert!(net.hosts[BAD].events.iter().any(|(_, event)| *event == Event::Readmitted));
         // Nobody else has died.
-        assert_eq!(net.count_told("died"), BAD, "{link:?}");
+        assert_eq!(net.count_emitted("died"), BAD, "{link:?}");
     }
 }
 

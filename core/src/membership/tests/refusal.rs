@@ -154,7 +154,7 @@ fn s4_15_2_lost_connections_alone_are_nothing() {
         net.run_for(secs(2));
     }
     nobody_died(&net);
-    assert_eq!((net.count_told("suspected"), unreachable_count(&net)), (0, 0));
+    assert_eq!((net.count_emitted("suspected"), unreachable_count(&net)), (0, 0));
 }
 
 /// §4.15.8: its listener has ended, or firewalls reject it, and it answers pings.
@@ -167,8 +167,8 @@ fn s4_15_8_whoever_answers_pings_is_unreachable_and_lives() {
         net.run_for(secs(1));
     }
     nobody_died(&net);
-    let told = unreachable_count(&net);
-    assert!((1..=4).contains(&told), "once by each of its observers: {told}");
+    let emitted = unreachable_count(&net);
+    assert!((1..=4).contains(&emitted), "once by each of its observers: {emitted}");
 }
 
 /// §4.15.4: one host's firewall rejects another and drops its datagrams, and the others reach it.
@@ -354,17 +354,17 @@ fn s4_15_3_strangers_have_no_vote() {
     nobody_died(&net);
 }
 
-/// §4.15.5: told over a connection, such a death is believed; told by datagram, the node looks for
-/// itself.
+/// §4.15.5: received over a connection, such a death is believed; received by datagram, the node
+/// looks for itself.
 #[test]
-fn s4_15_5_a_told_refusal_is_believed_or_looked_into() {
+fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
     use super::forge::Forge;
     use crate::membership::Death;
     for (is_stream, is_dead) in [(true, true), (false, false), (true, false), (false, true)] {
         let mut net = settled(51, Config::lan(), 5);
         let subject = net.hosts[4].machine.local();
         let death = Death::new(Cause::Refused, [id(1), id(2)]);
-        let told = Forge::of(&net, 1).death(id(4), subject.epoch, subject.incarnation, &death);
+        let emitted = Forge::of(&net, 1).death(id(4), subject.epoch, subject.incarnation, &death);
         if is_dead {
             // Without a word to those who observe it: they find out by silence.
             net.crash(4);
@@ -377,9 +377,9 @@ fn s4_15_5_a_told_refusal_is_believed_or_looked_into() {
                 epoch: member.epoch,
                 addr: member.addr,
             };
-            net.with(0, |machine, now| machine.handle_stream(now, peer, &told));
+            net.with(0, |machine, now| machine.handle_stream(now, peer, &emitted));
         } else {
-            net.inject(0, addr(1), &told);
+            net.inject(0, addr(1), &emitted);
         }
         let is_known = net.run_until(millis(AT_ONCE), |net| {
             net.hosts[0].machine.get(id(4)).unwrap().state == State::Dead
@@ -413,7 +413,8 @@ fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
     }
 }
 
-/// §4.9.11: a node that was told to advertise the address of another one takes it from nobody.
+/// §4.9.11: a node that was configured to advertise the address of another one takes it from
+/// nobody.
 #[test]
 fn s4_9_11_whoever_answers_at_its_address_lives() {
     let mut net = settled(41, Config::lan(), 5);

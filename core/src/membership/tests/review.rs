@@ -239,14 +239,14 @@ fn a_node_that_waited_alone_was_not_asleep() {
 
 /// §4.4.1, §4.1: what a peer says of the past does not make a node think it was asleep.
 #[test]
-fn a_told_age_is_no_pause() {
+fn a_reported_age_is_no_pause() {
     let mut net = Net::new(5, Config::lan());
-    // The node's clock has run for longer than the ages that it is told.
+    // The node's clock has run for longer than the ages that it is given.
     net.now = net.now + secs(30 * 24 * 3_600);
     (0..5).for_each(|host| net.start(host, &[0]));
     assert!(net.run_until(secs(10), Net::is_converged));
     net.crash(4);
-    assert!(net.run_until(secs(20), |net| net.told(0, 4).contains(&"suspected")));
+    assert!(net.run_until(secs(20), |net| net.emitted(0, 4).contains(&"suspected")));
     let forge = Forge::of(&net, 1);
     for (member, age) in [(3, 25 * 3_600), (2, u32::MAX)] {
         let gone = departure(
@@ -261,7 +261,10 @@ fn a_told_age_is_no_pause() {
     }
     net.run_for(millis(10));
     assert_eq!(net.hosts[0].machine.stats().pauses, 0);
-    assert!(net.run_until(secs(30), |net| net.told(0, 4).contains(&"died")), "suspicions run on");
+    assert!(
+        net.run_until(secs(30), |net| net.emitted(0, 4).contains(&"died")),
+        "suspicions run on"
+    );
 }
 
 /// §4.1: the age of a tombstone travels, also to a node that has not run for as long.
@@ -283,10 +286,10 @@ fn a_tombstone_older_than_its_holder_keeps_its_age() {
     assert_eq!(net.hosts[0].machine.get(NodeId::new(90)), None, "its lifetime did not begin again");
 }
 
-/// §4.5.1: the doubt that a told death began, heard second-hand, is no accusation: the death does
-/// not end it.
+/// §4.5.1: the doubt that a second-hand death began, heard second-hand, is no accusation: the death
+/// does not end it.
 #[test]
-fn a_doubt_told_on_is_no_accusation() {
+fn a_doubt_gossiped_on_is_no_accusation() {
     let mut net = Net::converged(7, Config::lan(), 5);
     let subject = net.hosts[3].machine.local();
     net.cut.insert((0, 3));
@@ -307,17 +310,17 @@ fn healed_halves_declare_nobody_dead() {
         let (a, b): (Vec<usize>, Vec<usize>) = (0..12).partition(|host| host % 2 == 0);
         net.partition(&a, &b);
         net.run_for(secs(120));
-        let before = net.count_told("died");
+        let before = net.count_emitted("died");
         net.cut.clear();
         assert!(net.run_until(secs(30), Net::is_converged));
         net.run_for(secs(60));
-        assert_eq!(net.count_told("died"), before, "seed {seed}");
+        assert_eq!(net.count_emitted("died"), before, "seed {seed}");
     }
 }
 
-/// §4.8.2, §4.5.1: the dead and the doubted are told so with Lifeguard's Buddy off, too.
+/// §4.8.2, §4.5.1: the dead and the doubted are notified with Lifeguard's Buddy off, too.
 #[test]
-fn the_dead_are_told_without_buddy() {
+fn the_dead_are_notified_without_buddy() {
     let mut net = Net::converged(8, Config::lan().without_lifeguard(), 6);
     for host in 0..6 {
         net.hosts[host].seeds.clear();
@@ -343,7 +346,7 @@ fn a_node_that_was_found_exchanges_too() {
 #[test]
 fn a_lasting_difference_is_not_asked_about_without_end() {
     let mut net = Net::converged(10, Config::lan(), 4);
-    // A later run of node 3 lives elsewhere, and everybody is told so; node 3 stays (§4.9.2).
+    // A later run of node 3 lives elsewhere, and everybody is notified; node 3 stays (§4.9.2).
     let rival = Epoch::at(net.clock().wall);
     let claim = Forge::of(&net, 1).alive(id(3), rival, Incarnation::ZERO, addr(50));
     for host in 0..3 {
@@ -394,7 +397,7 @@ fn a_longer_round_trip_is_learnt() {
     assert!(wait(&net) >= millis(250), "{:?}", wait(&net));
 }
 
-/// §4.11: with nobody left to tell, a farewell is over.
+/// §4.11: with nobody left to notify, a farewell is over.
 #[test]
 fn a_whole_cluster_can_leave_at_once() {
     let mut late = 0;
@@ -408,7 +411,7 @@ fn a_whole_cluster_can_leave_at_once() {
         late += net.hosts.iter().filter(|host| !host.machine.is_done()).count();
         net.run_for(secs(4));
         assert!(net.hosts.iter().all(|host| host.machine.is_done()));
-        assert_eq!(net.count_told("died"), 0);
+        assert_eq!(net.count_emitted("died"), 0);
     }
     // Whoever has not heard that a member has gone silent in good order asks it until the time is
     // over.
@@ -445,9 +448,9 @@ fn the_longest_times_do_not_overflow() {
     net.run_for(secs(60));
 }
 
-/// §4.5.1: the death of a later run that this node has not met is a told death too.
+/// §4.5.1: the death of a later run that this node has not met is a second-hand death too.
 #[test]
-fn a_told_death_of_a_later_run_is_no_verdict() {
+fn a_second_hand_death_of_a_later_run_is_no_verdict() {
     let mut net = Net::converged(15, Config::lan(), 4);
     let old = net.hosts[3].machine.local();
     let later = Epoch::new(old.epoch.get() + 1);
@@ -456,7 +459,7 @@ fn a_told_death_of_a_later_run_is_no_verdict() {
     net.inject(0, addr(1), &death);
     assert_eq!(net.hosts[0].machine.get(id(3)).unwrap().state, State::Suspect);
     net.run_for(secs(30));
-    assert_eq!(net.count_told("died"), 0, "it is told, and moves past it");
+    assert_eq!(net.count_emitted("died"), 0, "it is notified, and moves past it");
     assert!(net.is_converged());
 }
 
@@ -592,9 +595,9 @@ fn relays_are_bounded_and_for_members_alone() {
     assert_eq!(net.hosts[0].machine.stats().relays_refused, 11);
 }
 
-/// §4.6: what waited while the node was alone is told to the first that comes.
+/// §4.6: what waited while the node was alone is sent to the first that comes.
 #[test]
-fn what_waited_in_solitude_is_told() {
+fn what_waited_in_solitude_is_reported() {
     let mut net = Net::new(22, Config::lan());
     net.start(0, &[]);
     net.run_for(secs(5));
@@ -646,7 +649,7 @@ fn a_leaving_node_counts_distinct_members_and_refutes_nothing() {
 fn a_joiner_gets_no_tombstones() {
     let mut net = Net::converged(24, Config::lan(), 4);
     net.crash(3);
-    assert!(net.run_until(secs(30), |net| net.told(0, 3).contains(&"died")));
+    assert!(net.run_until(secs(30), |net| net.emitted(0, 3).contains(&"died")));
     net.run_for(secs(30));
     net.start(4, &[0]);
     net.run_for(millis(20));
@@ -693,7 +696,7 @@ fn the_asker_gives_what_it_had() {
     net.inject(1, addr(0), &bytes);
     net.run_for(millis(30));
     let sent = net.tap.take().unwrap();
-    let told: Vec<NodeId> = sent
+    let emitted: Vec<NodeId> = sent
         .iter()
         .filter(|(from, plane, _)| (*from, *plane) == (1, Plane::Stream))
         .flat_map(|(_, _, bytes)| messages(bytes))
@@ -702,7 +705,7 @@ fn the_asker_gives_what_it_had() {
             _ => None,
         })
         .collect();
-    assert!(told.contains(&early) && !told.contains(&late), "{told:?}");
+    assert!(emitted.contains(&early) && !emitted.contains(&late), "{emitted:?}");
 }
 
 /// §4.7: an exchange is answered by whom it was asked of, and fails when its stream does.
@@ -743,7 +746,7 @@ fn an_exchange_is_between_two() {
 fn a_pause_prolongs_suspicions() {
     let mut net = Net::converged(28, Config::lan(), 5);
     net.crash(4);
-    assert!(net.run_until(secs(20), |net| net.told(0, 4).contains(&"suspected")));
+    assert!(net.run_until(secs(20), |net| net.emitted(0, 4).contains(&"suspected")));
     net.partition(&[0], &[1, 2, 3]);
     net.stall(0, secs(120));
     net.run_for(secs(121));

@@ -1,4 +1,4 @@
-//! The rules of `docs/protocol.md` §1, §2 and §4 that no story in the sibling files tells.
+//! The rules of `docs/protocol.md` §1, §2 and §4 that no story in the sibling files covers.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -61,7 +61,7 @@ fn foreign_clusters_are_not_heard() {
         .iter()
         .filter(|(_, event)| matches!(event, Event::ForeignCluster { .. }));
     assert_eq!(reports.count(), 1);
-    // A stream's hello tells the name; the port of a dialler is new every time.
+    // A stream's hello carries the name; the port of a dialler is new every time.
     let (one, other) = (addr(50), addr(51));
     for from in [one, other] {
         net.with(0, |machine, _| machine.handle_foreign_hello(from, "another"));
@@ -179,7 +179,7 @@ fn forged_acks_save_nobody() {
         net.run_for(millis(250));
     }
     assert!(net.hosts[0].machine.stats().acks_unmatched > 0);
-    assert!(net.run_until(secs(20), |net| net.told(0, 2).contains(&"died")));
+    assert!(net.run_until(secs(20), |net| net.emitted(0, 2).contains(&"died")));
 }
 
 /// §4.3: a ping for another id is not answered, and one for an earlier run is, with the present
@@ -212,9 +212,7 @@ fn a_pause_passes_no_verdict() {
         assert!(net.hosts[0].machine.stats().pauses > round);
     }
     for subject in 1..5 {
-        assert!(
-            (0..5).all(|observer| net.told(observer, subject) == ["joined"] || observer == subject)
-        );
+        assert!((0..5).all(|host| net.emitted(host, subject) == ["joined"] || host == subject));
     }
 }
 
@@ -433,9 +431,9 @@ fn user_payloads_have_limits() {
     let target = run(&net, 0);
     let forged = forge.payload(|bytes| encode::payload(bytes, target, b"forged"));
     net.inject(0, addr(9), &forged);
-    let is_told =
+    let is_reported =
         net.hosts[0].events.iter().any(|(_, event)| matches!(event, Event::Message { .. }));
-    assert!(!is_told, "a message from elsewhere than its sender's address is not given out");
+    assert!(!is_reported, "a message from elsewhere than its sender's address is not given out");
     let too_long = Bytes::from(vec![1; MESSAGE_LEN_MAX + 1]);
     let refused = net.with(0, |machine, _| machine.send_to(id(2), too_long));
     assert_eq!(refused, Err(SendError::TooLong { len: MESSAGE_LEN_MAX + 1 }));

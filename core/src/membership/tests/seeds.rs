@@ -10,7 +10,7 @@ use crate::membership::{
     Config, Destination, Event, Membership, Plane, SEED_TRIES_MAX, SEED_TRY_INTERVAL, SEEDS_MAX,
 };
 
-/// A lone machine that was told to join.
+/// A lone machine that was asked to join.
 fn lone(net: &mut Net) -> usize {
     let host = net.hosts.len();
     net.start(host, &[]);
@@ -151,10 +151,10 @@ fn a_zone_that_everybody_has_forgotten_is_found_again() {
     assert!(net.run_until(net.config.seed_interval * 2, Net::is_converged));
 }
 
-/// §4.8.1: who finds nobody in the first round is told so, once, and again after it has found and
+/// §4.8.1: who finds nobody in the first round reports that, once, and again after it has found and
 /// lost others. A node whose only seed is itself has nobody to find.
 #[test]
-fn who_was_never_joined_is_told_that_it_is_alone() {
+fn a_node_that_never_joined_reports_that_it_is_alone() {
     let mut net = Net::new(1, Config::lan());
     net.start(0, &[0]);
     net.run_for(secs(60));

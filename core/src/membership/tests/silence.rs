@@ -132,7 +132,7 @@ fn news_is_pushed() {
                 let mut about = events.filter(|(_, event)| {
                     event.name() == wanted && event.member().is_some_and(|who| who.id == id(7))
                 });
-                about.next().expect("all are told").0
+                about.next().expect("all are notified").0
             })
             .collect();
         times.sort_unstable();
@@ -148,7 +148,7 @@ fn relays_are_witnesses() {
     let mut net = Net::converged(6, Config { confirmations: 3, ..Config::lan() }, 10);
     net.run_for(secs(10));
     net.crash(4);
-    let is_suspected = |net: &Net| net.count_told("suspected") > 0;
+    let is_suspected = |net: &Net| net.count_emitted("suspected") > 0;
     assert!(net.run_until(secs(4), is_suspected));
     let accusers = |net: &Net, host: usize| {
         let claims = &net.hosts[host].machine.claims;
@@ -184,5 +184,5 @@ fn a_relayed_ack_is_no_round_trip() {
         .prober
         .round_trip
         .timeout(lan.probe_timeout_min, lan.probe_timeout_max);
-    assert_eq!((wait, net.count_told("suspected")), (lan.probe_timeout_min, 0));
+    assert_eq!((wait, net.count_emitted("suspected")), (lan.probe_timeout_min, 0));
 }

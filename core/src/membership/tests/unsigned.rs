@@ -25,7 +25,7 @@ fn is_hit(forgery: Forgery, by: usize, certified: Certified) -> bool {
         net.inject(host, addr(by), &bytes);
     }
     net.run_for(secs(20));
-    let is_gone = ["left", "died", "superseded"].iter().any(|name| net.count_told(name) > 0);
+    let is_gone = ["left", "died", "superseded"].iter().any(|name| net.count_emitted(name) > 0);
     is_gone || net.hosts[2].machine.local().epoch != before || !net.is_converged()
 }
 
@@ -64,14 +64,14 @@ fn s4_9_12_a_datagram_puts_nobody_into_quarantine_where_members_have_certificate
         let bytes = Forge::of(&net, 1).death(own.id, own.epoch, own.incarnation, &death);
         net.inject(0, addr(1), &bytes);
         net.run_for(secs(1));
-        assert_eq!(net.count_told("died") > 0, is_believed, "{certified:?}");
+        assert_eq!(net.count_emitted("died") > 0, is_believed, "{certified:?}");
     }
 }
 
 /// What is true gets around all the same, and quickly: who leaves is not taken for dead, and who
 /// restarts, moves or is evicted is not suspected. Some may still have no certificate (§5.14.5).
 #[test]
-fn s4_9_12_what_ends_a_run_is_told_over_connections() {
+fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
     for seed in 0..6 {
         let certified = if seed % 2 == 0 { Certified::All } else { Certified::Partly };
         let mut net = Net::new(seed, Config::lan());
@@ -90,7 +90,7 @@ fn s4_9_12_what_ends_a_run_is_told_over_connections() {
         assert!(net.run_until(millis(50), |net| net.hosts[3].machine.is_done()), "{seed}");
         net.crash(3);
         assert!(
-            net.run_until(millis(50), |net| net.count_told("left") == 7),
+            net.run_until(millis(50), |net| net.count_emitted("left") == 7),
             "{seed}: it has left"
         );
         net.start(3, &[5]);
@@ -107,14 +107,15 @@ fn s4_9_12_what_ends_a_run_is_told_over_connections() {
         let knows = |net: &Net, host: usize| net.hosts[host].machine.get(id(5)).unwrap().addr;
         let is_known = |net: &Net| (0..8).all(|host| knows(net, host) == addr(55));
         assert!(net.run_until(secs(2), is_known), "{seed}: one has moved");
-        let wrong = ["died", "conflict", "suspected"].map(|name| net.count_told(name));
+        let wrong = ["died", "conflict", "suspected"].map(|name| net.count_emitted(name));
         assert_eq!(wrong, [0, 0, 0], "{seed}");
         net.with(1, |machine, now| machine.evict(now, id(2))).unwrap();
-        let is_told = |net: &Net| {
+        let is_reported = |net: &Net| {
             let events = &net.hosts[2].events;
-            events.iter().any(|(_, event)| *event == Event::Evicted) && net.count_told("died") == 7
+            events.iter().any(|(_, event)| *event == Event::Evicted)
+                && net.count_emitted("died") == 7
         };
-        assert!(net.run_until(millis(50), is_told), "{seed}: one is evicted");
+        assert!(net.run_until(millis(50), is_reported), "{seed}: one is evicted");
     }
 }
 

@@ -624,8 +624,10 @@ fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
     assert_eq!(pair.a.one_way(pair.now, request(b"x")), Err(RequestError::Full));
     pair.pump();
     assert!(pair.a.number_of(waits).is_some());
-    let told = events(&mut pair.a);
-    assert!(matches!(told[..], [Event::Sendable(a), Event::Sendable(b)] if [a, b] == [one, other]));
+    let emitted = events(&mut pair.a);
+    assert!(
+        matches!(emitted[..], [Event::Sendable(a), Event::Sendable(b)] if [a, b] == [one, other])
+    );
 }
 
 #[test]

@@ -180,7 +180,7 @@ fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
     stream.extend(first(Kind::OneWay, 0, 0, 0, 32, &extension(0, NO_TIMEOUT)));
     stream.extend(fragment(2, 0, &[2; 8]));
     stream.extend(fragment(0, 0, &[9; 32]));
-    let told = |splits: &[usize]| {
+    let emitted = |splits: &[usize]| {
         let mut connection = beside_a_hand_written_peer(Config::default());
         let mut from = 0;
         for &to in splits.iter().chain([&stream.len()]) {
@@ -194,13 +194,13 @@ fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
         events(&mut connection).iter().map(body).collect::<Vec<_>>()
     };
     let expected = [(9, b'o'), (40, 3), (64, 1), (9_000, 2), (32, 9)];
-    assert_eq!(told(&[]), expected);
+    assert_eq!(emitted(&[]), expected);
     for at in 0..stream.len() {
-        assert_eq!(told(&[at]), expected, "split at {at}");
+        assert_eq!(emitted(&[at]), expected, "split at {at}");
     }
     for step in [1, 15, 16, 17, 1_000] {
         let splits: Vec<usize> = (0..stream.len()).step_by(step).collect();
-        assert_eq!(told(&splits), expected, "pieces of {step}");
+        assert_eq!(emitted(&splits), expected, "pieces of {step}");
     }
 }
 
@@ -228,7 +228,7 @@ fn long_streams_split_around_every_frame_give_the_same_events() {
     stream.extend(drain(&mut pair.a, pair.now));
     assert_eq!(from, pair.sent_by_a.len());
 
-    let told = |splits: &[usize]| {
+    let emitted = |splits: &[usize]| {
         let mut pair = Pair::connected();
         let mut from = 0;
         for &to in splits.iter().chain([&stream.len()]) {
@@ -237,7 +237,7 @@ fn long_streams_split_around_every_frame_give_the_same_events() {
         }
         events(&mut pair.b).iter().map(|event| format!("{event:?}")).collect::<Vec<_>>()
     };
-    let expected = told(&[]);
+    let expected = emitted(&[]);
     assert!(expected.len() >= 6, "{}", expected.len());
     let mut edges = vec![0];
     while edges[edges.len() - 1] < stream.len() {
@@ -251,7 +251,7 @@ fn long_streams_split_around_every_frame_give_the_same_events() {
         [edge.saturating_sub(1), *edge, edge + 1, edge + 15, edge + 16, edge + 17]
     });
     for at in near.chain((0..stream.len()).step_by(499)).filter(|&at| at <= stream.len()) {
-        assert!(told(&[at]) == expected, "split at {at}");
+        assert!(emitted(&[at]) == expected, "split at {at}");
     }
 }
 

@@ -55,7 +55,7 @@ fn script(large: &[&[u8]]) -> (Vec<u8>, impl Fn() -> End + use<>) {
     (pair.sent_by_a, fresh_b)
 }
 
-fn told(b: &mut Connection) -> (Vec<String>, Vec<u8>) {
+fn emitted(b: &mut Connection) -> (Vec<String>, Vec<u8>) {
     (events(b).iter().map(|event| format!("{event:?}")).collect(), drain(b, start()))
 }
 
@@ -64,19 +64,19 @@ fn every_split_of_a_stream_gives_the_same_events() {
     let (stream, fresh) = script(&[&[7; 9_000]]);
     let mut whole = fresh();
     deliver(&mut whole, start(), &stream, usize::MAX);
-    let expected = told(&mut whole);
+    let expected = emitted(&mut whole);
     assert_eq!(expected.0.len(), 9, "{:?}", expected.0);
 
     for at in 0..stream.len() {
         let mut b = fresh();
         deliver(&mut b, start(), &stream[..at], usize::MAX);
         deliver(&mut b, start(), &stream[at..], usize::MAX);
-        assert_eq!(told(&mut b), expected, "split at {at}");
+        assert_eq!(emitted(&mut b), expected, "split at {at}");
     }
     for chunk in [1, 2, 3, 15, 16, 17, 4_096] {
         let mut b = fresh();
         deliver(&mut b, start(), &stream, chunk);
-        assert_eq!(told(&mut b), expected, "chunks of {chunk}");
+        assert_eq!(emitted(&mut b), expected, "chunks of {chunk}");
     }
 }
 

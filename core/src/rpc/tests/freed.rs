@@ -99,10 +99,11 @@ fn s5_11_5_streams_without_credit_do_not_wait_for_the_socket() {
         }
     }
     pair.pump();
-    let told = events(&mut pair.a);
-    let is_told =
-        |of: &StreamRef| told.iter().any(|event| matches!(event, Event::Sendable(it) if it == of));
-    assert!(streams.iter().all(is_told), "{told:?}");
+    let emitted = events(&mut pair.a);
+    let is_reported = |of: &StreamRef| {
+        emitted.iter().any(|event| matches!(event, Event::Sendable(it) if it == of))
+    };
+    assert!(streams.iter().all(is_reported), "{emitted:?}");
 }
 
 /// Fills the window of a new stream; the last chunk has not left. Returns what the peer has got.

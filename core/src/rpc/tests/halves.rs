@@ -292,14 +292,14 @@ fn leaves(end: &mut End) -> (Vec<Event>, Vec<(Kind, bool)>) {
 
 #[test]
 fn s5_11_3_held() {
-    // Nothing is wanted: nobody is told, and the half is open.
+    // Nothing is wanted: nobody is notified, and the half is open.
     let (mut end, of, _) = held();
     let (heard, sent) = leaves(&mut end);
     assert!(matches!(heard[..], [Event::Connected(_)]), "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false)]);
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Ok(()));
 
-    // `send`, and then the request leaves: told once.
+    // `send`, and then the request leaves: notified once.
     let (mut end, of, _) = held();
     for _ in 0..2 {
         assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Blocked));
@@ -390,7 +390,7 @@ fn s5_11_3_open() {
         let heard = half.hear(&grant(half.call, half.flag, 0, spent + 1_008 + 128));
         assert!(matches!(heard[..], [Event::Sendable(of)] if of == half.of));
         let more = spent + 1_008 + 129;
-        assert!(half.hear(&grant(half.call, half.flag, 0, more)).is_empty(), "told once");
+        assert!(half.hear(&grant(half.call, half.flag, 0, more)).is_empty(), "reported once");
         assert_eq!(fill(&mut half), 1);
         // Finish, though blocked.
         assert_eq!(half.end.finish(start(), half.of), Ok(()));

@@ -369,9 +369,9 @@ fn configurations_out_of_range_are_named_and_moved_into_it() {
     pair.call(b"works");
 }
 
-/// Nothing may be left to be written, so the next write is too late to tell those who wait.
+/// Nothing may be left to be written, so the next write is too late to notify those who wait.
 #[test]
-fn s5_11_5_a_stream_is_told_of_room_that_a_call_leaves_which_is_over_before_it_began() {
+fn s5_11_5_a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_it_began() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let (stream, ..) = pair.open(Shape::CLIENT_STREAMING);

@@ -16,7 +16,7 @@ fn len_of(event: &Event) -> usize {
 }
 
 /// Fills windows of streams, the budget of requests by deep calls, and lanes with messages that
-/// never become whole. Returns the events, which nobody lets go.
+/// never become whole. Returns the events, which nobody releases.
 fn do_the_worst(end: &mut End) -> Vec<Event> {
     let ext = extension(0, NO_TIMEOUT);
     let mut kept = Vec::new();

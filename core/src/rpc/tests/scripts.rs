@@ -29,7 +29,7 @@ struct SideOf {
     held: Vec<Held>,
     made: u32,
     ended: u32,
-    told: u32,
+    emitted: u32,
 }
 
 struct Model {
@@ -206,7 +206,7 @@ impl Model {
                     assert!(!track.has_end_come, "seed {seed}");
                     track.came += 1;
                     self.sides[side].held.push(held);
-                    self.sides[side].told += 1;
+                    self.sides[side].emitted += 1;
                 }
                 Event::Finished(stream) => {
                     let (caller, call) = self.call_of(side, stream).expect("of an open call");
@@ -346,7 +346,7 @@ fn run(seed: u64) -> (u32, u32) {
     for track in model.tracks.values().filter(|track| track.is_over && track.came > 0) {
         assert!(track.came <= track.sent.len());
     }
-    (model.next, model.sides[0].told + model.sides[1].told)
+    (model.next, model.sides[0].emitted + model.sides[1].emitted)
 }
 
 #[test]

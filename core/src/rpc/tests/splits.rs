@@ -77,7 +77,7 @@ fn script() -> Vec<(Kind, Vec<u8>)> {
 
 /// What the connection says of `bytes` in these pieces, what it counts, and what it sends, answers
 /// to the calls of the peer included.
-fn told(bytes: &[u8], pieces: impl Iterator<Item = usize>) -> (Vec<String>, Stats, Vec<u8>) {
+fn emitted(bytes: &[u8], pieces: impl Iterator<Item = usize>) -> (Vec<String>, Stats, Vec<u8>) {
     let (mut end, calls) = caller();
     let mut from = 0;
     for to in pieces.chain([bytes.len()]) {
@@ -108,7 +108,7 @@ fn told(bytes: &[u8], pieces: impl Iterator<Item = usize>) -> (Vec<String>, Stat
 fn an_exchange_of_every_shape_split_at_every_byte_gives_the_same() {
     let frames = script();
     let bytes: Vec<u8> = frames.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
-    let expected = told(&bytes, [].into_iter());
+    let expected = emitted(&bytes, [].into_iter());
     let (said, stats, sent) = &expected;
     // The script is heard to its end, and does what it says.
     for (name, count) in [
@@ -130,9 +130,9 @@ fn an_exchange_of_every_shape_split_at_every_byte_gives_the_same() {
     }
     assert!(stats.late_chunks == 1 && sent.len() > 500, "{stats:?}");
     for at in 0..=bytes.len() {
-        assert!(told(&bytes, [at].into_iter()) == expected, "split at {at} of {}", bytes.len());
+        assert!(emitted(&bytes, [at].into_iter()) == expected, "split at {at} of {}", bytes.len());
     }
     for step in [1, 2, 15, 16, 17] {
-        assert!(told(&bytes, (0..bytes.len()).step_by(step)) == expected, "pieces of {step}");
+        assert!(emitted(&bytes, (0..bytes.len()).step_by(step)) == expected, "pieces of {step}");
     }
 }

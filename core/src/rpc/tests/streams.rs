@@ -129,8 +129,8 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     let at_b = events(&mut pair.b);
     assert_eq!(inbound_ids(&at_b).len(), 2);
     assert!(at_b.iter().any(|event| matches!(event, Event::Chunk { .. })));
-    let told = events(&mut pair.a);
-    let [Event::Sendable(one), Event::Sendable(other)] = told[..] else { panic!("{told:?}") };
+    let emitted = events(&mut pair.a);
+    let [Event::Sendable(one), Event::Sendable(other)] = emitted[..] else { panic!("{emitted:?}") };
     assert_eq!([one, other], [of[0], of[1]], "their requests have begun");
     let deep = Request { depth: 1, ..request(b"a handler's") };
     let deep = pair.a.request(now, deep).expect("taken");
@@ -156,9 +156,9 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     );
 }
 
-/// Streams that end while they wait to be told of room take nobody along.
+/// Streams that end while they wait to be notified of room take nobody along.
 #[test]
-fn s5_11_5_a_stream_is_told_of_room_whoever_else_has_waited_for_it() {
+fn s5_11_5_a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let (stream, ..) = pair.open(Shape::CLIENT_STREAMING);

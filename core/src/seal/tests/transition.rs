@@ -70,7 +70,7 @@ fn s2_10_1_who_has_been_heard_encrypts() {
     assert_eq!(two.encrypts(id), Some(true), "nobody takes that back for it");
     two.handle_member(id, Epoch::new(2), None);
     assert_eq!(two.encrypts(id), Some(false));
-    // A stranger, and one that could not be told from a replay until it was proven.
+    // A stranger, and one that could not be distinguished from a replay until it was proven.
     assert_eq!(two.encrypts(NodeId::new(3)), None);
     let mut late = transitional(2);
     let old = sealed(&mut one, 2, 1);

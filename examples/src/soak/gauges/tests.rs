@@ -83,7 +83,7 @@ fn everything_that_grows_is_named() {
 }
 
 #[test]
-fn too_few_rounds_tell_nothing() {
+fn too_few_rounds_show_nothing() {
     for count in 0..7 {
         let faults = faults(&rounds(count, |_, _| {}));
         assert_eq!(faults, [format!("too short to tell: {count} rounds of the 7 that it takes")]);

@@ -1,9 +1,9 @@
-//! Several hosts on this machine: each a network namespace with an address of its own, and agents
+//! Several hosts on this host: each a network namespace with an address of its own, and agents
 //! in them.
 //!
 //! This needs root (or CAP_NET_ADMIN and CAP_SYS_ADMIN), `ip`, `nsenter` and `/dev/net/tun`. Where
 //! one of them is missing, each story says so in one line and is skipped. A line of
-//! `what_this_machine_allows` is shown by every `cargo test`.
+//! `what_this_host_allows` is shown by every `cargo test`.
 
 mod addresses;
 mod overheard;
@@ -41,7 +41,7 @@ struct Host {
     device: Arc<AsyncDevice>,
 }
 
-/// The address of host `at`. The range is for documentation: no packet to it leaves a machine,
+/// The address of host `at`. The range is for documentation: no packet to it leaves a host,
 /// should one ever get out.
 fn addr(at: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, at)
@@ -52,21 +52,21 @@ fn listen(at: u8) -> String {
 }
 
 impl Network {
-    /// Hosts 1 to `count`; `None`, said aloud, where the machine does not allow that.
+    /// Hosts 1 to `count`; `None`, said aloud, where the host does not allow that.
     #[expect(clippy::print_stdout, reason = "the line that says what is skipped")]
     fn of(count: u8) -> Option<Self> {
         let made = Self::make(count);
         made.inspect_err(|reason| println!("skipped: hosts in network namespaces: {reason}")).ok()
     }
 
-    /// Hosts 1 to `count`, or why the machine does not allow that.
+    /// Hosts 1 to `count`, or why the host does not allow that.
     fn make(count: u8) -> io::Result<Self> {
         sweep();
         let mut network = Self { wire: Wire::new(), hosts: Vec::new(), carriers: JoinSet::new() };
         for at in 1..=count {
             match network.add(at) {
                 Ok(()) => {}
-                // The first of them shows what the machine allows; from then on a failure is one.
+                // The first of them shows what the host allows; from then on a failure is one.
                 Err(reason) if at == 1 => return Err(reason),
                 Err(reason) => panic!("host {at}: {reason}"),
             }

@@ -8,8 +8,8 @@ use crate::common::{Cluster, ask, within};
 /// The id of one agent, which is no number that turns up by itself.
 const ID: u64 = 0x0123_4567_89ab_cdef;
 
-/// All packets of two agents on two hosts that meet, call each other, tell everybody something, and
-/// leave; `None` where the machine has no such hosts.
+/// All packets of two agents on two hosts that meet, call each other, broadcast something, and
+/// leave; `None` where the host has no such hosts.
 async fn whispers(secret: &[&str]) -> Option<Vec<u8>> {
     let network = Network::of(2)?;
     network.wire.listen();

@@ -51,27 +51,27 @@ pub(super) async fn all_reach_all(cluster: &mut Cluster) {
     }
 }
 
-/// Says whether the machine allows the others, past what the test harness captures: everybody who
+/// Says whether the host allows the others, past what the test harness captures: everybody who
 /// runs the tests is to see what was skipped.
 #[tokio::test]
-async fn what_this_machine_allows() {
+async fn what_this_host_allows() {
     let said = match Network::make(2) {
         Ok(network) => {
             let mut cluster = network.agents().await;
             cluster.converges().await;
             let counts = network.wire.counts();
-            format!("hosts in network namespaces: this machine allows them, {counts:?}")
+            format!("hosts in network namespaces: this host allows them, {counts:?}")
         }
         Err(reason) => format!("skipped: hosts in network namespaces: {reason}"),
     };
     writeln!(io::stderr(), "{said}").expect("stderr is open");
 }
 
-/// A machine that has neither `ip` nor `nsenter` is one that does not.
+/// A host that has neither `ip` nor `nsenter` is one that does not.
 #[test]
-fn where_a_machine_does_not_allow_them_a_line_says_so() {
+fn where_a_host_does_not_allow_them_a_line_says_so() {
     let this = std::env::current_exe().expect("a test is a program");
-    let args = ["--exact", "hosts::stories::what_this_machine_allows"];
+    let args = ["--exact", "hosts::stories::what_this_host_allows"];
     let output = Command::new(this).args(args).env("PATH", "/nowhere").output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
     let is_said =

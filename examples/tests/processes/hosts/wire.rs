@@ -1,7 +1,7 @@
 //! [`Wire`]: the network between hosts, packet by packet, in this process.
 //!
 //! Each host's only interface is a TUN device whose other end is here, so that loss, delay and cuts
-//! need nothing of the kernel but that (`tc netem` is a module that many machines do not have).
+//! need nothing of the kernel but that (`tc netem` is a module that many hosts do not have).
 //! What the hosts run is the kernel's own UDP and TCP.
 
 use std::collections::BTreeMap;

@@ -52,7 +52,7 @@ impl Handler<Roots> for Liar {
             if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
         };
         Ok(RootsReply {
-            roster: crate::roster::Roster::default().told(WallTime::from_nanos(0)),
+            roster: crate::roster::Roster::default().to_claim(WallTime::from_nanos(0)),
             roots: (0..count).map(|at| (name(at), 7)).collect(),
         })
     }
@@ -213,7 +213,7 @@ impl Service for Dripping {
 
 impl Handler<Roots> for Dripping {
     async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        let roster = crate::roster::Roster::default().told(self.0.now().wall);
+        let roster = crate::roster::Roster::default().to_claim(self.0.now().wall);
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
 }

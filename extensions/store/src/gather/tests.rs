@@ -46,7 +46,7 @@ async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]
             sleep.await;
             match does {
                 Answers(time) => Ok(time),
-                Fails(_) => Err(Status::new(Code::AppError, "as it is told")),
+                Fails(_) => Err(Status::new(Code::AppError, "as it is asked")),
             }
         }
     });

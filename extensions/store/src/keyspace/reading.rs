@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::peers;
 use crate::replica::Failure;
 use crate::service::StoreService;
-use crate::wire::{self, Invalid, MergeReply, Named, Origin, Read};
+use crate::wire::{self, Invalid, Named, Origin, Read, ReplicateReply};
 
 impl Keyspace {
     pub(super) async fn read(
@@ -110,9 +110,9 @@ impl Keyspace {
         let replica = &self.shared.replica;
         replica.counters.repaired.add(documents.len());
         match replica.take(peer, origin, &self.name, documents).await? {
-            MergeReply::Kept { .. } => Ok(()),
+            ReplicateReply::Kept { .. } => Ok(()),
             // The answer was under way during a purge, or comes from one that may not give any.
-            MergeReply::Stale { .. } | MergeReply::Forgotten | MergeReply::Full => {
+            ReplicateReply::Stale { .. } | ReplicateReply::Forgotten | ReplicateReply::Full => {
                 Err(refused("its answer may not be taken in"))
             }
         }

@@ -16,7 +16,7 @@ use crate::peers;
 use crate::replica::{Failure, Written as WrittenHere};
 use crate::roster::Roster;
 use crate::service::StoreService;
-use crate::wire::{ArchivedMergeReply, Doc, OriginClaim, Replicate, Ticket};
+use crate::wire::{ArchivedReplicateReply, Doc, OriginClaim, Replicate, Ticket};
 
 /// A write that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,21 +165,21 @@ impl Sending<'_> {
         loop {
             let taken = peers::call(replica, client, &message).await?;
             match *taken {
-                ArchivedMergeReply::Kept { newer } => {
+                ArchivedReplicateReply::Kept { newer } => {
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
                 }
-                ArchivedMergeReply::Stale { ref ticket } if !is_again => {
+                ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
                     is_again = true;
                     message = self.read_again(Some(ticket.check())).await?;
                 }
-                ArchivedMergeReply::Stale { .. } => {
+                ArchivedReplicateReply::Stale { .. } => {
                     return Err(refused("it refuses its own ticket"));
                 }
-                ArchivedMergeReply::Forgotten => {
+                ArchivedReplicateReply::Forgotten => {
                     shared.spread.ring(client.peer());
                     return Err(refused("this replica was forgotten, and is being cleansed"));
                 }
-                ArchivedMergeReply::Full => {
+                ArchivedReplicateReply::Full => {
                     return Err(refused("it has no room for another replica or keyspace"));
                 }
             }

@@ -140,7 +140,7 @@ fn a_damaged_file_is_an_error_and_never_a_panic_or_another_answer() {
     assert!(refused > 50 && unhurt > 0, "{refused} refused, {unhurt} unhurt");
 }
 
-/// A disk in memory that outlives its storage, and fails when it is told to.
+/// A disk in memory that outlives its storage, and fails when it is asked to.
 #[derive(Clone, Debug)]
 struct Disk(Arc<DiskState>);
 

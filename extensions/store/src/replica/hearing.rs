@@ -48,12 +48,12 @@ impl Replica {
     pub(crate) async fn listen(
         &self,
         peer: NodeId,
-        told: &ArchivedRosterClaim,
+        claim: &ArchivedRosterClaim,
     ) -> Result<PeerRoster, Status> {
         let now = self.node()?.now();
         // In any case: a replica with a wrong clock may refuse all else, and learns why.
-        lock(&self.votes).hear_clock(peer, now.mono, told.wall.for_vote());
-        let heard = told.check(&Bounds::at(now.wall));
+        lock(&self.votes).hear_clock(peer, now.mono, claim.wall.for_vote());
+        let heard = claim.check(&Bounds::at(now.wall));
         let heard = heard.inspect_err(|_| self.counters.refused.add(1))?;
         self.must_meet(peer).await?;
         self.hear(peer, heard.clone()).await?;
@@ -229,7 +229,7 @@ impl Replica {
     pub(crate) fn is_clock_wrong(&self) -> Result<bool, Failure> {
         let now = self.node()?.now();
         let is_wrong = now.wall > CLOCK_LAST || lock(&self.votes).contradict(now.mono, now.wall);
-        if is_wrong != self.is_clock_told.swap(is_wrong, Relaxed) && is_wrong {
+        if is_wrong != self.is_clock_reported.swap(is_wrong, Relaxed) && is_wrong {
             let local = self.me;
             tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
         }

@@ -14,7 +14,7 @@ use crate::document::{Document, Version};
 use crate::key::Key;
 use crate::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
 use crate::shelf::Shelf;
-use crate::wire::{MergeReply, Origin, OriginClaim, ReadTurn, Ticket};
+use crate::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
 
 /// What became of a write of this replica.
 pub(crate) enum Written<T> {
@@ -39,7 +39,7 @@ impl Replica {
         origin: Origin,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
-    ) -> Result<MergeReply, Failure> {
+    ) -> Result<ReplicateReply, Failure> {
         let value_of = |document: &(Key, Document)| document.1.value.as_ref().map_or(0, Bytes::len);
         let room = self.room(documents.iter().map(|it| (&it.0, value_of(it)))).await?;
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
@@ -56,22 +56,22 @@ impl Replica {
         origin: Origin,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
-    ) -> Result<MergeReply, StorageError> {
+    ) -> Result<ReplicateReply, StorageError> {
         if !self.meet(from).await? {
-            return Ok(MergeReply::Full);
+            return Ok(ReplicateReply::Full);
         }
         let gate = self.enter(keyspace).await?;
         let epoch = self.node.upgrade().map_or(0, |node| node.epoch().get());
         if !gate.admits(from, &origin, epoch) {
             self.counters.stale.add(1);
-            return Ok(MergeReply::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
+            return Ok(ReplicateReply::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
         }
         if origin.cleansed < self.roster().absence(from).generation {
             self.counters.forgotten.add(1);
-            return Ok(MergeReply::Forgotten);
+            return Ok(ReplicateReply::Forgotten);
         }
         if !self.make_room(keyspace) {
-            return Ok(MergeReply::Full);
+            return Ok(ReplicateReply::Full);
         }
         let is_newer = |(key, document): &&(Key, Document)| {
             self.index(keyspace, |index| index.version(key))
@@ -79,7 +79,7 @@ impl Replica {
         };
         let newer = u32::try_from(documents.iter().filter(is_newer).count()).unwrap_or(u32::MAX);
         self.store(keyspace, &documents).await?;
-        Ok(MergeReply::Kept { newer })
+        Ok(ReplicateReply::Kept { newer })
     }
 
     /// Writes for a user of this node: chooses the versions, and keeps the documents durably

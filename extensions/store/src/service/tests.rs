@@ -5,7 +5,7 @@ use chinwag_sim::{World, check, millis, secs};
 use super::*;
 use crate::limits::{KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, ROSTER_MAX, VALUE_LEN_MAX};
 use crate::roster::{AbsenceClaim, RosterClaim};
-use crate::wire::{ArchivedMergeReply, Named, Origin, OriginClaim, ReadTurn, Ticket};
+use crate::wire::{ArchivedReplicateReply, Named, Origin, OriginClaim, ReadTurn, Ticket};
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
 
@@ -205,23 +205,25 @@ fn turns_order_messages_and_purges() {
         for count in [9, 0] {
             let taken = stranger.call(&message(count, Ticket::default())).await;
             assert!(
-                matches!(*taken.expect("an answer"), ArchivedMergeReply::Stale { .. }),
+                matches!(*taken.expect("an answer"), ArchivedReplicateReply::Stale { .. }),
                 "{count}"
             );
         }
         assert_eq!((store.stats().documents, store.stats().stale), (0, 2));
         let taken = stranger.call(&message(10, Ticket::default())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
+        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
 
         let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
         stranger.call(&purge(last)).await.expect("nothing to purge");
         let taken = stranger.call(&message(u64::MAX, Ticket::default())).await.expect("an answer");
-        let ArchivedMergeReply::Stale { ticket } = &*taken else { panic!("no turn is so late") };
+        let ArchivedReplicateReply::Stale { ticket } = &*taken else {
+            panic!("no turn is so late")
+        };
         let taken = stranger.call(&message(11, ticket.check())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
+        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
         let other = Ticket { purges: 99, ..ticket.check() };
         let taken = stranger.call(&message(11, other)).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedMergeReply::Stale { .. }), "it was never given");
+        assert!(matches!(*taken, ArchivedReplicateReply::Stale { .. }), "it was never given");
     });
 }
 
@@ -238,7 +240,7 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
             let (origin, documents) = (stranger.origin(1, ticket), vec![doc(b"a", 5, b"old")]);
             let message = Replicate { origin, keyspace: "k".into(), documents };
             match &*stranger.call(&message).await.expect("an answer") {
-                ArchivedMergeReply::Stale { ticket } => Some(ticket.check()),
+                ArchivedReplicateReply::Stale { ticket } => Some(ticket.check()),
                 _ => None,
             }
         };
@@ -273,13 +275,13 @@ fn the_turn_of_an_earlier_run_is_refused() {
         }
         assert_eq!((store.stats().refused, store.stats().documents), (2, 0));
         let taken = stranger.call(&message(stranger.epoch.get() + 1)).await.expect("it has moved");
-        assert!(matches!(*taken, ArchivedMergeReply::Kept { .. }));
+        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
     });
 }
 
 /// What a peer says of itself, with one thing that is not allowed; docs/store.md §6.2.
 fn poisoned() -> Vec<(&'static str, RosterClaim)> {
-    let fair = || crate::roster::Roster::default().told(WallTime::from_nanos(0));
+    let fair = || crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
         generation: generation.into(),
         horizon: horizon.into(),
@@ -326,7 +328,7 @@ fn a_poisoned_roster_changes_nothing() {
                 generation: generation.into(),
                 horizon: Timestamp::from_raw(1).into(),
             };
-            let fair = crate::roster::Roster::default().told(WallTime::from_nanos(0));
+            let fair = crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
             let members = (1..=3).map(|id| (id, absence(7))).collect();
             let lie = RosterClaim { members, rest: absence(9), ..fair };
             assert_eq!(stranger.call(&Roots { roster: lie }).await.is_ok(), is_replica);
@@ -381,7 +383,7 @@ fn keyspaces_are_so_many() {
             let taken = stranger
                 .call(&replicate(&stranger, &number.to_string(), vec![doc(b"a", 1, b"")]))
                 .await;
-            let is_full = matches!(*taken.expect("an answer"), ArchivedMergeReply::Full);
+            let is_full = matches!(*taken.expect("an answer"), ArchivedReplicateReply::Full);
             assert_eq!(is_full, number == KEYSPACES_MAX);
         }
         let one_more = store.keyspace("one more").expect("a name");
@@ -463,7 +465,7 @@ fn a_key_is_superseded_once() {
             let origin = Origin { turn, cleansed: 0, ticket: Ticket::default() };
             let documents = vec![(crate::Key::from(1), document)];
             let taken = store.shared.replica.take(1.into(), origin, "k", documents).await;
-            assert!(matches!(taken, Ok(MergeReply::Kept { newer: 0 })));
+            assert!(matches!(taken, Ok(ReplicateReply::Kept { newer: 0 })));
         }
         let keyspace = stores[0].keyspace("k").expect("a name");
         let written = keyspace.put(1, "older", Consistency::All).await.expect("all are there");

@@ -22,8 +22,8 @@ fn fill(storage: &MemoryStorage, documents: impl Iterator<Item = (Key, Document)
 async fn bytes_until_equal(world: &World, disks: &Disks, count: usize) -> u64 {
     let opened = disks.clone();
     let stores = Stores::start(world, count, move |node| opened.of(node.id()), quick).await;
-    let machines: Vec<usize> = (0..count).collect();
-    let held = equal_within(world, disks, &machines, secs(60)).await;
+    let hosts: Vec<usize> = (0..count).collect();
+    let held = equal_within(world, disks, &hosts, secs(60)).await;
     assert_eq!(held.len() as u64, KEYS);
     // What is under way is counted when it has come.
     world.run_for(millis(500)).await;

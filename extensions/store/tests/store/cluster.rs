@@ -1,4 +1,4 @@
-//! Stores on virtual machines whose disks outlive their processes.
+//! Stores on virtual hosts whose disks outlive their processes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,7 +10,7 @@ use chinwag::{Bytes, Node, NodeId, WeakNode};
 use chinwag_sim::{World, millis, secs};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Store, StoreExtension, Version};
 
-/// A disk as it survives: what is on it, by machine.
+/// A disk as it survives: what is on it, by host.
 #[derive(Clone, Default)]
 pub(crate) struct Disks(Arc<Mutex<BTreeMap<NodeId, MemoryStorage>>>);
 
@@ -19,7 +19,7 @@ impl Disks {
         self.0.lock().expect("whole").entry(id).or_default().clone()
     }
 
-    /// The machine comes back with an empty one.
+    /// The host comes back with an empty one.
     pub(crate) fn lose(&self, id: NodeId) {
         self.0.lock().expect("whole").remove(&id);
     }
@@ -168,7 +168,7 @@ impl Drop for Disk {
     }
 }
 
-/// The stores that run, by machine.
+/// The stores that run, by host.
 #[derive(Clone, Default)]
 pub(crate) struct Stores(Arc<Mutex<BTreeMap<NodeId, Store>>>);
 
@@ -204,28 +204,28 @@ impl Stores {
         stores
     }
 
-    /// The store of a machine after its next start.
-    pub(crate) async fn next(&self, world: &World, machine: usize) -> Store {
-        self.0.lock().expect("whole").remove(&id(machine));
+    /// The store of a host after its next start.
+    pub(crate) async fn next(&self, world: &World, host: usize) -> Store {
+        self.0.lock().expect("whole").remove(&id(host));
         let until = world.now() + secs(60);
         loop {
-            if let Some(store) = self.at(machine) {
+            if let Some(store) = self.at(host) {
                 return store;
             }
-            assert!(world.now() < until, "machine {machine} does not start again");
+            assert!(world.now() < until, "host {host} does not start again");
             world.run_for(millis(1)).await;
         }
     }
 
-    /// The latest store of a machine.
-    pub(crate) fn at(&self, machine: usize) -> Option<Store> {
-        self.0.lock().expect("whole").get(&id(machine)).cloned()
+    /// The latest store of a host.
+    pub(crate) fn at(&self, host: usize) -> Option<Store> {
+        self.0.lock().expect("whole").get(&id(host)).cloned()
     }
 }
 
-/// The id of the node on a machine.
-pub(crate) fn id(machine: usize) -> NodeId {
-    NodeId::new(machine as u64 + 1)
+/// The id of the node on a host.
+pub(crate) fn id(host: usize) -> NodeId {
+    NodeId::new(host as u64 + 1)
 }
 
 /// Tests do not wait an hour.
@@ -256,47 +256,47 @@ pub(crate) fn contents(storage: &MemoryStorage) -> BTreeMap<(String, Key), Docum
     })
 }
 
-/// Waits until these machines hold the same, tombstones included, and gives it.
+/// Waits until these hosts hold the same, tombstones included, and gives it.
 pub(crate) async fn equal_within(
     world: &World,
     disks: &Disks,
-    machines: &[usize],
+    hosts: &[usize],
     time: Duration,
 ) -> BTreeMap<(String, Key), Document> {
-    alike_within(world, disks, machines, time, |_| true).await
+    alike_within(world, disks, hosts, time, |_| true).await
 }
 
-/// Waits until these machines hold the same of what is `looked_at`, and gives it.
+/// Waits until these hosts hold the same of what is `looked_at`, and gives it.
 pub(crate) async fn alike_within(
     world: &World,
     disks: &Disks,
-    machines: &[usize],
+    hosts: &[usize],
     time: Duration,
     looked_at: fn(&Document) -> bool,
 ) -> BTreeMap<(String, Key), Document> {
     let until = world.now() + time;
-    let of = |machine: &usize| {
-        let mut held = contents(&disks.of(id(*machine)));
+    let of = |host: &usize| {
+        let mut held = contents(&disks.of(id(*host)));
         held.retain(|_, document| looked_at(document));
         held
     };
     loop {
-        let held: Vec<_> = machines.iter().map(of).collect();
+        let held: Vec<_> = hosts.iter().map(of).collect();
         if held.windows(2).all(|pair| pair[0] == pair[1]) {
-            return held.into_iter().next().expect("a machine");
+            return held.into_iter().next().expect("a host");
         }
-        assert!(world.now() < until, "replicas differ: {}", difference(machines, &held));
+        assert!(world.now() < until, "replicas differ: {}", difference(hosts, &held));
         world.run_for(millis(200)).await;
     }
 }
 
-fn difference(machines: &[usize], held: &[BTreeMap<(String, Key), Document>]) -> String {
+fn difference(hosts: &[usize], held: &[BTreeMap<(String, Key), Document>]) -> String {
     let keys: std::collections::BTreeSet<_> = held.iter().flat_map(BTreeMap::keys).collect();
     let mut text = String::new();
     for key in keys {
         if held.windows(2).any(|pair| pair[0].get(key) != pair[1].get(key)) {
-            for (machine, held) in machines.iter().zip(held) {
-                text += &format!("\n  {machine}: {:?} {:?}", key.1, held.get(key));
+            for (host, held) in hosts.iter().zip(held) {
+                text += &format!("\n  {host}: {:?} {:?}", key.1, held.get(key));
             }
         }
     }

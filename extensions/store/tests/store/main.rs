@@ -1,5 +1,5 @@
 //! The store in the simulator: stories, catching up by the byte, and swarms of faults with an
-//! oracle that is shown to bite.
+//! oracle that is shown to detect defects.
 
 mod catch_up;
 mod cluster;

@@ -1,4 +1,4 @@
-//! That the oracle bites: stores that are wrong in one way each, under the same faults.
+//! That the oracle detects defects: stores that are wrong in one way each, under the same faults.
 //!
 //! What is wrong is beneath the store, in its storage: the rules of §2.1, §5.1 and the promise to
 //! be durable are kept or broken there, and the store has no switch that could be left on.

@@ -1,13 +1,13 @@
-//! What users of stores were told, and what must hold of it in the end (docs/store.md §3.2, §3.6,
-//! §5).
+//! The results that users of stores got, and what must hold of them in the end
+//! (docs/store.md §3.2, §3.6, §5).
 //!
 //! For each key:
 //!
 //! * what a replica holds, or a read has shown, was written, and not by a write of which its user
 //!   was told that it is nowhere;
 //! * what is there in the end is not older than any write that a replica which is there in the end,
-//!   and kept its storage, has had durably, by what users were told: that is of each write that
-//!   succeeded, or failed and was kept, if the machine it was written on is such a one, or more
+//!   and kept its storage, has had durably, by the results that users got: that is of each write
+//!   that succeeded, or failed and was kept, if the host it was written on is such a one, or more
 //!   replicas had it than are gone;
 //! * if nothing is there, it was deleted, and no write that must have survived is newer than all
 //!   deletes.
@@ -29,12 +29,12 @@ pub(crate) struct Write {
     pub(crate) key: u64,
     /// What was written; `None` is a delete.
     pub(crate) value: Option<Bytes>,
-    pub(crate) machine: NodeId,
-    pub(crate) outcome: Completion,
+    pub(crate) host: NodeId,
+    pub(crate) outcome: WriteResult,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Completion {
+pub(crate) enum WriteResult {
     /// The process died first, or the error says that it may be kept.
     Unknown,
     /// It is nowhere.
@@ -43,7 +43,7 @@ pub(crate) enum Completion {
     Kept { version: Version, replicas: usize, is_ok: bool },
 }
 
-impl From<Result<Written, WriteError>> for Completion {
+impl From<Result<Written, WriteError>> for WriteResult {
     fn from(result: Result<Written, WriteError>) -> Self {
         match result {
             Ok(written) => Self::Kept {
@@ -75,7 +75,7 @@ pub(crate) struct UserLog {
 /// What the replicas of a run have gone through.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Past {
-    /// Machines that have lost their storage, or are down in the end.
+    /// Hosts that have lost their storage, or are down in the end.
     pub(crate) gone: BTreeSet<NodeId>,
     /// Replicas that were away were forgotten.
     pub(crate) forgets: bool,
@@ -85,16 +85,16 @@ pub(crate) struct Past {
 
 impl UserLog {
     /// A write begins; gives its number.
-    pub(crate) fn begin(&mut self, key: u64, value: Option<Bytes>, machine: NodeId) -> usize {
-        self.writes.push(Write { key, value, machine, outcome: Completion::Unknown });
+    pub(crate) fn begin(&mut self, key: u64, value: Option<Bytes>, host: NodeId) -> usize {
+        self.writes.push(Write { key, value, host, outcome: WriteResult::Unknown });
         self.writes.len() - 1
     }
 
     /// It has ended; `is_promised` if it was at `Quorum` or `All`.
-    pub(crate) fn end(&mut self, number: usize, outcome: Completion, is_promised: bool) {
+    pub(crate) fn end(&mut self, number: usize, outcome: WriteResult, is_promised: bool) {
         let write = &mut self.writes[number];
         write.outcome = outcome;
-        if let Completion::Kept { version, is_ok: true, .. } = outcome
+        if let WriteResult::Kept { version, is_ok: true, .. } = outcome
             && is_promised
         {
             let promised = self.promised.entry(write.key).or_insert(version);
@@ -124,10 +124,10 @@ impl UserLog {
         let mut counts = [0; 4];
         for write in &self.writes {
             counts[match write.outcome {
-                Completion::Kept { is_ok: true, .. } => 0,
-                Completion::Kept { is_ok: false, .. } => 1,
-                Completion::Nowhere => 2,
-                Completion::Unknown => 3,
+                WriteResult::Kept { is_ok: true, .. } => 0,
+                WriteResult::Kept { is_ok: false, .. } => 1,
+                WriteResult::Nowhere => 2,
+                WriteResult::Unknown => 3,
             }] += 1;
         }
         counts
@@ -163,9 +163,9 @@ impl UserLog {
         }
         for (key, writes) in by_key {
             check_key(&writes, document(key), past).map_err(|why| {
-                let told: Vec<String> =
+                let lines: Vec<String> =
                     writes.iter().map(|write| format!("\n  {write:?}")).collect();
-                format!("key {key}: {why}; held: {:?}; writes: {}", document(key), told.concat())
+                format!("key {key}: {why}; held: {:?}; writes: {}", document(key), lines.concat())
             })?;
         }
         Ok(())
@@ -175,9 +175,9 @@ impl UserLog {
 /// Whether there may have been a delete that is not older.
 fn is_deleted(writes: &[&Write], than: Version) -> bool {
     writes.iter().filter(|write| write.value.is_none()).any(|write| match write.outcome {
-        Completion::Kept { version, .. } => version >= than,
-        Completion::Unknown => true,
-        Completion::Nowhere => false,
+        WriteResult::Kept { version, .. } => version >= than,
+        WriteResult::Unknown => true,
+        WriteResult::Nowhere => false,
     })
 }
 
@@ -186,10 +186,10 @@ fn check_key(writes: &[&Write], held: Option<&Document>, past: &Past) -> Result<
         if past.forgets {
             return replicas == past.count;
         }
-        !past.gone.contains(&write.machine) || replicas > past.gone.len()
+        !past.gone.contains(&write.host) || replicas > past.gone.len()
     };
     let must_survive = |write: &&Write| match write.outcome {
-        Completion::Kept { version, replicas, .. } if survives(write, replicas) => Some(version),
+        WriteResult::Kept { version, replicas, .. } if survives(write, replicas) => Some(version),
         _ => None,
     };
     let last = writes.iter().filter_map(must_survive).max();
@@ -215,11 +215,11 @@ fn is_written(
     let mut why = format!("{value:?} was never written");
     for write in writes.iter().filter(|write| write.value == *value) {
         match write.outcome {
-            Completion::Nowhere => why = format!("{value:?} is nowhere, its user was told"),
-            Completion::Kept { version: told, .. }
-                if version.is_some_and(|version| version != told) =>
+            WriteResult::Nowhere => why = format!("{value:?} is nowhere, its user was told"),
+            WriteResult::Kept { version: reported, .. }
+                if version.is_some_and(|version| version != reported) =>
             {
-                why = format!("its version is {told}, its user was told");
+                why = format!("its version is {reported}, its user was told");
             }
             _ => return Ok(()),
         }

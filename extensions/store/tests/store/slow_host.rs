@@ -8,7 +8,7 @@ use chinwag_sim::{World, check, secs};
 
 use crate::cluster::{Disk, Disks, Stores, id, quick};
 
-const MACHINES: usize = 5;
+const HOSTS: usize = 5;
 
 /// `check` runs a seed twice and compares the runs. Every second run is on a host so slow that any
 /// real time which the store looks at differs. A lock that becomes fair after half a millisecond of
@@ -23,7 +23,7 @@ fn a_slow_host_changes_nothing() {
     });
 }
 
-/// Every machine writes again and again, before its earlier writes have ended.
+/// Every host writes again and again, before its earlier writes have ended.
 async fn all_write_at_once(world: &World, real_time: Duration) {
     let disks = Disks::default();
     let opened = disks.clone();
@@ -32,13 +32,13 @@ async fn all_write_at_once(world: &World, real_time: Duration) {
         disk.real_time = real_time;
         disk
     };
-    let stores = Stores::start(world, MACHINES, open, quick).await;
+    let stores = Stores::start(world, HOSTS, open, quick).await;
     for number in 0..50_u64 {
-        for machine in 0..MACHINES {
-            let store = stores.at(machine).expect("a store");
-            let node = world.node(u32::try_from(machine).expect("few")).expect("a node");
+        for host in 0..HOSTS {
+            let store = stores.at(host).expect("a store");
+            let node = world.node(u32::try_from(host).expect("few")).expect("a node");
             let users = store.keyspace("users").expect("a name");
-            let value = format!("{number} by {}", id(machine));
+            let value = format!("{number} by {}", id(host));
             // One that fails does so in both runs, which is all that counts here.
             node.spawn(async move { drop(users.put(number, value, Consistency::All).await) });
         }

@@ -287,7 +287,7 @@ fn a_clock_that_was_set_back_loses_no_write() {
     });
 }
 
-/// A disk that fails while it is told to: before or after it has done what it was asked, or by a
+/// A disk that fails while it is asked to: before or after it has done what it was asked, or by a
 /// panic.
 #[derive(Clone)]
 struct Failing {
@@ -367,10 +367,10 @@ fn a_disk_that_fails_is_believed_nothing() {
         check(0..3, |world| async move {
             let fails = Arc::new(AtomicU8::new(0));
             let disks = Disks::default();
-            let (opened, told) = (disks.clone(), fails.clone());
+            let (opened, failing) = (disks.clone(), fails.clone());
             let open = move |node: &chinwag::Node| Failing {
                 below: opened.of(node.id()),
-                fails: if node.id() == id(0) { told.clone() } else { Arc::default() },
+                fails: if node.id() == id(0) { failing.clone() } else { Arc::default() },
             };
             let stores = Stores::start(&world, 3, open, quick).await;
             let store = stores.at(0).expect("started");

@@ -1,4 +1,4 @@
-//! The suite of storages holds for `MemoryStorage`, and bites.
+//! The suite of storages holds for `MemoryStorage`, and detects defects.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -12,9 +12,9 @@ use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
 use crate::cluster::{Disk, Disks, Stores, alike_within, quick};
 use crate::oracle::{Past, UserLog};
 
-const MACHINES: usize = 5;
+const HOSTS: usize = 5;
 const KEYS: u32 = 6;
-/// Machines that lose their storage: not a majority.
+/// Hosts that lose their storage: not a majority.
 const LOSERS_MAX: usize = 2;
 /// For how long writers write, and things go wrong.
 const TIME: u64 = 40;
@@ -39,13 +39,13 @@ pub(crate) struct Met {
     dropped: u64,
 }
 
-/// One operation of a user of `keyspace`, and what it was told.
+/// One operation of a user of `keyspace`, and its result.
 async fn operate(
     keyspace: Keyspace,
     node: Node,
     choice: [u32; 3],
     number: u64,
-    told: Arc<Mutex<UserLog>>,
+    user_log: Arc<Mutex<UserLog>>,
 ) {
     let [key, what, level] = choice;
     let key = u64::from(key);
@@ -60,37 +60,38 @@ async fn operate(
     match what {
         0..3 => {
             let value = Bytes::from(format!("{number} by {}", node.id()));
-            let begun = told.lock().expect("whole").begin(key, Some(value.clone()), node.id());
+            let begun = user_log.lock().expect("whole").begin(key, Some(value.clone()), node.id());
             let outcome = keyspace.put(key, value, level).await.into();
-            told.lock().expect("whole").end(begun, outcome, is_promised);
+            user_log.lock().expect("whole").end(begun, outcome, is_promised);
         }
         3 => {
-            let begun = told.lock().expect("whole").begin(key, None, node.id());
+            let begun = user_log.lock().expect("whole").begin(key, None, node.id());
             let outcome = keyspace.delete(key, level).await.into();
-            told.lock().expect("whole").end(begun, outcome, is_promised);
+            user_log.lock().expect("whole").end(begun, outcome, is_promised);
         }
         _ => {
-            let promised = told.lock().expect("whole").promised(key).filter(|_| is_promised);
+            let promised = user_log.lock().expect("whole").promised(key).filter(|_| is_promised);
             if let Ok(mut found) = keyspace.documents([key], level).await {
-                told.lock().expect("whole").read(key, found.remove(0), promised);
+                user_log.lock().expect("whole").read(key, found.remove(0), promised);
             }
         }
     }
 }
 
-/// Every 200 ms an operation begins on each machine that runs: at the same moment, so that stamps
+/// Every 200 ms an operation begins on each host that runs: at the same moment, so that stamps
 /// tie.
-async fn users_write(world: &World, stores: &Stores, told: &Arc<Mutex<UserLog>>) {
+async fn users_write(world: &World, stores: &Stores, user_log: &Arc<Mutex<UserLog>>) {
     for number in 0..TIME * 5 {
-        for machine in 0..MACHINES {
+        for host in 0..HOSTS {
             let choice = [world.choose(KEYS), world.choose(5), world.choose(5)];
-            let index = u32::try_from(machine).expect("few");
-            let (Some(node), Some(store)) = (world.node(index), stores.at(machine)) else {
+            let index = u32::try_from(host).expect("few");
+            let (Some(node), Some(store)) = (world.node(index), stores.at(host)) else {
                 continue;
             };
             let keyspace = store.keyspace("k").expect("a name");
-            let told = told.clone();
-            node.clone().spawn(async move { operate(keyspace, node, choice, number, told).await });
+            let user_log = user_log.clone();
+            node.clone()
+                .spawn(async move { operate(keyspace, node, choice, number, user_log).await });
         }
         world.run_for(millis(200)).await;
     }
@@ -103,7 +104,7 @@ pub(crate) struct Scene<S> {
     pub(crate) trouble: fn(&World),
     /// Makes a storage of a disk.
     pub(crate) open: fn(Disk) -> S,
-    /// Whether the first machines that come back do so with an empty disk.
+    /// Whether the first hosts that come back do so with an empty disk.
     pub(crate) loses_disks: bool,
     /// In what all are to be alike in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
@@ -124,20 +125,20 @@ pub(crate) fn swarm(world: &World) {
     world.swarm(secs(TIME));
 }
 
-/// All machines stop at once, just after the last writes, and start again with the calm.
+/// All hosts stop at once, just after the last writes, and start again with the calm.
 pub(crate) fn power_failure(world: &World) {
     let at = world.now() + secs(TIME) - millis(150) + millis(u64::from(world.choose(100)));
-    (0..MACHINES).for_each(|machine| {
-        world.at(at).lasting(secs(1)).crash(u32::try_from(machine).expect("few"));
+    (0..HOSTS).for_each(|host| {
+        world.at(at).lasting(secs(1)).crash(u32::try_from(host).expect("few"));
     });
 }
 
-/// Whatever the seed draws, and all machines leave and come back, one after the other.
+/// Whatever the seed draws, and all hosts leave and come back, one after the other.
 fn restarts(world: &World) {
     swarm(world);
-    for machine in 0..u32::try_from(MACHINES).expect("few") {
-        let at = world.now() + secs(2 + 7 * u64::from(machine));
-        world.at(at).lasting(secs(1 + u64::from(world.choose(6)))).leave(machine);
+    for host in 0..u32::try_from(HOSTS).expect("few") {
+        let at = world.now() + secs(2 + 7 * u64::from(host));
+        world.at(at).lasting(secs(1 + u64::from(world.choose(6)))).leave(host);
     }
 }
 
@@ -169,27 +170,26 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         open(disk)
     };
     let configure = if forgets { forgetful } else { quick };
-    let stores = Stores::start(world, MACHINES, boot, configure).await;
+    let stores = Stores::start(world, HOSTS, boot, configure).await;
     trouble(world);
-    let told = Arc::new(Mutex::new(UserLog::default()));
-    users_write(world, &stores, &told).await;
+    let user_log = Arc::new(Mutex::new(UserLog::default()));
+    users_write(world, &stores, &user_log).await;
     world.calm().converges_within(secs(200)).await;
     // What was under way comes to its end, and connections that died of the faults are found out.
     world.run_for(secs(40)).await;
-    let up = |machine: &usize| world.node(u32::try_from(*machine).expect("few")).is_some();
-    let machines: Vec<usize> = (0..MACHINES).filter(up).collect();
-    let held = alike_within(world, &disks, &machines, secs(60), looked_at).await;
+    let up = |host: &usize| world.node(u32::try_from(*host).expect("few")).is_some();
+    let hosts: Vec<usize> = (0..HOSTS).filter(up).collect();
+    let held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
     let losers = losers.lock().expect("whole").clone();
-    // A machine that is still down keeps what only it has to itself.
-    let down =
-        (0..MACHINES).filter(|machine| !up(machine)).map(|machine| NodeId::new(machine as u64 + 1));
+    // A host that is still down keeps what only it has to itself.
+    let down = (0..HOSTS).filter(|host| !up(host)).map(|host| NodeId::new(host as u64 + 1));
     let gone = losers.iter().copied().chain(down).collect();
-    let past = Past { gone, forgets, count: MACHINES };
-    told.lock().expect("whole").check(&held, &past).unwrap_or_else(|why| panic!("{why}"));
-    reads_agree(&stores, &machines).await;
+    let past = Past { gone, forgets, count: HOSTS };
+    user_log.lock().expect("whole").check(&held, &past).unwrap_or_else(|why| panic!("{why}"));
+    reads_agree(&stores, &hosts).await;
     let (writes, looked) = {
-        let told = told.lock().expect("whole");
-        (told.counts(), told.looked())
+        let user_log = user_log.lock().expect("whole");
+        (user_log.counts(), user_log.looked())
     };
     let mut met = Met {
         writes,
@@ -198,7 +198,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         called_back: called_back.load(Ordering::Relaxed),
         ..Met::default()
     };
-    for stats in machines.iter().filter_map(|machine| Some(stores.at(*machine)?.stats())) {
+    for stats in hosts.iter().filter_map(|host| Some(stores.at(*host)?.stats())) {
         met.purged += stats.purged;
         met.purges_failed += stats.purges_failed;
         met.stale += stats.stale;
@@ -213,17 +213,17 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
 }
 
 /// After the calm, each replica alone says what all together say.
-async fn reads_agree(stores: &Stores, machines: &[usize]) {
-    let together = match machines.len() {
-        MACHINES => Consistency::All,
-        live if live > MACHINES / 2 => Consistency::Quorum,
+async fn reads_agree(stores: &Stores, hosts: &[usize]) {
+    let together = match hosts.len() {
+        HOSTS => Consistency::All,
+        live if live > HOSTS / 2 => Consistency::Quorum,
         // The seed has killed most of them for good: a minority is right to refuse.
         _ => Consistency::None,
     };
     for key in 0..u64::from(KEYS) {
         let mut values = Vec::new();
-        for machine in machines {
-            let store = stores.at(*machine).expect("it runs");
+        for host in hosts {
+            let store = stores.at(*host).expect("it runs");
             let keyspace = store.keyspace("k").expect("a name");
             for level in [Consistency::None, together] {
                 let value = keyspace.get(key, level).await;

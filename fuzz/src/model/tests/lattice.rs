@@ -58,7 +58,7 @@ fn beliefs(from: &Model, claims: &[Claim]) -> Vec<Belief> {
 }
 
 fn believing() -> Model {
-    model_with(Config { told_deaths_doubted: false, ..Config::lan() })
+    model_with(Config { second_hand_deaths_doubted: false, ..Config::lan() })
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn where_the_order_matters() {
     };
     assert_eq!(states(beliefs(&model(), &doubting)), [State::Suspect, State::Dead]);
 
-    // Each order once: told again, a claim finds the run known.
+    // Each order once: gossiped again, a claim finds the run known.
     let runs = [full(HER_EPOCH + 1, 0, State::Alive), bare(HER_EPOCH + 1, 1, State::Suspect)];
     let once = |claims: [&Claim; 2]| {
         let mut model = believing();

@@ -13,7 +13,8 @@ fn the_greater_claim_holds() {
     let lives = lives();
     for (known_at, &known) in lives.iter().enumerate() {
         for (claimed_at, &claimed) in lives.iter().enumerate() {
-            let mut model = model_with(Config { told_deaths_doubted: false, ..Config::lan() });
+            let mut model =
+                model_with(Config { second_hand_deaths_doubted: false, ..Config::lan() });
             introduce(&mut model, 0);
             model.hear(0, &full(HER_EPOCH, known.0, known.1), Origin::Gossip);
             assert_eq!(her(&model), Some((HER_EPOCH, known.0, known.1)));

@@ -158,7 +158,7 @@ fn witnesses_of_a_failed_probe_accuse_too() {
 }
 
 #[test]
-fn a_told_death_of_the_alive_is_doubted() {
+fn a_second_hand_death_of_the_alive_is_doubted() {
     let later_run =
         Claim { state: State::Dead, accusers: vec![], ..full(HER_EPOCH + 1, 0, State::Alive) };
     for (claim, life) in
@@ -192,7 +192,7 @@ fn a_suspicion_without_accusers_begins_the_same_at_whoever_hears_it() {
 }
 
 #[test]
-fn a_told_death_ends_a_ripe_suspicion_and_shortens_a_young_one() {
+fn a_second_hand_death_ends_a_ripe_suspicion_and_shortens_a_young_one() {
     // (when the claim comes, outcome, state)
     let table = [
         (1.0, ModelOutcome::Shortened, State::Suspect),
@@ -222,7 +222,7 @@ fn a_told_death_ends_a_ripe_suspicion_and_shortens_a_young_one() {
 #[test]
 fn undoubted_deaths_count_at_once_but_in_a_transfer() {
     for (origin, state) in [(Origin::Gossip, State::Dead), (Origin::Transfer, State::Suspect)] {
-        let mut model = model_with(Config { told_deaths_doubted: false, ..config() });
+        let mut model = model_with(Config { second_hand_deaths_doubted: false, ..config() });
         introduce(&mut model, 3);
         assert_eq!(model.hear(0, &dead(3), origin), ModelOutcome::Changed);
         assert_eq!(her(&model), Some((HER_EPOCH, 3, state)));
@@ -250,7 +250,7 @@ fn whoever_slept_gives_as_much_more_time() {
 }
 
 #[test]
-fn whether_a_told_death_ends_it_is_open_around_the_minimum_and_sleep_does_not_count() {
+fn whether_a_second_hand_death_ends_it_is_open_around_the_minimum_and_sleep_does_not_count() {
     // (how long the node slept, when the claim comes, whether that is open)
     let table = [
         (0.0, 3.99, false),

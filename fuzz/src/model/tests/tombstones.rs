@@ -167,8 +167,13 @@ fn after_a_forgotten_tombstone_strangers_need_a_sign_of_life() {
     let first_hand = full(HER_EPOCH, 0, State::Alive);
     let suspect = ModelOutcome::Refused(RefusalReason::Forgotten);
     let table = [
-        ("told, no later", full(HER_EPOCH, 0, State::Alive), Origin::Gossip, ModelOutcome::Waits),
-        ("told, suspect", full(HER_EPOCH, 0, State::Suspect), Origin::Gossip, suspect),
+        (
+            "gossiped, no later",
+            full(HER_EPOCH, 0, State::Alive),
+            Origin::Gossip,
+            ModelOutcome::Waits,
+        ),
+        ("gossiped, suspect", full(HER_EPOCH, 0, State::Suspect), Origin::Gossip, suspect),
         (
             "in a transfer",
             full(HER_EPOCH - 1, 0, State::Alive),

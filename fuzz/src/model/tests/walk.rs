@@ -97,7 +97,7 @@ fn whatever_comes_the_table_is_in_order() {
     for number in 0..300 {
         let mut seed = Seed(number);
         let config = Config {
-            told_deaths_doubted: seed.below(4) != 0,
+            second_hand_deaths_doubted: seed.below(4) != 0,
             tombstone_lifetime: 30 * SECOND,
             tombstones_max: 3,
             ..config()

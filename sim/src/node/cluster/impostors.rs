@@ -15,7 +15,7 @@ impl Cluster {
     pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
-        let run = self.engine.with(|state| state.machine(host).process);
+        let run = self.engine.with(|state| state.host_state(host).process);
         let runtime = self.engine.runtime(host);
         let builder = self.builder(host, id(impostor.id_of(host)));
         let builder = match impostor {
@@ -44,7 +44,7 @@ impl Cluster {
         started: Vec<(u32, u32, Result<Node, StartError>)>,
     ) -> Check {
         for (host, run, started) in started {
-            if self.engine.with(|state| state.machine(host).process) != run {
+            if self.engine.with(|state| state.host_state(host).process) != run {
                 continue;
             }
             let failed = |error: String| Violation {

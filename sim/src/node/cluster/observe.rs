@@ -1,4 +1,4 @@
-//! What the oracles see of a node after every poll of one of its machine's tasks.
+//! What the oracles see of a node after every poll of one of its host's tasks.
 
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::protocol::rng::mix;
@@ -12,7 +12,7 @@ use crate::fault::{Fault, Return};
 use crate::mutant::Defect;
 use crate::node::tasks::lock;
 use crate::trace::record::RecordKind;
-use crate::world::told_as;
+use crate::world::event_index;
 
 /// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
 const SLACK_MICROS: u64 = 1_000;
@@ -58,7 +58,7 @@ impl Cluster {
         let Post { started, left, impostors, shut_down } = std::mem::take(&mut *lock(&self.post));
         self.take_impostors(impostors)?;
         for (host, run, started) in started {
-            if self.engine.with(|state| state.machine(host).process) != run {
+            if self.engine.with(|state| state.host_state(host).process) != run {
                 continue;
             }
             let (node, watch) = started.map_err(|error| Violation {
@@ -71,8 +71,8 @@ impl Cluster {
                 self.ledger.holds(host, subject, (subject == host).then_some(epoch));
             });
             self.engine.with(|state| {
-                state.tell_clock(host);
-                state.trace.tell(state.now, host, || RecordKind::Start { epoch });
+                state.record_clock(host);
+                state.trace.record(state.now, host, || RecordKind::Start { epoch });
             });
             self.deaths.is(host, Truth::Up);
             (self.setup.boot)(&node, host).map_err(|error| Violation {
@@ -92,10 +92,10 @@ impl Cluster {
             });
         }
         for (host, run, number) in left {
-            if self.engine.with(|state| state.machine(host).process) == run {
+            if self.engine.with(|state| state.host_state(host).process) == run {
                 self.deaths.is(host, Truth::Left);
                 self.engine.with(|state| {
-                    state.trace.tell(state.now, host, || RecordKind::Stop { why: "left".into() });
+                    state.trace.record(state.now, host, || RecordKind::Stop { why: "left".into() });
                 });
                 self.has_new_nodes = true;
                 self.sites[host as usize].process = None;
@@ -106,12 +106,12 @@ impl Cluster {
             }
         }
         for (host, run) in shut_down {
-            if self.engine.with(|state| state.machine(host).process) == run {
+            if self.engine.with(|state| state.host_state(host).process) == run {
                 self.deaths.is(host, Truth::Down(self.engine.now()));
                 self.engine.with(|state| {
                     state
                         .trace
-                        .tell(state.now, host, || RecordKind::Stop { why: "shut down".into() });
+                        .record(state.now, host, || RecordKind::Stop { why: "shut down".into() });
                 });
                 self.has_new_nodes = true;
                 self.sites[host as usize].process = None;
@@ -191,7 +191,7 @@ impl Cluster {
     }
 
     fn hear(&mut self, host: u32, process: &mut Process, event: &Event) -> Check {
-        self.tell(|| format!("node {host}: {event:?}"));
+        self.record(|| format!("node {host}: {event:?}"));
         self.count(event);
         if let Some(member) = event.member() {
             let (epoch, incarnation, state) = rank(member);
@@ -216,15 +216,15 @@ impl Cluster {
             return Ok(());
         };
         process.known.insert(subject, member.addr);
-        self.engine.with(|state| state.tell_view(host, subject, member));
+        self.engine.with(|state| state.record_view(host, subject, member));
         let now = self.engine.now();
         let run = (subject, member.epoch.get());
         self.deaths.event(now, host, event, run, self.plan.forges())
     }
 
     fn count(&mut self, event: &Event) {
-        match told_as(event) {
-            Some(kind) => self.told[kind] += 1,
+        match event_index(event) {
+            Some(kind) => self.emitted[kind] += 1,
             None => self.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
         }
     }

@@ -15,13 +15,13 @@ impl Cluster {
         let Some(host) = fault.node() else { return };
         let Some(process) = &mut self.sites[host as usize].process else { return };
         let node = process.node.clone();
-        self.engine.with(|state| state.strike(fault.family()));
+        self.engine.with(|state| state.count_fault(fault.family()));
         match fault {
             Fault::Leave(_) => {
                 process.has_left = true;
                 self.ledger.leaves(host, Some(self.engine.now()));
                 self.hang_up(host);
-                let run = self.engine.with(|state| state.machine(host).process);
+                let run = self.engine.with(|state| state.host_state(host).process);
                 let post = self.post.clone();
                 self.engine.runtime(host).spawn(Box::pin(async move {
                     // On the runtime, because a task of the node would end with the node.
@@ -31,9 +31,9 @@ impl Cluster {
                 }));
             }
             Fault::Metadata(_) => {
-                let told = node.members().local().metadata.with("told", &number.to_string());
-                // A node that has left refuses; there is nobody to tell.
-                let _ = node.set_metadata(told.unwrap_or_else(|_| Metadata::new()));
+                let changed = node.members().local().metadata.with("told", &number.to_string());
+                // A node that has left refuses; there is nobody to notify.
+                let _ = node.set_metadata(changed.unwrap_or_else(|_| Metadata::new()));
             }
             Fault::Broadcast(_) => {
                 let payload = (number as u64).to_le_bytes();
@@ -67,7 +67,7 @@ impl Cluster {
     /// The node on `host` is shut down. When it has ended, nothing of it may be left.
     pub(crate) fn shut_down(&self, host: u32) {
         let Some(node) = self.node(host).cloned() else { return };
-        let run = self.engine.with(|state| state.machine(host).process);
+        let run = self.engine.with(|state| state.host_state(host).process);
         let post = self.post.clone();
         // On the runtime, because a task of the node would end with the node.
         self.engine.runtime(host).spawn(Box::pin(async move {
@@ -80,7 +80,7 @@ impl Cluster {
     /// Fails if a task or a socket of the process on `host` is left. Where users run other things
     /// beside the node, nobody knows whose they are.
     pub(crate) fn nothing_is_left(&self, host: u32) -> Check {
-        if self.engine.with(|state| state.machine(host).is_shared) {
+        if self.engine.with(|state| state.host_state(host).is_shared) {
             return Ok(());
         }
         let (tasks, sockets) = (self.engine.tasks_of(host), self.engine.sockets_of(host));

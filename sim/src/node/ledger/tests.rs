@@ -36,7 +36,7 @@ fn sound_calls_pass() {
         let mut pieces = Pieces::new(ledger, 5, 2);
         (0..2).for_each(|number| pieces.takes(5, number, true));
         pieces.are_all();
-        // One that ended early, and was not told to be whole.
+        // One that ended early, and was not reported to be whole.
         Pieces::new(ledger, 6, 2).takes(6, 0, true);
     });
     assert_eq!(found, None);

@@ -8,7 +8,7 @@ use crate::node::state::State;
 
 impl State {
     /// The process that held these ends is gone.
-    pub(in crate::node) fn close_streams_of(&mut self, host: u32, is_told: bool) {
+    pub(in crate::node) fn close_streams_of(&mut self, host: u32, sends_reset: bool) {
         let ports: Vec<u16> =
             self.listeners.keys().filter(|port| port.0 == host).map(|port| port.1).collect();
         let mut ends = Vec::new();
@@ -23,22 +23,22 @@ impl State {
             let Some(conn) = self.conns.get_mut(&id) else { continue };
             let is_other_gone = conn.ends[1 - end].phase == Phase::Gone;
             if conn.ends[end].phase == Phase::Gone
-                || (end == 1 && conn.ends[1].phase == Phase::Opening && !is_told)
+                || (end == 1 && conn.ends[1].phase == Phase::Opening && !sends_reset)
             {
                 continue;
             }
             conn.ends[end].phase = Phase::Gone;
             if is_other_gone {
                 self.conns.remove(&id);
-            } else if is_told {
+            } else if sends_reset {
                 self.send_packet(id, end, Packet::Reset);
             }
         }
     }
 
-    /// Breaks the connections between two machines. With `is_told` both ends learn it at once;
+    /// Breaks the connections between two hosts. With `sends_reset` both ends learn it at once;
     /// otherwise neither does, and nothing crosses any more.
-    pub(in crate::node) fn break_streams(&mut self, a: u32, b: u32, is_told: bool) -> usize {
+    pub(in crate::node) fn break_streams(&mut self, a: u32, b: u32, sends_reset: bool) -> usize {
         let between = |conn: &Conn| {
             let hosts = [conn.ends[0].host, conn.ends[1].host];
             hosts == [a, b] || hosts == [b, a]
@@ -46,7 +46,7 @@ impl State {
         let ids: Vec<u64> =
             self.conns.iter().filter(|(_, conn)| between(conn)).map(|(&id, _)| id).collect();
         for &id in &ids {
-            if is_told {
+            if sends_reset {
                 self.fail_end(id, 0, ErrorKind::ConnectionReset);
                 self.fail_end(id, 1, ErrorKind::ConnectionReset);
             } else if let Some(conn) = self.conns.get_mut(&id) {
@@ -56,7 +56,7 @@ impl State {
         ids.len()
     }
 
-    /// Nothing crosses the connections of `host` any more, and nobody is told.
+    /// Nothing crosses the connections of `host` any more, and nobody is notified.
     pub(in crate::node) fn forget_streams_of(&mut self, host: u32) {
         let is_of = |conn: &Conn| {
             let hosts = [conn.ends[0].host, conn.ends[1].host];

@@ -22,7 +22,8 @@ impl State {
     pub(super) fn send_packet(&mut self, id: u64, pipe: usize, packet: Packet) {
         let Some(conn) = self.conns.get(&id) else { return };
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
-        let is_known = (to as usize) < self.machines.len() && (from as usize) < self.machines.len();
+        let is_known =
+            (to as usize) < self.host_states.len() && (from as usize) < self.host_states.len();
         let now = self.now;
         let takes = if from == to || !is_known {
             LOOPBACK
@@ -92,8 +93,9 @@ impl State {
     /// Whether nothing gets through on this pipe now.
     fn is_stuck(&self, conn: &Conn, pipe: usize, is_open: bool) -> bool {
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
-        let Some(there) = self.machines.get(to as usize) else { return true };
-        let is_silent = self.machines.get(from as usize).is_some_and(|machine| machine.blocks > 0);
+        let Some(there) = self.host_states.get(to as usize) else { return true };
+        let is_silent =
+            self.host_states.get(from as usize).is_some_and(|host_state| host_state.blocks > 0);
         let is_cut = from != to && self.network.is_stream_cut(from, to, is_open);
         is_cut || is_silent || conn.is_forgotten || (there.is_off && !conn.is_proxied)
     }
@@ -117,7 +119,7 @@ impl State {
             }
             Packet::Data(number, bytes) => {
                 let peer = conn.ends[1 - end].host;
-                self.trace.tell(self.now, host, || RecordKind::Arrive { peer, id: number });
+                self.trace.record(self.now, host, || RecordKind::Arrive { peer, id: number });
                 conn.pipes[1 - end].unread.extend(bytes);
                 let waker = conn.ends[end].reader.take();
                 self.wake(waker);
@@ -150,7 +152,7 @@ impl State {
     fn proxy_accepts(&mut self, id: u64) -> bool {
         let Some(conn) = self.conns.get(&id) else { return false };
         let [from, to] = [conn.ends[0].host, conn.ends[1].host];
-        let is_down = self.machines.get(to as usize).is_some_and(|machine| !machine.is_up);
+        let is_down = self.host_states.get(to as usize).is_some_and(|host_state| !host_state.is_up);
         if !is_down || self.network.is_stream_cut(from, to, true) {
             return false;
         }
@@ -166,7 +168,7 @@ impl State {
         true
     }
 
-    /// Somebody dials: the machine answers, whatever its process does.
+    /// Somebody dials: the host answers, whatever its process does.
     fn open_arrives(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let (from, host, to) = (conn.ends[0].host, conn.ends[1].host, conn.ends[1].own);

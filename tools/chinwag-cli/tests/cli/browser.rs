@@ -44,7 +44,7 @@ impl Browser {
         let places = env::split_paths(&path).flat_map(|folder| NAMES.map(|name| folder.join(name)));
         let program = places.into_iter().find(|place: &PathBuf| place.is_file())?;
         let profile = tempfile::tempdir().expect("a folder");
-        // It reads what it is told from descriptor 3, and answers to 4: a shell can set them.
+        // It reads commands from descriptor 3, and answers to 4: a shell can set them.
         let mut command = Command::new("sh");
         command.args(["-c", "exec \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1", "sh"]);
         command.arg(program).args(FLAGS).args(is_root(profile.path()).then_some("--no-sandbox"));

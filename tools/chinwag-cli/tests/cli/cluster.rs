@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// However busy the machine is, this is enough.
+/// However busy the host is, this is enough.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 
 pub(crate) struct Cluster {

@@ -29,7 +29,7 @@ async fn questions_are_answered() {
     let members = cluster.json(&["members"]).await;
     assert_eq!(members.len(), 3);
     assert_eq!((&members[2]["id"], &members[2]["data_center"]), (&3.into(), &"eu".into()));
-    // One host has one clock. The bound is for a machine that stands still meanwhile.
+    // One host has one clock. The bound is for a host that stands still meanwhile.
     assert!(members[0]["clock_ahead_us"].as_i64().expect("measured").abs() < 30_000_000);
 
     assert_eq!(

@@ -325,7 +325,7 @@ pub(super) fn no_tls12<T>() -> Result<T, Error> {
     Err(Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered))
 }
 
-/// Why a certificate is not accepted, as TLS tells the peer where it has a word for it.
+/// Why a certificate is not accepted, as the TLS alert for the peer, if one fits.
 fn refused(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::CertRevoked => CertificateError::Revoked,

@@ -284,7 +284,7 @@ impl Configs {
         acceptor.send_tls13_tickets = 0;
         acceptor.session_storage = Arc::new(NoServerSessionStorage {});
         let acceptor = Arc::new(acceptor);
-        // What is wrong with it is told here, and not when the first peer connects.
+        // What is wrong with it is reported here, and not when the first peer connects.
         ServerConnection::new(acceptor.clone())?;
         Ok(Self { dialer: Arc::new(dialer), acceptor })
     }

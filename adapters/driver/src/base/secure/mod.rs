@@ -97,7 +97,7 @@ pub(crate) enum Fault {
     Certificates(CertificateFault),
 }
 
-/// What a builder was told of encryption.
+/// The encryption settings of a builder.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) secret: Option<Secret>,

@@ -24,7 +24,7 @@ pub(crate) struct TlsStream {
     peer: Option<SocketAddr>,
     tls: Connection,
     refusals: Arc<Refusals>,
-    /// What tells which node a certificate names, where there are certificates.
+    /// The verifier that finds which node a certificate names, where there are certificates.
     checks: Option<Arc<Checks>>,
     /// The first byte that came.
     first: Option<u8>,

@@ -264,7 +264,7 @@ fn s5_13_4_an_end_without_notice_is_an_error() {
 }
 
 /// Each byte of a whole exchange, one at a time: never does the other end get other bytes than were
-/// sent, and it is told.
+/// sent, and it is reported.
 #[test]
 fn s5_13_a_flipped_bit_gives_no_bytes() {
     let (one, two) = (security(1), security(1));

@@ -13,7 +13,7 @@ fn numbered(number: u64) -> Event {
 }
 
 #[test]
-fn a_slow_reader_is_told_how_much_it_missed_and_where() {
+fn a_slow_reader_learns_how_much_it_missed_and_where() {
     let queue = Queue::default();
     let burst: Vec<Event> = (0..).map(numbered).take(WATCH_EVENTS_MAX + 10).collect();
     assert!(queue.push(&burst).is_none());
@@ -48,7 +48,7 @@ fn a_watch_is_registered_until_it_is_dropped() {
 }
 
 #[test]
-fn what_was_lost_last_is_told_too() {
+fn what_was_lost_last_is_reported_too() {
     let queue = Queue::default();
     let burst: Vec<Event> = (0..).map(numbered).take(WATCH_EVENTS_MAX + 3).collect();
     queue.push(&burst);

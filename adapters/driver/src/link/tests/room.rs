@@ -17,7 +17,7 @@ impl Wake for Woken {
 /// What the task has taken from the machine, to write it, has left room there, however long the
 /// write may take.
 #[test]
-fn a_sender_is_told_of_room_while_the_stream_takes_nothing() {
+fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     let tight = rpc::Config { outbound_len_max: 64 * 1024, ..rpc::Config::default() };
     let pair = Pair::new([tight, rpc::Config::default()]);
     let to = Destination::new(addr(2), Some(NodeId::new(2)));

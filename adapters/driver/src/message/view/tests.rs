@@ -233,8 +233,8 @@ fn views_are_shared_between_threads() {
 
 /// What is said of it travels, and where this process keeps its memory is nobody's business.
 #[test]
-fn what_is_malformed_is_told_without_addresses() {
-    let mut told = 0;
+fn what_is_malformed_is_reported_without_addresses() {
+    let mut reported = 0;
     let bytes = rich(Kind::Empty).encode().expect("bytes");
     for at in 0..bytes.len() {
         let mut broken = bytes.to_vec();
@@ -246,10 +246,10 @@ fn what_is_malformed_is_told_without_addresses() {
                 "{text}"
             );
             assert!(std::error::Error::source(&malformed).is_some());
-            told += 1;
+            reported += 1;
         }
     }
-    assert!(told > 10, "{told}");
+    assert!(reported > 10, "{reported}");
 }
 
 /// Alignment beyond that of the wire, at the root and where only a pointer leads.

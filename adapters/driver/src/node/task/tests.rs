@@ -149,7 +149,7 @@ fn steps_to_a_suspicion() -> usize {
 /// that time, as after a pause of the process. It is read first, so that the pause is not taken for
 /// the other member's silence (`docs/protocol.md` §4.4).
 #[test]
-fn datagrams_that_wait_are_read_before_time_is_told() {
+fn datagrams_that_wait_are_read_before_timeouts_are_handled() {
     let steps = steps_to_a_suspicion();
     let mut pair = Pair::new();
     pair.run_to_a_ping();
@@ -253,7 +253,7 @@ fn seeds_come_and_go_while_the_node_runs() {
     let runtime = Arc::<FakeRuntime>::default();
     let node = node_with(&runtime, &[]);
     pass(&runtime, 5);
-    assert_eq!(dialed(&runtime).len(), 0, "nobody told it to join");
+    assert_eq!(dialed(&runtime).len(), 0, "nobody asked it to join");
     let error = node.add_seed("10.0.0.2").expect_err("it has no port");
     assert_eq!(error.to_string(), "the seed \"10.0.0.2\" is not `host:port`: it has no port");
     node.add_seed("10.0.0.2:2").expect("a seed");
@@ -308,8 +308,8 @@ fn a_look_up_that_panics_is_one_that_failed() {
     assert!(left.iter().any(|(_, answer)| answer.is_err()), "{left:?}");
 }
 
-/// `docs/protocol.md` §3.4: half a second is what a stamp may be ahead, unless the node was told
-/// otherwise.
+/// `docs/protocol.md` §3.4: half a second is what a stamp may be ahead, unless the node was
+/// configured otherwise.
 #[test]
 fn a_stamp_from_the_future_is_refused_and_a_bound_given() {
     let runtime = Arc::<FakeRuntime>::default();

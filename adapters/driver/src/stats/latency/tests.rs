@@ -38,8 +38,8 @@ fn quantiles_are_of_the_calls_in_order() {
     for (q, exact) in
         [(-1.0, 1), (0.0, 1), (0.01, 1), (0.5, 50), (0.99, 99), (1.0, 100), (7.0, 100)]
     {
-        let (exact, told) = (Duration::from_millis(exact), latency.quantile(q));
-        assert!(told >= exact && told <= exact * 9 / 8, "{q}: {told:?} for {exact:?}");
+        let (exact, reported) = (Duration::from_millis(exact), latency.quantile(q));
+        assert!(reported >= exact && reported <= exact * 9 / 8, "{q}: {reported:?} for {exact:?}");
     }
     assert_eq!(latency.merged(&Latency::default()), latency);
     let twice = latency.merged(&latency);

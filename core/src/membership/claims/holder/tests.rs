@@ -141,7 +141,7 @@ fn of_two_runs_in_two_parts_of_a_cluster_the_earliest_holds() {
 }
 
 #[test]
-fn a_claimant_with_an_earlier_clock_is_told_what_it_has_to_pass() {
+fn a_claimant_with_an_earlier_clock_learns_what_it_has_to_pass() {
     let fits = |case: Case, said: Answers, held| {
         rivals(case, Less)
             && case.voice == Voice::Claimant

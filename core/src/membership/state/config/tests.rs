@@ -41,7 +41,9 @@ fn every_preset_is_valid() {
 fn without_lifeguard_switches_each_extension_off_and_nothing_else() {
     let plain = Config::wan().without_lifeguard();
     assert_eq!((plain.awareness_max, plain.suspicion_max_mult), (0, 1));
-    assert!(!plain.buddy && !plain.nacks && !plain.told_deaths_doubted && !plain.pause_guard);
+    assert!(
+        !plain.buddy && !plain.nacks && !plain.second_hand_deaths_doubted && !plain.pause_guard
+    );
     assert!(plain.probes_as_published);
     let wan = Config::wan();
     let restored = Config {
@@ -49,7 +51,7 @@ fn without_lifeguard_switches_each_extension_off_and_nothing_else() {
         suspicion_max_mult: wan.suspicion_max_mult,
         buddy: wan.buddy,
         nacks: wan.nacks,
-        told_deaths_doubted: wan.told_deaths_doubted,
+        second_hand_deaths_doubted: wan.second_hand_deaths_doubted,
         probes_as_published: wan.probes_as_published,
         pause_guard: wan.pause_guard,
         refusals: wan.refusals,

@@ -26,7 +26,7 @@ impl Watched {
     fn insert(&mut self, slot: Slot, rng: &mut Rng) {
         let Self { ring, positions } = self;
         ring.insert(slot, rng, |slot, at| _ = positions.insert(slot, at));
-        assert!(positions.contains_key(&slot), "the new slot's position is told");
+        assert!(positions.contains_key(&slot), "the new slot's position is reported");
         self.check();
     }
 
@@ -45,7 +45,7 @@ impl Watched {
         next
     }
 
-    /// What was told through `moved` is where everything stands.
+    /// What was reported through `moved` is where everything stands.
     fn check(&self) {
         assert_eq!(self.ring.len(), self.positions.len());
         assert!(self.ring.visited <= self.ring.len());

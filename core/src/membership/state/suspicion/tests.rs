@@ -170,7 +170,7 @@ fn only_distinct_accusers_other_than_the_subject_count() {
     let mut one = One::new(&eight(), 100, &[SUBJECT, NodeId::new(1), NodeId::new(1), SUBJECT]);
     assert_eq!(one.accusers(), ids([1]));
     assert!(is_near(one.lasts(), secs(48)));
-    assert!(!one.confirm(&[]), "a telling without accusers is no confirmation (D6)");
+    assert!(!one.confirm(&[]), "a report without accusers is no confirmation (D6)");
     assert!(!one.confirm(&ids([1, 1])), "the same again");
     assert!(!one.confirm(&[SUBJECT]), "nobody accuses themselves");
     assert!(is_near(one.lasts(), secs(48)));
@@ -232,13 +232,13 @@ fn d5_a_later_life_has_a_timer_of_its_own() {
 }
 
 #[test]
-fn a_told_death_has_the_minimum_to_refute() {
+fn a_second_hand_death_has_the_minimum_to_refute() {
     let config = eight();
-    let told = Suspicion::of_told_death(LIFE, &config, BEGAN);
-    assert!(told.is_of_told_death && told.accusers.is_empty());
-    assert!(!suspicion(&config, 100, &ids([1])).is_of_told_death);
+    let reported = Suspicion::of_second_hand_death(LIFE, &config, BEGAN);
+    assert!(reported.is_of_second_hand_death && reported.accusers.is_empty());
+    assert!(!suspicion(&config, 100, &ids([1])).is_of_second_hand_death);
     let mut one = One(Suspicions::default());
-    one.0.start(4, told);
+    one.0.start(4, reported);
     assert_eq!(one.lasts(), config.suspicion_min());
     one.confirm(&ids(1..9));
     assert_eq!(one.lasts(), config.suspicion_min());

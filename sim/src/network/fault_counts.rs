@@ -1,6 +1,6 @@
 //! [`FaultCounts`]: how often the network did something to a payload.
 
-/// How often each family has struck a payload.
+/// How often each family has affected a payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
     /// Lost, each by itself or in a burst.
@@ -37,13 +37,13 @@ pub struct FaultCounts {
 }
 
 impl FaultCounts {
-    /// The family that has struck since, if one has: why a payload was lost.
+    /// The family that has taken effect since, if one has: why a payload was lost.
     pub(crate) fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());
         pairs.filter(|(now, was)| now.1 > was.1).map(|(now, _)| now.0).next_back().unwrap_or("lost")
     }
 
-    /// How often each family has struck, by its name in [`FAMILIES`](crate::fault::FAMILIES).
+    /// How often each family has taken effect, by its name in [`FAMILIES`](crate::fault::FAMILIES).
     pub fn by_family(&self) -> [(&'static str, u64); 19] {
         [
             ("loss", self.lost - self.burst + self.retransmitted),

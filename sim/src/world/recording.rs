@@ -13,7 +13,7 @@ use crate::trace::record::{Belief, RecordKind, Way};
 use crate::trace::short_digest;
 
 impl World {
-    pub(super) fn tell_send(
+    pub(super) fn record_send(
         &mut self,
         node: u32,
         peer: u32,
@@ -21,7 +21,7 @@ impl World {
         transmit: Transmit,
         bytes: &[u8],
     ) {
-        self.trace.tell(self.now, node, || {
+        self.trace.record(self.now, node, || {
             let way = if transmit.plane == Plane::Stream { Way::Stream } else { Way::Datagram };
             RecordKind::Send {
                 peer,
@@ -35,29 +35,33 @@ impl World {
         });
     }
 
-    pub(super) fn tell_arrival(&mut self, node: u32, payload: &Payload) {
+    pub(super) fn record_arrival(&mut self, node: u32, payload: &Payload) {
         let Payload { from, number, .. } = *payload;
-        self.trace.tell(self.now, node, || RecordKind::Arrive { peer: from, id: number });
+        self.trace.record(self.now, node, || RecordKind::Arrive { peer: from, id: number });
     }
 
-    pub(super) fn tell_drop(&mut self, payload: &Payload, why: &str) {
+    pub(super) fn record_drop(&mut self, payload: &Payload, why: &str) {
         let Payload { from, number, transmit, .. } = *payload;
         let peer = node_at(transmit.to.addr).unwrap_or(from);
-        self.trace.tell(self.now, from, || RecordKind::Drop { peer, id: number, why: why.into() });
+        self.trace.record(self.now, from, || RecordKind::Drop {
+            peer,
+            id: number,
+            why: why.into(),
+        });
     }
 
-    pub(super) fn tell_clock(&mut self, node: u32) {
+    pub(super) fn record_clock(&mut self, node: u32) {
         let host = &self.hosts[node as usize];
         let (at, drift_ppm) = (self.now, host.clock.drift_ppm());
         let wall = host.now(at).wall.as_nanos();
-        self.trace.tell(at, node, || {
+        self.trace.record(at, node, || {
             let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
             RecordKind::Clock { ahead_ns: i64::try_from(ahead).unwrap_or(i64::MAX), drift_ppm }
         });
     }
 
-    pub(super) fn tell_fault(&mut self, number: usize, fault: &Fault) {
-        self.trace.tell(self.now, fault.node(), || {
+    pub(super) fn record_fault(&mut self, number: usize, fault: &Fault) {
+        self.trace.record(self.now, fault.node(), || {
             let (from, to) = fault.sides();
             let fault_number = u32::try_from(number).unwrap_or(u32::MAX);
             RecordKind::Begin {
@@ -70,13 +74,13 @@ impl World {
         });
     }
 
-    pub(super) fn tell_event(&mut self, node: u32, event: &Event) {
+    pub(super) fn record_event(&mut self, node: u32, event: &Event) {
         let Some(member) = event.member() else {
-            self.trace.tell(self.now, node, || RecordKind::Note { text: format!("{event:?}") });
+            self.trace.record(self.now, node, || RecordKind::Note { text: format!("{event:?}") });
             return;
         };
         let Some(peer) = index(member.id, self.setup.nodes) else { return };
-        self.trace.tell(self.now, node, || {
+        self.trace.record(self.now, node, || {
             let state = match member.state {
                 State::Alive => Belief::Alive,
                 State::Suspect => Belief::Suspect,

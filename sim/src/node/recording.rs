@@ -8,8 +8,8 @@ use crate::fault::Fault;
 use crate::trace::record::{Belief, RecordKind};
 
 impl State {
-    pub(super) fn tell_fault(&mut self, number: usize, fault: &Fault) {
-        self.trace.tell(self.now, fault.node(), || {
+    pub(super) fn record_fault(&mut self, number: usize, fault: &Fault) {
+        self.trace.record(self.now, fault.node(), || {
             let (from, to) = fault.sides();
             RecordKind::Begin {
                 fault: u32::try_from(number).unwrap_or(u32::MAX),
@@ -21,10 +21,10 @@ impl State {
         });
     }
 
-    pub(super) fn tell_clock(&mut self, host: u32) {
-        let clock = self.machine(host).clock;
+    pub(super) fn record_clock(&mut self, host: u32) {
+        let clock = self.host_state(host).clock;
         let at = self.now;
-        self.trace.tell(at, host, || {
+        self.trace.record(at, host, || {
             let wall = clock.read(at).wall.as_nanos();
             let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
             RecordKind::Clock {
@@ -34,8 +34,8 @@ impl State {
         });
     }
 
-    pub(super) fn tell_view(&mut self, host: u32, peer: u32, member: &Member) {
-        self.trace.tell(self.now, host, || {
+    pub(super) fn record_view(&mut self, host: u32, peer: u32, member: &Member) {
+        self.trace.record(self.now, host, || {
             let state = match member.state {
                 Life::Alive => Belief::Alive,
                 Life::Suspect => Belief::Suspect,

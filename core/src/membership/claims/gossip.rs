@@ -1,4 +1,4 @@
-//! What others are told: records as claims, and the rumours that wait (`docs/protocol.md` §4.6).
+//! Outgoing gossip: records as claims, and the rumours that wait (`docs/protocol.md` §4.6).
 
 use alloc::vec::Vec;
 
@@ -189,7 +189,7 @@ impl Claims {
         config.retransmit_mult * (members.ilog10() + 1)
     }
 
-    /// Forgets all that waits to be told.
+    /// Forgets all that waits to be gossiped.
     #[cfg(test)]
     pub(crate) fn drop_rumors(&mut self) {
         let slots: Vec<Slot> = self.table.iter().map(|(slot, _)| slot).collect();
