@@ -34,7 +34,7 @@ pub use self::foca::Foca;
 #[cfg(feature = "peers")]
 pub use self::kinship::Kinship;
 
-/// Nanoseconds.
+/// One second, in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
 /// Everybody is given the first so many nodes for seeds.
 pub const SEEDS: u32 = 3;
@@ -43,7 +43,7 @@ const START_EVERY: u64 = SECOND / 1_000;
 
 /// One node's machine. Its driver is the [`Cluster`].
 pub trait Machine: Sized {
-    /// What travels between nodes.
+    /// A payload that travels between nodes.
     type Parcel;
     /// A timer that says what it is for; a machine that reports its next deadline has none.
     type Alarm;
@@ -60,7 +60,7 @@ pub trait Machine: Sized {
     /// When it wants to be woken next.
     fn deadline(&self) -> Option<u64>;
 
-    /// That deadline is reached.
+    /// Handles the machine's deadline when it is reached.
     fn wake(&mut self, net: &mut Net<Self>);
 
     /// How many are alive in its view, itself included.
@@ -86,7 +86,7 @@ enum ClusterEvent<M: Machine> {
     Notice { node: u32, of: u32, notice: Notice<M::Parcel> },
 }
 
-/// What a machine acts upon.
+/// The network as a machine sees it.
 pub struct Net<M: Machine> {
     now: u64,
     /// Whose turn it is.
@@ -98,19 +98,19 @@ pub struct Net<M: Machine> {
     hosts: Hosts,
 }
 
-/// What all nodes have sent.
+/// The traffic that all nodes have sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sent {
-    /// Datagrams.
+    /// The number of datagrams sent.
     pub datagrams: u64,
-    /// Their bytes.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes: u64,
-    /// Bytes on streams.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes: u64,
 }
 
 impl Sent {
-    /// Since then.
+    /// Returns the traffic that was added after the reading `then`.
     #[must_use]
     pub fn since(self, then: Self) -> Self {
         Self {
@@ -366,7 +366,7 @@ fn seeds(node: u32) -> Vec<SocketAddr> {
     (0..SEEDS.min(node)).map(addr).collect()
 }
 
-/// Where a node is.
+/// Returns the address of `node`.
 pub fn addr(node: u32) -> SocketAddr {
     let [_, high, middle, low] = node.to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), 7_000)

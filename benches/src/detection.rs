@@ -20,9 +20,9 @@ pub const KNOWN_FOR_MAX: u64 = 60;
 /// How long after the end of a node it was known, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DetectionTimes {
-    /// To half of the others.
+    /// The time until half of the other nodes knew, in seconds.
     pub half: f64,
-    /// To all others.
+    /// The time until all other nodes knew, in seconds.
     pub all: f64,
 }
 

@@ -32,7 +32,7 @@ pub trait Machine {
     fn answer(&mut self, ping: &[u8]) -> usize;
 }
 
-/// Who made a machine.
+/// The project that a state machine comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Make {
     /// The machine of `chinwag-core`.
@@ -55,7 +55,7 @@ impl Make {
         Self::Kinship,
     ];
 
-    /// Its name in tables.
+    /// Returns the project's name in tables.
     pub fn name(self) -> &'static str {
         match self {
             Self::Chinwag => "chinwag",
@@ -71,7 +71,7 @@ impl Make {
         Self::EVERY.iter().copied().find(|make| make.name() == name)
     }
 
-    /// Which side it is on.
+    /// Returns the project's role in the comparison.
     pub fn role(self) -> Role {
         if self == Self::Chinwag { Role::Main } else { Role::Peer }
     }

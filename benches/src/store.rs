@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 type Fault = Box<dyn Error + Send + Sync>;
 
-/// How much is measured.
+/// The extent of the measurements.
 pub struct Plan {
     /// Rounds of every cell; the median counts.
     pub rounds: usize,
@@ -104,7 +104,7 @@ const ABOUT: &str = "Documents of 64 bytes a second that three replicas on loopb
     acknowledged is counted on every replica afterwards. The durable row writes to three files on \
     one disk and syncs them; datacake's store has no durable storage of its own.";
 
-/// Measures.
+/// Runs the measurements of `plan` and returns their table.
 ///
 /// # Errors
 /// When a contender fails, or has less than it acknowledged.

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 pub struct Table {
     /// Its name in files and links: lower case, digits and dashes.
     pub id: String,
-    /// Its headline.
+    /// The title of the table.
     pub title: String,
     /// How it was measured, in Markdown.
     pub about: String,
-    /// Of its numbers.
+    /// The unit of the table's numbers.
     pub unit: String,
     /// Which of two numbers is the better one.
     pub better: Better,
@@ -39,9 +39,9 @@ pub enum Better {
 /// A row of a table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Contender {
-    /// As it is shown.
+    /// The name that tables and plots show.
     pub name: String,
-    /// Which side it is on.
+    /// The contender's role in the comparison.
     pub role: Role,
     /// For each group its numbers, one a round; none where it was not measured.
     pub rounds: Vec<Vec<f64>>,
@@ -60,7 +60,7 @@ pub enum Role {
     Floor,
 }
 
-/// What a bench writes.
+/// The tables that one bench writes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tables {
     /// In the order in which they are shown.

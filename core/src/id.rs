@@ -127,7 +127,7 @@ impl Incarnation {
         Self(count)
     }
 
-    /// The count.
+    /// Returns the incarnation as a number.
     pub const fn get(self) -> u32 {
         self.0
     }

@@ -24,7 +24,7 @@ const LOOKUPS: u64 = 200;
 /// Asks for what a key holds.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Lookup {
-    /// The key.
+    /// The key to look up.
     pub key: u64,
 }
 

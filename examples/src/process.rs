@@ -111,12 +111,12 @@ impl Agent {
         Ok(agent)
     }
 
-    /// Its node's id.
+    /// Returns the id of the agent's node.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Where its node listens.
+    /// Returns the address that the agent's node listens on.
     pub fn addr(&self) -> &str {
         &self.addr
     }

@@ -20,7 +20,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
+    /// The list of all runtimes.
     pub const EVERY: [Self; 3] = [Self::Tokio, Self::Smol, Self::AsyncStd];
 
     /// Its name on the command line.

@@ -10,13 +10,13 @@ pub enum Doubt {
     /// It is not known.
     #[default]
     Unknown,
-    /// It answers.
+    /// The member answers.
     Alive,
     /// Somebody's probe of it failed.
     Suspect,
-    /// Its suspicion ran out.
+    /// The suspicion of the member ran out.
     Dead,
-    /// It said goodbye.
+    /// The member announced that it leaves.
     Left,
 }
 

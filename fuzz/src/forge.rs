@@ -24,7 +24,7 @@ pub const fn epoch() -> u64 {
     Epoch::at(WALL_START).get()
 }
 
-/// Where `id` is at home.
+/// Returns the usual address of node `id`.
 pub const fn home(id: u64) -> SocketAddr {
     let [.., high, low] = id.to_be_bytes();
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 0, high, low)), 7_000)

@@ -18,7 +18,7 @@ impl<'a> Input<'a> {
         self.rest.is_empty()
     }
 
-    /// What has not been taken.
+    /// Returns the bytes that have not been read.
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -31,23 +31,23 @@ impl<'a> Input<'a> {
         array
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> u8 {
         let [byte] = self.array();
         byte
     }
 
-    /// Two bytes.
+    /// Reads two bytes as an integer.
     pub fn u16(&mut self) -> u16 {
         u16::from_le_bytes(self.array())
     }
 
-    /// Four bytes.
+    /// Reads four bytes as an integer.
     pub fn u32(&mut self) -> u32 {
         u32::from_le_bytes(self.array())
     }
 
-    /// Eight bytes.
+    /// Reads eight bytes as an integer.
     pub fn u64(&mut self) -> u64 {
         u64::from_le_bytes(self.array())
     }
@@ -62,7 +62,7 @@ impl<'a> Input<'a> {
         usize::from(self.u8()) % count
     }
 
-    /// One of these.
+    /// Returns the element of `choices` that the input selects.
     pub fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())]
     }

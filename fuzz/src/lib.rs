@@ -54,7 +54,7 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 /// A target's name and what it does with an input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// Every target.
+/// The list of all fuzz targets.
 pub const TARGETS: [Target; 12] = [
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),

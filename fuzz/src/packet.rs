@@ -23,9 +23,9 @@ pub const EPOCH_END: u64 = 1 << 47;
 pub struct Head {
     /// The version it is written in.
     pub version: u8,
-    /// Of the cluster.
+    /// The fence of the cluster.
     pub fence: u64,
-    /// Who speaks.
+    /// The run that sends the packet.
     pub sender: Run,
     /// The sender's clock.
     pub stamp: u64,
@@ -34,9 +34,9 @@ pub struct Head {
 /// An id and an epoch (§2.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Run {
-    /// Who.
+    /// The id of the member.
     pub id: u64,
-    /// Which run of it.
+    /// The epoch of the member's run.
     pub epoch: u64,
 }
 
@@ -76,9 +76,9 @@ pub enum Message {
 /// A claim about one member (§2.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Whom it is about.
+    /// The run that the claim is about.
     pub about: Run,
-    /// In which incarnation.
+    /// The incarnation of the member.
     pub incarnation: u32,
     /// 0 alive, 1 suspect, 2 dead, 3 left.
     pub state: u8,
@@ -99,7 +99,7 @@ pub struct Details {
     pub incarnation: u32,
     /// Lowest and highest version it speaks.
     pub versions: u8,
-    /// Where it is.
+    /// The address of the member.
     pub addr: SocketAddr,
     /// As it stands on the wire.
     pub metadata: Vec<u8>,
@@ -108,7 +108,7 @@ pub struct Details {
 /// A payload, read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// Its header.
+    /// The header of the packet.
     pub head: Head,
     /// Its messages, up to the first that cannot be read.
     pub messages: Vec<Message>,

@@ -34,7 +34,7 @@ pub fn run(data: &[u8]) -> Reached {
     reached(&outcome)
 }
 
-/// What an input says.
+/// Decodes an input into a scenario and its choices.
 pub fn scenario(data: &[u8]) -> (Scenario, Bytes) {
     let mut input = Input::new(data);
     let (nodes, span, preset, seed) =

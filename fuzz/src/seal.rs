@@ -275,7 +275,7 @@ impl Story {
     }
 }
 
-/// One story.
+/// Runs the story that `data` encodes.
 ///
 /// # Panics
 /// If something does not hold.

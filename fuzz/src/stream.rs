@@ -48,7 +48,7 @@ pub fn owned(bytes: Vec<u8>) -> Bytes {
 
 /// A machine, and the half of it that reads the stream.
 pub struct End {
-    /// The machine.
+    /// The state machine of the connection.
     pub machine: Connection,
     /// `None` while the machine reads from it.
     receiver: Option<Receiver>,
@@ -152,7 +152,7 @@ impl End {
     }
 }
 
-/// When every story begins.
+/// Returns the time at which every story begins.
 pub const fn start() -> Now {
     Now { mono: Instant::ZERO, wall: WALL_START }
 }
@@ -207,13 +207,13 @@ pub fn hello(greeting: &Greeting) -> Vec<u8> {
 /// A frame's header (§5.2.1), without the lengths.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Head {
-    /// Its kind.
+    /// The kind of the frame.
     pub kind: u8,
-    /// Its flags.
+    /// The flags of the frame.
     pub flags: u8,
-    /// The call.
+    /// The id of the call.
     pub call: u32,
-    /// The method.
+    /// The number of the method.
     pub method: u16,
     /// Status, or number of a window.
     pub code: u16,

@@ -117,7 +117,7 @@ struct End {
     over: Option<bool>,
 }
 
-/// How far a story came.
+/// The progress that a story made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reached {
     /// Bytes that were read at both ends.

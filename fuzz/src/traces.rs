@@ -20,13 +20,13 @@ use crate::stream::{End, start};
 pub struct Carried {
     /// Milliseconds since the beginning.
     pub at: u64,
-    /// Who sent it.
+    /// The id of the sending node.
     pub from: u64,
-    /// Where it went.
+    /// The address of the recipient.
     pub to: SocketAddr,
-    /// How.
+    /// The transport that carries the payload.
     pub plane: Plane,
-    /// What it was.
+    /// The bytes that were sent.
     pub bytes: Vec<u8>,
 }
 

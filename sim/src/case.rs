@@ -27,7 +27,7 @@ const SECOND: u64 = 1_000_000_000;
 /// A scenario whose faults are written out, with its choices if they are, too.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// Its faults are [`Faults::These`].
+    /// The scenario, whose faults are [`Faults::These`].
     pub scenario: Scenario,
     /// The choices other than 0; without, the seed chooses.
     pub tape: Option<Tape>,
@@ -40,7 +40,7 @@ impl Case {
         Self { scenario: Scenario { faults: Faults::These(plan), ..scenario.clone() }, tape: None }
     }
 
-    /// Runs it.
+    /// Runs the case and returns its outcome.
     pub fn run(&self) -> RunOutcome {
         let choices: Box<dyn Choices> = match &self.tape {
             Some(tape) => Box::new(tape.clone()),
@@ -55,7 +55,7 @@ impl Case {
         Self { scenario, tape: self.tape.clone() }.run()
     }
 
-    /// The faults.
+    /// Returns the plan of faults.
     pub fn plan(&self) -> &Plan {
         match &self.scenario.faults {
             Faults::These(plan) => plan,
@@ -427,11 +427,11 @@ impl Case {
 /// Where the files of a failure are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// What repeats it.
+    /// The path of the tape that replays the run.
     pub tape: PathBuf,
-    /// What happened, as JSON lines.
+    /// The path of the trace, in JSON lines.
     pub trace: PathBuf,
-    /// What happened, as a picture.
+    /// The path of the picture of the run.
     pub timeline: PathBuf,
 }
 

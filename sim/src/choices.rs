@@ -12,7 +12,7 @@ use std::str::FromStr;
 
 use chinwag_core::rng::mix;
 
-/// Who chooses.
+/// The part of the simulation that makes a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Domain {
     /// What users and operators do: the plan of faults, leaves, metadata.
@@ -27,7 +27,7 @@ pub enum Domain {
 
 const DOMAINS: usize = 4;
 
-/// What a choice is for.
+/// The purpose of a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Site {
@@ -69,14 +69,14 @@ pub enum Site {
     Split,
     /// A host dies with its process, and notifies nobody.
     PowerCut,
-    /// What a user does next.
+    /// The next action of a user.
     Call,
     /// What happens next, where there is no common time: [`crate::exhaustive`].
     Order,
 }
 
 impl Site {
-    /// Every site.
+    /// The list of all sites.
     pub const ALL: [Self; 21] = [
         Self::Family,
         Self::Plan,
@@ -115,7 +115,7 @@ impl Site {
 /// One choice of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
-    /// What for.
+    /// The purpose of the choice.
     pub site: Site,
     /// For whom: the sending node, the node, the fault.
     pub who: u32,
@@ -241,7 +241,7 @@ pub struct Tape {
 }
 
 impl Tape {
-    /// Choices written down.
+    /// Returns the number of recorded choices.
     pub fn len(&self) -> usize {
         self.chosen.len()
     }
@@ -276,7 +276,7 @@ impl Choices for Tape {
 /// A text that is not a tape: the number of its first bad line, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TapeError {
-    /// The line.
+    /// The number of the invalid line.
     pub line: usize,
 }
 

@@ -40,7 +40,7 @@ impl Choices for Hosts {
 /// Which members end, and when that counts as known.
 #[derive(Clone, Copy, Debug)]
 pub struct Ends {
-    /// How many end.
+    /// The number of members that stop.
     pub members: usize,
     /// How many of them end at one moment.
     pub at_once: usize,

@@ -37,7 +37,7 @@ const JOIN_STEPS_MAX: usize = 10_000;
 /// two, and an exchange of tables.
 const HEALS_WITHIN: u64 = 300_000_000_000;
 
-/// What is searched.
+/// The parameters of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
     /// Two or three nodes.
@@ -54,7 +54,7 @@ pub struct Search {
     pub states_max: usize,
     /// Whether every state at the full depth is shown to heal.
     pub heals: bool,
-    /// Of each node.
+    /// The configuration of each node.
     pub config: Config,
     /// A defect put in on purpose.
     pub mutant: Option<Mutant>,
@@ -90,20 +90,20 @@ impl Default for Search {
 /// A way to a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
-    /// What was violated.
+    /// The invariant that was broken.
     pub violation: Violation,
     /// The choices that lead there.
     pub order: Vec<u32>,
 }
 
-/// What a search came to.
+/// The results of a search.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterFindings {
     /// Distinct states by the least number of steps to them.
     pub states: Vec<usize>,
-    /// Steps taken from them, and those of them that led to a state that was known.
+    /// The number of steps taken from those states.
     pub steps: u64,
-    /// See `steps`.
+    /// The number of steps that led to a known state.
     pub merged: u64,
     /// Steps that would have begun one suspicion too many.
     pub cut: u64,
@@ -202,12 +202,12 @@ impl ClusterFindings {
         self
     }
 
-    /// Distinct states.
+    /// Returns the number of distinct states.
     pub fn state_count(&self) -> usize {
         self.states.iter().sum()
     }
 
-    /// One JSON object.
+    /// Returns the results as one JSON object.
     pub fn report(&self, search: &Search, wall_s: f64) -> Value {
         let emitted: serde_json::Map<String, Value> =
             self.emitted.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect();

@@ -36,9 +36,9 @@ pub struct Search {
     pub applied_seeds: BTreeMap<&'static str, u64>,
     /// How often each kind of event was emitted.
     pub emitted: BTreeMap<&'static str, u64>,
-    /// The longest and the mean calm, in nanoseconds, until a run's views were the truth.
+    /// The longest calm, in nanoseconds, until a run's views were the truth.
     pub healed_max: u64,
-    /// See `healed_max`.
+    /// The sum over all runs of the time until views were correct, in nanoseconds.
     pub healed_sum: u64,
     /// Deaths of the living, all of them excused by faults.
     pub false_deaths: u64,

@@ -30,20 +30,20 @@ pub type Nodes = Vec<u32>;
 pub enum Fault {
     /// What goes from one of `from` to one of `to` fares badly. Empty means all.
     Link {
-        /// Senders.
+        /// The sending nodes.
         #[serde(default)]
         from: Nodes,
-        /// Receivers.
+        /// The receiving nodes.
         #[serde(default)]
         to: Nodes,
-        /// How badly.
+        /// The quality of the links during the fault.
         quality: Quality,
     },
     /// Nothing crosses from `from` to `to`, nor back unless one-way.
     Cut {
-        /// One side.
+        /// The nodes on one side.
         from: Nodes,
-        /// The other.
+        /// The nodes on the other side.
         to: Nodes,
         /// Only from the first to the second.
         #[serde(default)]
@@ -51,9 +51,9 @@ pub enum Fault {
     },
     /// A cut that comes and goes: on for `every`, off for `every`, by turns.
     Flap {
-        /// One side.
+        /// The nodes on one side.
         from: Nodes,
-        /// The other.
+        /// The nodes on the other side.
         to: Nodes,
         /// Only from the first to the second.
         #[serde(default)]
@@ -71,15 +71,15 @@ pub enum Fault {
     /// The node takes in one payload in `every` at most; others wait in its sockets, whose buffers
     /// overflow.
     SlowReader {
-        /// Which.
+        /// The index of the node that reads slowly.
         node: u32,
-        /// Between two payloads.
+        /// The time between the reads of two payloads.
         #[serde(with = "text::span")]
         every: Duration,
     },
     /// The process dies at the begin and starts again at the end, under its id.
     Crash {
-        /// Which.
+        /// The index of the node that crashes.
         node: u32,
         /// It comes back on another port.
         #[serde(default)]
@@ -91,7 +91,7 @@ pub enum Fault {
     /// The process dies at the begin. At the end a process of its id starts on another port, on a
     /// wall clock that is set back, and nothing of the run before was written down.
     RestartBehind {
-        /// Which.
+        /// The index of the node that restarts.
         node: u32,
         /// By how much the clock is set back.
         #[serde(with = "text::span")]
@@ -100,7 +100,7 @@ pub enum Fault {
     /// The process dies, and until the end another one runs in its place that has the id of another
     /// node, as with a copied configuration: two live nodes have one id.
     Twin {
-        /// Whose process dies.
+        /// The index of the node whose process dies.
         node: u32,
         /// The node whose id the other process has.
         of: u32,
@@ -110,7 +110,7 @@ pub enum Fault {
     Foreign(u32),
     /// The wall clock is stepped, and the clock drifts until the end.
     Clock {
-        /// Whose.
+        /// The index of the node whose clock is affected.
         node: u32,
         /// Milliseconds forward, or back.
         #[serde(default)]
@@ -122,7 +122,7 @@ pub enum Fault {
     /// The wall clock is wrong from before the start of the run on, for ever; its time span counts
     /// for nothing.
     Offset {
-        /// Whose.
+        /// The index of the node whose clock is affected.
         node: u32,
         /// Milliseconds ahead, or behind.
         ms: i64,
@@ -131,21 +131,21 @@ pub enum Fault {
     LookupFails(u32),
     /// The names of the seeds are answered oddly.
     Names {
-        /// For whom.
+        /// The index of the node whose lookups are affected.
         node: u32,
-        /// How.
+        /// The way in which lookups are answered.
         answers: Answers,
     },
     /// The address of a node is odd.
     Addresses {
-        /// Whose.
+        /// The index of the node whose addresses are affected.
         node: u32,
-        /// How.
+        /// The way in which the addresses are unusual.
         odd: Addresses,
     },
     /// What is sent to the address of one node reaches another one.
     TakeOver {
-        /// Whose address it is.
+        /// The index of the node whose address is taken over.
         node: u32,
         /// The node that it reaches.
         by: u32,
@@ -155,7 +155,7 @@ pub enum Fault {
     Ipv6(u32),
     /// The host is suspended: nothing runs, and its monotonic clock stands still.
     Suspend {
-        /// Which.
+        /// The index of the node that is suspended.
         node: u32,
         /// Its wall clock stands still, too.
         #[serde(default)]
@@ -382,11 +382,11 @@ impl Fault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "text::TimedText", into = "text::TimedText")]
 pub struct Timed {
-    /// When it begins.
+    /// The time at which the fault begins, in nanoseconds.
     pub at: u64,
     /// When it ends; `u64::MAX` for never: such nodes stay outside the healthy core.
     pub until: u64,
-    /// What.
+    /// The fault to apply.
     pub fault: Fault,
 }
 

@@ -32,11 +32,11 @@ use crate::node::lock;
 
 /// What the operations mean, one at a time.
 pub trait Model: 'static {
-    /// What they work on.
+    /// The state that operations work on.
     type State: Clone + Eq + Hash + Default;
-    /// What is asked.
+    /// An operation that a client requests.
     type Op: Clone + fmt::Debug;
-    /// What is answered.
+    /// The answer to an operation.
     type Answer: Clone + Eq + fmt::Debug;
 
     /// Does `op`, and gives the answer to it.
@@ -50,10 +50,10 @@ pub trait Model: 'static {
     }
 }
 
-/// How an operation ended.
+/// The way in which an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion<A> {
-    /// With this answer.
+    /// The operation succeeded with this answer.
     Ok(A),
     /// It certainly took no effect, and never will.
     Fail,
@@ -63,9 +63,9 @@ pub enum Completion<A> {
 
 /// An operation as its client saw it.
 pub struct Operation<M: Model> {
-    /// What was asked.
+    /// The operation that the client requested.
     pub op: M::Op,
-    /// How it ended.
+    /// The way in which the operation ended.
     pub outcome: Completion<M::Answer>,
     /// When it was asked, and when it ended, as places in the order of all of these.
     pub called: usize,

@@ -34,7 +34,7 @@ const LASTS: u64 = 120;
 /// longest suspicion.
 const THRESHOLD: u64 = 80;
 
-/// How a member is slow.
+/// The way in which members are slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slowness {
     /// Timers run, what is sent and received waits: the paper's.
@@ -46,7 +46,7 @@ pub enum Slowness {
 /// Which runs are made, of every configuration.
 #[derive(Clone, Debug)]
 pub struct Grid {
-    /// How many members are slow.
+    /// The numbers of slow members to try.
     pub slow: Vec<usize>,
     /// Milliseconds that they are slow.
     pub spans: Vec<u64>,
@@ -54,7 +54,7 @@ pub struct Grid {
     pub gaps: Vec<u64>,
     /// Each combination with so many seeds.
     pub seeds: u64,
-    /// In which way.
+    /// The way in which members are slow.
     pub slowness: Slowness,
 }
 
@@ -136,7 +136,7 @@ fn paper() -> Config {
 /// What all runs of one configuration have come to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
-    /// Interval runs.
+    /// The number of interval runs.
     pub runs: u64,
     /// Deaths of healthy members, each member that declares one counted.
     pub false_positives: u64,
@@ -144,14 +144,14 @@ pub struct Row {
     pub at_healthy: u64,
     /// Healthy members declared dead, each word of theirs counted once.
     pub distinct: u64,
-    /// Payloads sent in the interval runs, and their bytes.
+    /// The number of payloads sent in the interval runs.
     pub messages: u64,
-    /// Bytes of them.
+    /// The total length of the payloads sent in the interval runs, in bytes.
     pub bytes: u64,
     /// Nanoseconds until the first healthy member has declared a slow one dead, rising; threshold
     /// runs.
     pub first: Vec<u64>,
-    /// And until the last has.
+    /// Nanoseconds until the last healthy member has declared a slow one dead.
     pub last: Vec<u64>,
     /// Slow members of threshold runs that were not declared dead by all.
     pub missed: u64,

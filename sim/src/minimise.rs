@@ -29,9 +29,9 @@ pub trait Parts: Clone {
 /// What is left of a scenario.
 #[derive(Clone, Debug)]
 pub struct Minimised<S, T> {
-    /// The scenario.
+    /// The smallest failing scenario found.
     pub scenario: S,
-    /// What it comes to.
+    /// The outcome of running that scenario.
     pub outcome: T,
     /// Runs that it took.
     pub runs: usize,

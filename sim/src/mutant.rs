@@ -18,7 +18,7 @@ use crate::host::Payload;
 /// What is wrong with the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// Takes nothing in.
+    /// Ignores everything that it receives.
     Deaf,
     /// Shows the metadata of others as they were before.
     ShowsOldDetails,
@@ -52,7 +52,7 @@ pub enum Defect {
     OmitsDeaths,
     /// Gives broadcasts out twice.
     RepeatsBroadcasts,
-    /// Holds itself suspect.
+    /// Reports itself as suspected.
     DoubtsItself,
     /// Thinks worse of itself than the score goes.
     Despairs,
@@ -98,7 +98,7 @@ pub enum Defect {
 /// A defect, whose, and since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mutant {
-    /// What is wrong.
+    /// The defect to inject.
     pub defect: Defect,
     /// The node that has it; none for all of them.
     pub node: Option<u32>,

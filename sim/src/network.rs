@@ -16,7 +16,7 @@ pub use fault_counts::FaultCounts;
 /// The least time that a payload takes on a sound link, and what is added to it at most by chance:
 /// one local network.
 pub const LATENCY_MIN: Duration = Duration::from_micros(250);
-/// See [`LATENCY_MIN`].
+/// The largest random delay added to [`LATENCY_MIN`].
 pub const LATENCY_JITTER: Duration = Duration::from_micros(250);
 /// A segment of a stream that is lost is sent again after this time, doubled each time (TCP's usual
 /// least).
@@ -105,7 +105,7 @@ pub struct Network {
     ills: Vec<Ill>,
     cuts: Vec<Cut>,
     troubles: BTreeMap<(u32, u32), Trouble>,
-    /// Which address is whose.
+    /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
     /// How often each family has taken effect.
     pub applied: FaultCounts,
@@ -190,7 +190,7 @@ impl Network {
         self.is_cut(from, to) || quality.no_streams || (is_opening && quality.opens_lost)
     }
 
-    /// [`is_stream_cut`](Self::is_stream_cut), counted.
+    /// Returns [`is_stream_cut`](Self::is_stream_cut), and counts the fault.
     pub fn stops_stream(&mut self, from: u32, to: u32, is_opening: bool) -> bool {
         if self.stops(from, to) {
             return true;

@@ -33,7 +33,7 @@ pub enum Link {
     Cut,
 }
 
-/// Those of the table.
+/// The links that the table compares, with their names.
 pub const LINKS: [(&str, Link); 4] = [
     ("80 % of all packets get lost", Link::Loses(800_000)),
     ("hears nothing, for 20 s in every 40", Link::Deaf),
@@ -56,7 +56,7 @@ pub enum Trouble {
     Refuses,
 }
 
-/// Those of the table.
+/// The troubles that the table compares, with their names.
 pub const TROUBLES: [(&str, Trouble); 10] = [
     ("nothing", Trouble::Loses(0)),
     ("10 % loss everywhere", Trouble::Loses(100_000)),

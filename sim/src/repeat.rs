@@ -16,7 +16,7 @@ pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. 
     threads; timers and sockets of another runtime; addresses in memory; \
     a static or an Arc that keeps state from one run to the next.";
 
-/// Which seeds are run twice.
+/// The choice of seeds that are run twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Twice {
     /// One seed in 16, the first of a range among them.

@@ -35,11 +35,11 @@ pub enum Faults {
     Odd(Option<Vec<usize>>),
     /// What the seed draws of the mild faults alone ([`swarm::mild`]), which excuse nothing.
     Mild,
-    /// This.
+    /// The faults of this plan.
     These(Plan),
 }
 
-/// How deep a run goes.
+/// The level of the stack that a run simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -54,17 +54,17 @@ pub enum Level {
 /// Everything a run follows from.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// How deep it goes.
+    /// The level of the stack that a run simulates.
     pub level: Level,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
     /// Decides everything that is left to chance.
     pub seed: u64,
     /// Nanoseconds of virtual time with faults; the calm comes after.
     pub span: u64,
-    /// Of each node.
+    /// The configuration of each node.
     pub config: Config,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Faults,
     /// Whether a calm phase follows in which the cluster must converge.
     pub calms: bool,
@@ -107,9 +107,9 @@ impl Default for Scenario {
 /// Where and how a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What was violated.
+    /// The invariant that was broken.
     pub violation: Violation,
-    /// At which true nanosecond.
+    /// The time of the failure, in nanoseconds of true time.
     pub at: u64,
     /// The number of the event, from the start of the run.
     pub event: u64,
@@ -122,22 +122,22 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
     /// The hash of everything that happened.
     pub hash: TraceHash,
-    /// Virtual nanoseconds.
+    /// The length of the run, in nanoseconds of virtual time.
     pub virtual_nanos: u64,
     /// The failure, if there was one.
     pub failure: Option<Failure>,
-    /// When all first saw all.
+    /// The time at which every node first saw all others, in nanoseconds.
     pub converged: Option<u64>,
     /// How long the calm took until all views were the truth.
     pub healed: Option<u64>,
-    /// Counts.
+    /// The counters of the run.
     pub tally: Tally,
-    /// How each crash was noticed.
+    /// The detection of each crash.
     pub detections: Vec<Detection>,
     /// Suspicions of the living, each observer counted.
     pub false_suspicions: u64,
@@ -147,7 +147,7 @@ pub struct RunOutcome {
     pub excused: BTreeMap<&'static str, u64>,
     /// The living that were doubted and are believed again.
     pub flaps: u64,
-    /// The plan.
+    /// The plan of faults that the run used.
     pub plan: Plan,
     /// How calls ended, at node level.
     pub calls: Option<Calls>,

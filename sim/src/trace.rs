@@ -27,7 +27,7 @@ impl TraceHash {
         self.count += 1;
     }
 
-    /// Events added.
+    /// Returns the number of events added to the hash.
     pub const fn count(&self) -> u64 {
         self.count
     }

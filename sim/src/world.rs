@@ -44,9 +44,9 @@ const SEEDS: usize = 8;
 /// What a world is made of.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Of each of them.
+    /// The configuration of each node.
     pub config: Config,
     /// Nanoseconds between one node's start and the next's.
     pub start_every: u64,
@@ -111,20 +111,20 @@ pub struct Tally {
     /// Inputs that a machine has handled: datagrams, stream payloads and their failures, timers,
     /// seeds. Not what was lost, what came to a process that was gone, or what the plan did.
     pub events: u64,
-    /// Datagrams sent, and their bytes.
+    /// The number of datagrams sent.
     pub datagrams: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes: u64,
-    /// Stream payloads sent.
+    /// The number of stream payloads sent.
     pub streams: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes: u64,
     /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
     /// conflict, isolated.
     pub emitted: [u64; 8],
     /// Refutations, of all nodes.
     pub refutations: u64,
-    /// Broadcasts given out.
+    /// The number of broadcasts given out.
     pub broadcasts: u64,
 }
 
@@ -150,11 +150,11 @@ pub(crate) fn event_index(event: &Event) -> Option<usize> {
 /// Somebody has declared somebody dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeclaredDeath {
-    /// When, nanoseconds of true time.
+    /// The time of the declaration, in nanoseconds of true time.
     pub at: u64,
-    /// At whom.
+    /// The index of the node that declared the death.
     pub observer: u32,
-    /// Who.
+    /// The index of the node that was declared dead.
     pub subject: u32,
     /// Which word of its own: epoch and incarnation.
     pub life: (u64, u32),
@@ -174,7 +174,7 @@ pub struct World {
     pub network: Network,
     hash: TraceHash,
     story: Story,
-    /// What is believed.
+    /// The views that the nodes have of each other.
     pub views: Views,
     clocks: Clocks,
     machines: Machines,

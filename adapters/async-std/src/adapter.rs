@@ -16,7 +16,7 @@ pub struct AsyncStd {
 }
 
 impl AsyncStd {
-    /// On async-std's threads.
+    /// Returns a runtime that runs tasks on async-std's threads.
     pub fn new() -> Self {
         Self::default()
     }

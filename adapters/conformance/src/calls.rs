@@ -115,7 +115,7 @@ pub async fn dropping_a_call_drops_its_handler(host: &dyn Host) {
     }
 }
 
-/// On both sides.
+/// Checks that a deadline ends a call for both the caller and the handler.
 pub async fn a_deadline_ends_the_call_and_its_handler(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));

@@ -95,7 +95,7 @@ pub type Story<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 /// A running runtime. Dropping it may stop everything that runs on it.
 pub trait Host {
-    /// What nodes are started on.
+    /// Returns the runtime that nodes are started on.
     fn runtime(&self) -> Arc<dyn Runtime>;
 
     /// Runs `story` to its end, and meanwhile whatever it spawns on [`Host::runtime`].

@@ -22,7 +22,7 @@ async fn hear<T>(watch: &mut Watch, mut wanted: impl FnMut(Event) -> Option<T>) 
     }
 }
 
-/// And choose each other.
+/// Checks that three nodes see, call and select each other.
 pub async fn three_nodes_see_each_other_and_call_both_ways(host: &dyn Host) {
     let nodes = cluster(host, 3).await;
     for (from, _) in &nodes {
@@ -159,7 +159,7 @@ pub async fn a_foreign_cluster_is_reported_by_name_on_both_sides(host: &dyn Host
     assert!(here.members().members().is_empty() && there.members().members().is_empty());
 }
 
-/// Where datagrams do not pass.
+/// Checks that a cluster works without datagrams.
 pub async fn it_works_on_streams_alone(host: &dyn Host) {
     let config = Config { planes: Planes::StreamOnly, ..Config::local() };
     let mut nodes = cluster_with(host, 3, config.clone()).await;

@@ -3,7 +3,7 @@
 use crate::Host;
 use crate::tools::poll_and_drop;
 
-/// Of either family.
+/// Checks that an IPv4 or IPv6 address resolves to itself.
 pub async fn an_address_is_its_own_name(host: &dyn Host) {
     for name in ["127.0.0.1:80", "[::1]:8000"] {
         let addr: std::net::SocketAddr = name.parse().expect("an address");

@@ -20,7 +20,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Answered with the same text, and who asked whom.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Echo {
-    /// Anything.
+    /// The text to send back.
     pub text: String,
 }
 
@@ -32,11 +32,11 @@ impl Message for Echo {
 /// The answer to [`Echo`].
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub struct Echoed {
-    /// What was sent.
+    /// The text of the request.
     pub text: String,
-    /// Who asked.
+    /// The id of the calling node.
     pub caller: u64,
-    /// Who answered.
+    /// The id of the node that answered.
     pub server: u64,
 }
 
@@ -143,7 +143,7 @@ pub async fn start(host: &dyn Host, id: u64, seeds: &[&Node]) -> Node {
     start_with(host, id, seeds, Config::local()).await
 }
 
-/// [`start`], configured.
+/// Starts a node like [`start`], with `config`.
 pub async fn start_with(host: &dyn Host, id: u64, seeds: &[&Node], config: Config) -> Node {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let node = builder(host, id).cluster("test").config(config).seeds(seeds);
@@ -176,7 +176,7 @@ pub async fn cluster(host: &dyn Host, count: u64) -> Vec<(Node, Probe)> {
     cluster_with(host, count, Config::local()).await
 }
 
-/// [`cluster`], configured.
+/// Starts a cluster like [`cluster`], with `config`.
 pub async fn cluster_with(host: &dyn Host, count: u64, config: Config) -> Vec<(Node, Probe)> {
     let mut nodes: Vec<(Node, Probe)> = Vec::new();
     for id in 1..=count {

@@ -60,7 +60,7 @@ pub async fn a_timer_can_be_moved_later(host: &dyn Host) {
     assert!(runtime.now().mono >= deadline, "it is never early");
 }
 
-/// By any distance.
+/// Checks that a timer fires however far in the past its deadline is.
 pub async fn a_deadline_in_the_past_has_come(host: &dyn Host) {
     let runtime = host.runtime();
     sleep_until(&*runtime, runtime.now().mono + SOON).await;

@@ -27,7 +27,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// One more.
+    /// Adds one to the count.
     pub fn add(&self) {
         let woken = {
             let mut state = lock(&self.state);
@@ -37,7 +37,7 @@ impl Tally {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// How many there are.
+    /// Returns the count.
     pub fn count(&self) -> usize {
         lock(&self.state).0
     }
@@ -193,7 +193,7 @@ pub async fn read_up_to(stream: &mut dyn Stream, len: usize) -> io::Result<Vec<u
     Ok(bytes)
 }
 
-/// All of `bytes`.
+/// Writes all of `bytes` to `stream`.
 pub async fn write(stream: &mut dyn Stream, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         let taken = poll_fn(|cx| stream.poll_write_vectored(cx, &[IoSlice::new(bytes)])).await?;

@@ -8,7 +8,7 @@ use futures_lite::future::zip;
 use crate::Host;
 use crate::tools::{Tally, poll_with, receive, send, takes_a_port_again, udp};
 
-/// With the sender's address.
+/// Checks that datagrams arrive in both directions, with the sender's address.
 pub async fn datagrams_go_both_ways(host: &dyn Host) {
     let ((mut one, at_one), (mut two, at_two)) = zip(udp(host), udp(host)).await;
     assert!(at_one.port() != 0 && at_one != at_two, "real ports");

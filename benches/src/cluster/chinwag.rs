@@ -17,7 +17,7 @@ use super::{Machine, Net, Notice, addr, seeds};
 const TODAY: u64 = 1_790_000_000_000_000_000;
 const EPOCH: Epoch = Epoch::new(1_700_000_000_000);
 
-/// One node.
+/// A node that runs chinwag's membership.
 pub struct Chinwag {
     machine: Membership,
     seeds: Vec<SocketAddr>,

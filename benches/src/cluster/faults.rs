@@ -26,7 +26,7 @@ const CLOSED_AFTER: Duration = Duration::from_secs(10);
 /// all can join: foca's nodes ask their seeds once, and whoever runs them has to ask again.
 pub const LOSES_FROM: u64 = 30 * SECOND;
 
-/// How a node ends.
+/// The way in which a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// Its host is gone as well: nothing answers there any more.
@@ -50,7 +50,7 @@ pub struct Death {
 pub enum Notice<P> {
     /// A connection with the node there has ended, because its process has.
     Disconnected,
-    /// What came of a dial.
+    /// The result of a dial.
     Dialed(Dialed),
     /// This was sent on a stream and has come to nobody; why, is said as of a dial.
     Undelivered(P, Dialed),

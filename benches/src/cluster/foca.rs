@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Machine, Net, addr, seeds};
 
-/// One node.
+/// A node that runs foca.
 pub struct Foca {
     machine: foca::Foca<Name, PostcardCodec, SmallRng, NoCustomBroadcast>,
 }

@@ -12,7 +12,7 @@ use super::{Machine, Net, Notice, addr, node_at, seeds};
 /// The length before every frame.
 const PREFIX_LEN: usize = 4;
 
-/// One node.
+/// A node that runs kinship.
 pub struct Kinship {
     machine: Node,
     node: u32,
@@ -21,7 +21,7 @@ pub struct Kinship {
     opened: u64,
 }
 
-/// What travels.
+/// A payload that travels between nodes.
 pub enum Parcel {
     /// A datagram.
     Datagram(Vec<u8>),

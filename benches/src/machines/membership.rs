@@ -41,7 +41,7 @@ mod wire {
 
 /// One machine and the time; everybody else is played.
 pub struct Node {
-    /// The machine.
+    /// The membership state machine.
     pub machine: Membership,
     mono: u64,
     size: u64,
@@ -67,7 +67,7 @@ impl Node {
         Self { machine, mono: 0, size: 0, seconds: 0, ping: Vec::new(), answer: Vec::new(), buf }
     }
 
-    /// Its time.
+    /// Returns the node's current time.
     pub fn now(&self) -> Now {
         at(self.mono)
     }
@@ -162,12 +162,12 @@ pub struct Fresh {
 }
 
 impl Fresh {
-    /// Of so many.
+    /// Returns a source of datagrams for a cluster of `size` members.
     pub fn new(size: u64) -> Self {
         Self { size, next: size }
     }
 
-    /// The next.
+    /// Returns the next datagram.
     pub fn datagram(&mut self) -> Vec<u8> {
         let incarnation =
             u32::try_from(self.next / self.size).expect("a bench does not run for so long");
@@ -229,12 +229,12 @@ impl Builder {
     }
 }
 
-/// So long after the beginning.
+/// Returns the time `nanos` nanoseconds after the start.
 pub fn at(nanos: u64) -> Now {
     Now { mono: Instant::from_nanos(nanos), wall: WallTime::from_nanos(TODAY + nanos) }
 }
 
-/// Where a member is.
+/// Returns the address of member `id`.
 pub fn addr(id: u64) -> SocketAddr {
     let [.., a, b, c] = id.to_be_bytes();
     SocketAddr::from((Ipv4Addr::new(10, a, b, c), 7_000))

@@ -15,7 +15,7 @@ use chinwag_core::time::{Instant, Now, WallTime};
 pub const NOW: Now =
     Now { mono: Instant::from_nanos(5), wall: WallTime::from_nanos(1_790_000_000_000_000_000) };
 
-/// So many bytes.
+/// Returns a body of `size` bytes.
 pub fn body(size: u64) -> Bytes {
     Bytes::from(vec![1; usize::try_from(size).expect("small")])
 }
@@ -44,14 +44,14 @@ pub struct Pair {
     dialer_reads: Receiver,
     /// The side that answers.
     pub acceptor: Connection,
-    /// What it reads into.
+    /// The receive buffer of the accepting side.
     pub acceptor_reads: Receiver,
     /// What goes from one to the other.
     pub out: Transmit,
 }
 
 impl Pair {
-    /// Opens them.
+    /// Opens both sides of a connection.
     pub fn open() -> Self {
         let connection = |side, id| {
             let addr = "127.0.0.1:7000".parse().expect("an address");

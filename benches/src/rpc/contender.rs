@@ -34,7 +34,7 @@ pub(crate) trait Caller: Clone + Send + 'static {
     fn call(&mut self) -> impl Future<Output = ()> + Send;
 }
 
-/// What takes part.
+/// A kind of contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// One connection, one call at a time, no ids and no tasks: what loopback costs.

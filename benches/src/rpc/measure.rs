@@ -23,7 +23,7 @@ const WARM_UP: u32 = 4;
 /// What a number of callers got done.
 #[derive(Clone, Copy, Debug)]
 pub struct Throughput {
-    /// Calls a second.
+    /// The throughput in calls per second.
     pub calls: f64,
     /// Microseconds of CPU a call, of both sides, user and system.
     pub cpu: f64,

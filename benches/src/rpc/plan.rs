@@ -100,7 +100,7 @@ pub struct Plan {
     pub rounds: usize,
     /// How long a cell is measured; three times as long with the largest payload.
     pub time: Duration,
-    /// Which.
+    /// The selection of what is measured.
     pub only: Only,
     /// Without the floor, where there is something else: to look at one contender with a profiler.
     pub is_alone: bool,
@@ -111,7 +111,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Measures.
+    /// Runs the measurements and returns their report.
     pub fn run(&self) -> Report {
         let kinds = self.kinds();
         let mut report = Report::new(&kinds, &self.only.sizes(), self.rounds);

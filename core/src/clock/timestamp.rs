@@ -137,7 +137,7 @@ impl core::error::Error for ParseTimestampError {}
 pub struct Stamp {
     /// When, by the clock of `node`.
     pub time: Timestamp,
-    /// Whose clock it was.
+    /// The id of the node whose clock made the timestamp.
     pub node: NodeId,
 }
 

@@ -15,7 +15,7 @@ use crate::wire::update::Update;
 /// Which members prove over their connections who they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Certified {
-    /// None.
+    /// No member proves its identity.
     #[default]
     Nobody,
     /// This node, and maybe not all others: what ends a run is sent over connections, and believed

@@ -233,7 +233,7 @@ impl Membership {
         self.claims.table().find(id).map(|slot| self.claims.table().member(slot))
     }
 
-    /// Other live members.
+    /// Returns the number of live members other than this node.
     #[inline]
     pub fn live_count(&self) -> usize {
         self.claims.table().live_count()

@@ -18,7 +18,7 @@ impl Membership {
         self.next_timeout().map(|(at, _)| at)
     }
 
-    /// What is due then.
+    /// Returns the reason for the next timeout, if there is one.
     pub fn timeout_reason(&self) -> Option<TimeoutReason> {
         self.next_timeout().map(|(_, reason)| reason)
     }

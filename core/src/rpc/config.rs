@@ -333,7 +333,7 @@ impl Config {
 /// A value of a [`Config`] is out of its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The field.
+    /// The name of the invalid field.
     pub field: &'static str,
 }
 

@@ -299,7 +299,7 @@ impl Connection {
 
     // ---- getters ----
 
-    /// Counters.
+    /// Returns the connection's counters.
     pub fn stats(&self) -> Stats {
         Stats {
             bytes_out: self.outbox.bytes_left(),
@@ -309,7 +309,7 @@ impl Connection {
         }
     }
 
-    /// Which end this is.
+    /// Returns whether this side dialled or accepted the connection.
     pub fn side(&self) -> Side {
         self.side
     }

@@ -27,7 +27,7 @@ impl Fingerprint {
         Self(raw)
     }
 
-    /// The value.
+    /// Returns the fingerprint as a number.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -91,11 +91,11 @@ pub struct Request<'a> {
     pub method: &'a str,
     /// The layout of request and reply.
     pub fingerprint: Fingerprint,
-    /// Metadata.
+    /// The headers of the request.
     pub headers: Headers,
     /// How long from now the call may take; `None` is without end. Zero has already passed.
     pub deadline: Option<Duration>,
-    /// The message.
+    /// The body of the request.
     pub body: Body<'a>,
     /// Bytes beside it that are neither copied into the body nor out of it: at most
     /// [`ATTACHMENTS_MAX`](super::config::ATTACHMENTS_MAX). They count as part of the message.
@@ -120,42 +120,42 @@ pub enum Event {
     Connected(PeerHello),
     /// The peer calls. Answer with [`respond`](super::Connection::respond).
     Request {
-        /// To answer with.
+        /// The id with which to answer the request.
         id: InboundId,
         /// The peer's number for the method on this connection: from 0, dense, always of the same
         /// names and layout, which [`Connection::method`](super::Connection::method)
         /// returns. What a driver has looked up for it can be kept in a plain table.
         method_id: u16,
-        /// Metadata.
+        /// The headers of the request.
         headers: Headers,
-        /// When the caller stops waiting.
+        /// The time at which the caller stops waiting.
         deadline: Option<Instant>,
         /// The caller's clock when it sent; already observed.
         stamp: Timestamp,
-        /// The message.
+        /// The body of the request.
         body: Bytes,
-        /// Bytes beside it.
+        /// The byte strings attached to the body.
         attachments: Vec<Bytes>,
-        /// Who sends chunks.
+        /// The directions in which the call carries chunks.
         shape: Shape,
-        /// Calls around it.
+        /// The number of calls within which this one is nested.
         depth: u8,
     },
     /// The peer says something that wants no answer.
     OneWay {
-        /// As in [`Event::Request`].
+        /// The number of the method, as in [`Event::Request`].
         method_id: u16,
-        /// Metadata.
+        /// The headers of the message.
         headers: Headers,
-        /// When it stops to matter.
+        /// The time at which the message expires.
         deadline: Option<Instant>,
         /// The sender's clock when it sent; already observed.
         stamp: Timestamp,
-        /// The message.
+        /// The body of the message.
         body: Bytes,
-        /// Bytes beside it.
+        /// The byte strings attached to the body.
         attachments: Vec<Bytes>,
-        /// Calls around it.
+        /// The number of calls within which this one is nested.
         depth: u8,
     },
     /// A call of the peer needs no answer any more: it was cancelled or its deadline passed.
@@ -164,12 +164,12 @@ pub enum Event {
     /// A call of ours ended. Exactly one for each call that [`request`](super::Connection::request)
     /// returned, except those ended by [`cancel`](super::Connection::cancel).
     Response {
-        /// The call.
+        /// The id of the call.
         call: CallId,
         /// Metadata of the answer, also of one that is a status. None when the call ended on this
         /// side.
         headers: Headers,
-        /// How it ended.
+        /// The body of the answer, or the status with which the call failed.
         result: Result<Bytes, Status>,
         /// Bytes beside the answer.
         attachments: Vec<Bytes>,
@@ -184,11 +184,11 @@ pub enum Event {
     /// A chunk of a stream. They come in order, each once, after the `Request` and before the
     /// `Response` or `Cancelled` of their call.
     Chunk {
-        /// Whose.
+        /// The stream that the chunk belongs to.
         stream: StreamRef,
-        /// The chunk.
+        /// The body of the chunk.
         body: Bytes,
-        /// Bytes beside it.
+        /// The byte strings attached to the body.
         attachments: Vec<Bytes>,
         /// To be released when the application has taken the chunk.
         held: Held,
@@ -214,7 +214,7 @@ impl Event {
     }
 }
 
-/// Why a connection ended.
+/// The reason why a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CloseReason {
@@ -224,14 +224,14 @@ pub enum CloseReason {
     NotChinwag,
     /// No version is spoken by both. Ranges as (lowest, highest).
     Version {
-        /// What this node speaks.
+        /// The lowest and highest protocol version of this node.
         ours: (u8, u8),
-        /// What the peer speaks.
+        /// The lowest and highest protocol version of the peer.
         theirs: (u8, u8),
     },
     /// The peer belongs to another cluster.
     ForeignCluster {
-        /// This node's cluster.
+        /// The name of this node's cluster.
         ours: String,
         /// The peer's, as it says; at most 255 bytes.
         theirs: String,
@@ -240,7 +240,7 @@ pub enum CloseReason {
     Format {
         /// This build's format byte (`docs/protocol.md` §5.1).
         ours: u8,
-        /// The peer's.
+        /// The format that the peer uses.
         theirs: u8,
     },
     /// The peer's hello did not come in time.

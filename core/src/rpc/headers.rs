@@ -40,7 +40,7 @@ impl fmt::Display for HeadersError {
 impl core::error::Error for HeadersError {}
 
 impl Headers {
-    /// No headers.
+    /// Returns an empty set of headers.
     pub const fn new() -> Self {
         Self { block: None }
     }

@@ -15,7 +15,7 @@ use crate::wire::Reader;
 /// The stream versions this build speaks, lowest and highest. Peers use the highest both speak
 /// (§5.1).
 pub const STREAM_VERSION_MIN: u8 = 1;
-/// See [`STREAM_VERSION_MIN`].
+/// The highest version of the stream protocol supported; see [`STREAM_VERSION_MIN`].
 pub const STREAM_VERSION_MAX: u8 = 1;
 
 /// What every stream begins with. It never changes.
@@ -37,13 +37,13 @@ pub fn archive_format() -> u8 {
     0x80 | u8::from(is_unaligned) << 3 | pointer << 1 | u8::from(is_big_endian)
 }
 
-/// Who this side is.
+/// The identity that this side presents to its peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The cluster's name; its [`Fence`] is derived. At most 255 bytes travel; the fence covers
     /// all.
     pub cluster: String,
-    /// This node.
+    /// The id of this node.
     pub id: NodeId,
     /// This run of it.
     pub epoch: Epoch,
@@ -56,9 +56,9 @@ pub struct Hello {
 /// What the peer's hello said, and what was agreed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerHello {
-    /// The peer.
+    /// The id of the peer.
     pub id: NodeId,
-    /// Its run.
+    /// The epoch of the peer's run.
     pub epoch: Epoch,
     /// Where it says it is reached.
     pub addr: SocketAddr,

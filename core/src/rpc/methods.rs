@@ -51,9 +51,9 @@ impl Method {
 /// A method that the peer has named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MethodName<'a> {
-    /// The service.
+    /// The name of the service.
     pub service: &'a str,
-    /// The method.
+    /// The name of the method.
     pub method: &'a str,
     /// The layout the peer compiled with.
     pub fingerprint: Fingerprint,

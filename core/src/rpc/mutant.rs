@@ -28,7 +28,7 @@ pub enum Defect {
 
 #[cfg(any(test, feature = "fuzzing"))]
 impl Defect {
-    /// All of them.
+    /// The list of all defects.
     pub const ALL: [Self; 7] = [
         Self::BudgetIsWaitedFor,
         Self::RoomWaitHasNoEnd,

@@ -13,7 +13,7 @@ pub struct Stats {
     pub frames_in: u64,
     /// Frames queued to be sent.
     pub frames_out: u64,
-    /// Calls begun here.
+    /// The number of calls started by this side.
     pub calls_out: u64,
     /// Calls begun here that have ended, however.
     pub calls_out_ended: u64,

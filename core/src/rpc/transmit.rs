@@ -42,12 +42,12 @@ struct Splice {
 }
 
 impl Transmit {
-    /// Nothing to write.
+    /// Returns an empty buffer.
     pub const fn new() -> Self {
         Self { encoded: Vec::new(), at: 0, splices: VecDeque::new(), len: 0 }
     }
 
-    /// Bytes left.
+    /// Returns the number of bytes left to write.
     pub fn len(&self) -> usize {
         self.len
     }

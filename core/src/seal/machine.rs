@@ -361,7 +361,7 @@ impl<C: Cryptography> Seal<C> {
         self.sessions.len()
     }
 
-    /// What has been counted.
+    /// Returns the counters of sealed, opened and refused datagrams.
     pub fn stats(&self) -> Stats {
         self.stats
     }

@@ -45,7 +45,7 @@ impl Salt {
         Self(bytes)
     }
 
-    /// Its bytes, as they travel.
+    /// Returns the bytes of the salt as they are sent.
     pub const fn bytes(&self) -> &[u8; SALT_LEN] {
         &self.0
     }

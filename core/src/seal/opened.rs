@@ -5,14 +5,14 @@ use super::keyring::KeyId;
 use crate::clock::Timestamp;
 use crate::id::{Epoch, NodeId};
 
-/// What a [`Seal`](super::Seal) has counted.
+/// The counters of a [`Seal`](super::Seal).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Stats {
-    /// Datagrams sealed.
+    /// The number of datagrams sealed.
     pub sealed: u64,
-    /// Datagrams opened.
+    /// The number of datagrams opened.
     pub opened: u64,
     /// Of those opened: datagrams of a session that may be a replay, so that only pings in them are
     /// answered.
@@ -87,6 +87,6 @@ pub enum Refusal {
     UnknownKey(KeyId),
     /// Its counter was taken before, or is too old to check.
     Replayed,
-    /// Its tag is wrong.
+    /// The datagram's authentication tag is wrong.
     Forged,
 }

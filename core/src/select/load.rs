@@ -18,7 +18,7 @@ impl Load {
         Outstanding(Arc::clone(self))
     }
 
-    /// How many calls are outstanding.
+    /// Returns the number of outstanding calls.
     pub fn outstanding(&self) -> u32 {
         self.outstanding.load(Relaxed)
     }

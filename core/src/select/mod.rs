@@ -74,7 +74,7 @@ pub enum Consistency {
     /// A majority of each data centre: `len / 2` others of the local one, `len / 2 + 1` of each
     /// other one.
     EachQuorum,
-    /// Everybody else.
+    /// All other members.
     All,
 }
 
@@ -106,7 +106,7 @@ impl Consistency {
     }
 }
 
-/// Why nobody was selected.
+/// The reason why no members were selected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SelectError {
@@ -116,7 +116,7 @@ pub enum SelectError {
     NotEnoughNodes {
         /// How many other members there are.
         live: usize,
-        /// How many the level needs.
+        /// The number of members that the level needs.
         required: usize,
     },
 }

@@ -17,7 +17,7 @@ pub struct Picks {
 }
 
 impl Picks {
-    /// No members.
+    /// Returns an empty list of members.
     pub fn new() -> Self {
         Self::default()
     }

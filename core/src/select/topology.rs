@@ -49,7 +49,7 @@ struct Entry {
 /// data centre.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Who.
+    /// The id of the member.
     pub id: NodeId,
     /// Its data centre; empty if it names none.
     pub data_center: &'a str,

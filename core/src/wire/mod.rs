@@ -17,7 +17,7 @@ use crate::rng::mix;
 /// The protocol versions this build speaks, lowest and highest. Peers use the highest both speak
 /// (§2.2).
 pub const VERSION_MIN: u8 = 1;
-/// See [`VERSION_MIN`].
+/// The highest protocol version supported; see [`VERSION_MIN`].
 pub const VERSION_MAX: u8 = 1;
 /// Beside the versions that a member speaks: what its host refuses says that its process has ended
 /// (§4.15.7).
@@ -62,19 +62,19 @@ impl<'a> Reader<'a> {
         Some(*taken)
     }
 
-    /// One byte.
+    /// Reads one byte.
     #[inline]
     pub fn u8(&mut self) -> Option<u8> {
         self.array::<1>().map(|[byte]| byte)
     }
 
-    /// Two bytes.
+    /// Reads two bytes as an integer.
     #[inline]
     pub fn u16(&mut self) -> Option<u16> {
         self.array().map(u16::from_le_bytes)
     }
 
-    /// Four bytes.
+    /// Reads four bytes as an integer.
     #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         self.array().map(u32::from_le_bytes)
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         self.array().map(|[a, b, c, d, e, f]| u64::from_le_bytes([a, b, c, d, e, f, 0, 0]))
     }
 
-    /// Eight bytes.
+    /// Reads eight bytes as an integer.
     #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         self.array().map(u64::from_le_bytes)
@@ -139,12 +139,12 @@ pub mod put {
     use alloc::vec::Vec;
     use core::net::{IpAddr, SocketAddr};
 
-    /// Two bytes.
+    /// Appends `value` as two bytes.
     pub fn u16(out: &mut Vec<u8>, value: u16) {
         out.extend_from_slice(&value.to_le_bytes());
     }
 
-    /// Four bytes.
+    /// Appends `value` as four bytes.
     pub fn u32(out: &mut Vec<u8>, value: u32) {
         out.extend_from_slice(&value.to_le_bytes());
     }
@@ -155,7 +155,7 @@ pub mod put {
         out.extend_from_slice(&value.to_le_bytes()[..6]);
     }
 
-    /// Eight bytes.
+    /// Appends `value` as eight bytes.
     pub fn u64(out: &mut Vec<u8>, value: u64) {
         out.extend_from_slice(&value.to_le_bytes());
     }

@@ -27,14 +27,14 @@ pub const METADATA_LEN_MAX: usize = 512;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum State {
-    /// It answers.
+    /// The member answers.
     Alive,
     /// Somebody's probe of it failed; it has until the end of the suspicion to refute.
     Suspect,
     /// Its suspicion ran out, or its host refuses. It is remembered, so that old news does not
     /// bring it back.
     Dead,
-    /// It said goodbye.
+    /// The member announced that it leaves.
     Left,
 }
 

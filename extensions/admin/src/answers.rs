@@ -7,7 +7,7 @@ use chinwag::protocol::time::{Now, nanos};
 use chinwag::{Metric, Node, Role};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// How a node runs.
+/// A description of a running node.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Description {
@@ -23,7 +23,7 @@ pub struct Description {
 pub struct SeenEvent {
     /// When, by the node's wall clock, in nanoseconds since 1970.
     pub at_nanos: u64,
-    /// What: [`Event::name`](chinwag::Event::name).
+    /// The name of the event; see [`Event::name`](chinwag::Event::name).
     pub event: String,
     /// The id of the member that it is about, if it is about one.
     pub about: Option<u64>,
@@ -35,17 +35,17 @@ pub struct SeenEvent {
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct GoneMember {
-    /// Its id.
+    /// The id of the member.
     pub id: u64,
     /// What people call it; can be empty.
     pub name: String,
-    /// Where it was.
+    /// The last address of the member.
     pub addr: String,
     /// Its data centre; can be empty.
     pub data_center: String,
-    /// `dead` or `left`.
+    /// The state of the member: `dead` or `left`.
     pub state: String,
-    /// How long ago, in milliseconds.
+    /// The time since the member died or left, in milliseconds.
     pub ago_ms: u64,
     /// Why it is dead, by the name of the cause; `None` if it left.
     pub cause: Option<String>,
@@ -88,7 +88,7 @@ pub struct Counts {
     pub totals: Vec<(String, u64)>,
     /// Of each method that it has called, and then of each that it handles.
     pub methods: Vec<MethodCounts>,
-    /// Of each open connection.
+    /// The counters of each open connection.
     pub connections: Vec<ConnectionCounts>,
 }
 
@@ -98,15 +98,15 @@ pub struct Counts {
 pub struct MethodCounts {
     /// Whether the node handles the method; otherwise it calls it.
     pub is_inbound: bool,
-    /// The service.
+    /// The name of the service.
     pub service: String,
-    /// The method.
+    /// The name of the method.
     pub method: String,
     /// Calls that have begun.
     pub calls: u64,
     /// Of those, how many have not ended.
     pub in_flight: u64,
-    /// One-way messages.
+    /// The number of one-way messages.
     pub one_ways: u64,
     /// Failures, by the name of their code.
     pub errors: Vec<(String, u64)>,
@@ -127,9 +127,9 @@ pub struct ConnectionCounts {
     pub calls_out: u64,
     /// Calls that the other end has made.
     pub calls_in: u64,
-    /// Bytes sent.
+    /// The number of bytes sent.
     pub bytes_out: u64,
-    /// Bytes received.
+    /// The number of bytes received.
     pub bytes_in: u64,
 }
 

@@ -12,7 +12,7 @@ use crate::key::Key;
 pub struct Version {
     /// When, by the clock of `node` or past it.
     pub stamp: Timestamp,
-    /// Whose write it is.
+    /// The id of the node that made the write.
     pub node: NodeId,
 }
 
@@ -25,7 +25,7 @@ impl fmt::Display for Version {
 /// One write of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
-    /// Which write.
+    /// The version of the write that made this document.
     pub version: Version,
     /// What was written; `None` is a tombstone: the key was deleted.
     pub value: Option<Bytes>,
@@ -46,9 +46,9 @@ impl Document {
 /// A document without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The key.
+    /// The key of the document.
     pub key: Key,
-    /// Its latest write.
+    /// The version of the latest write to the key.
     pub version: Version,
     /// Whether that was a delete.
     pub is_tombstone: bool,

@@ -59,7 +59,7 @@ pub enum IsKept {
     No,
     /// By the local replica at least, and it spreads to the others.
     Yes,
-    /// Perhaps, as [`IsKept::Yes`].
+    /// The write may have been kept. If so, it spreads as with [`IsKept::Yes`].
     Maybe,
 }
 
@@ -67,7 +67,7 @@ pub enum IsKept {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// Over a limit.
+    /// The write exceeds a limit.
     Limit(LimitError),
     /// There are fewer replicas than the level needs.
     Select(SelectError),
@@ -140,11 +140,11 @@ impl From<LimitError> for WriteError {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TooFew {
-    /// How many did.
+    /// The number of replicas that answered.
     pub answered: usize,
-    /// How many were needed.
+    /// The number of answers that were needed.
     pub needed: usize,
-    /// Who did not, and why.
+    /// The replicas that failed, each with its error.
     pub failures: Vec<(NodeId, Status)>,
 }
 
@@ -165,11 +165,11 @@ impl TooFew {
     }
 }
 
-/// Why a read failed.
+/// The reason why a read failed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Over a limit.
+    /// The read exceeds a limit.
     Limit(LimitError),
     /// There are fewer replicas than the level needs.
     Select(SelectError),

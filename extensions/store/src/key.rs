@@ -33,7 +33,7 @@ impl Key {
         }
     }
 
-    /// Its bytes.
+    /// Returns the bytes of the key.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -52,7 +52,7 @@ impl From<u64> for Key {
 
 /// What a key can be made of: a `u64`, text, bytes, or a [`Key`].
 pub trait IntoKey: sealed::Sealed {
-    /// The key.
+    /// Converts the value into a key.
     ///
     /// # Errors
     /// [`KeyError`] if there are no bytes or too many.
@@ -119,7 +119,7 @@ impl fmt::Debug for Key {
 /// Bytes that are no key: none, or more than [`KEY_LEN_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyError {
-    /// How many they were.
+    /// The length of the rejected key, in bytes.
     pub len: usize,
 }
 

@@ -33,7 +33,7 @@ impl Keyspace {
         Self { shared, name: name.into() }
     }
 
-    /// Its name.
+    /// Returns the name of the keyspace.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -108,7 +108,7 @@ impl RedbStorage {
         Ok(Self { jobs: Some(jobs), lease: Some(lease), closed, path })
     }
 
-    /// The file.
+    /// Returns the path of the database file.
     pub fn path(&self) -> &Path {
         &self.path
     }

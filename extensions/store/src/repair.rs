@@ -14,7 +14,7 @@ use crate::replica::OpenError;
 use crate::roster::{self, Roster};
 use crate::storage::Storage;
 
-/// What [`repair`] has changed.
+/// The changes that [`repair`] made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Repaired {
     /// Documents and tombstones whose stamp was too far ahead, and that have a new one.

@@ -28,7 +28,7 @@ pub struct Stats {
     pub fetched: u64,
     /// Documents that exchanges brought to others.
     pub pushed: u64,
-    /// Tombstones purged.
+    /// The number of tombstones purged.
     pub purged: u64,
     /// Purges that did not come about, because somebody is away or did not confirm.
     pub purges_failed: u64,

@@ -34,7 +34,7 @@ use crate::storage::Storage;
 
 /// Opens storages for the suite.
 pub trait Factory {
-    /// What is tested.
+    /// The storage under test.
     type Storage: Storage;
 
     /// Opens the storage `name`, as a process does that starts: empty the first time, and with all

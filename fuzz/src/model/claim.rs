@@ -14,9 +14,9 @@ pub(super) const METADATA_LEN_MAX: usize = 512;
 /// The state of a member, in the order of §4.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// In the view.
+    /// The member is in the view.
     Alive,
-    /// In the view, accused.
+    /// The member is in the view, and is suspected.
     Suspect,
     /// A tombstone: it did not refute in time.
     Dead,
@@ -36,7 +36,7 @@ impl State {
 pub struct Details {
     /// The incarnation in which it was said.
     pub incarnation: u32,
-    /// Where the member is.
+    /// The address of the member.
     pub address: SocketAddr,
     /// The lowest and the highest protocol version it speaks.
     pub versions: (u8, u8),
@@ -48,11 +48,11 @@ pub struct Details {
 /// A claim about one member (§2.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Of whom.
+    /// The id of the member that the claim is about.
     pub id: u64,
-    /// Which run of it.
+    /// The epoch of the member's run.
     pub epoch: u64,
-    /// Which life of that run.
+    /// The incarnation of the member.
     pub incarnation: u32,
     /// What it is said to be.
     pub state: State,
@@ -94,7 +94,7 @@ impl Claim {
     }
 }
 
-/// How a claim came.
+/// The way by which a claim arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// In an Update message of a datagram or a gossip frame, whoever sent it.

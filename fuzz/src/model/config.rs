@@ -16,13 +16,13 @@ pub struct Config {
     pub confirmations: usize,
     /// §4.5.1: off means that a gossiped death counts at once.
     pub second_hand_deaths_doubted: bool,
-    /// §4.15.7.
+    /// Whether refused connections count as evidence of a death (§4.15.7).
     pub refusals: bool,
-    /// §4.4.1.
+    /// Whether the pause guard is on (§4.4.1).
     pub pause_guard: bool,
-    /// §4.1.
+    /// The time for which a tombstone is kept, in nanoseconds (§4.1).
     pub tombstone_lifetime: Nanos,
-    /// §4.1.
+    /// The largest number of tombstones kept (§4.1).
     pub tombstones_max: usize,
     /// How far from the formula of §4.5 a deadline may lie: the text does not say how it is
     /// rounded.

@@ -5,15 +5,15 @@ use super::{Claim, Model, ModelOutcome, Nanos, Origin, Record, Run};
 /// A claim that is kept aside (§4.9.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingClaim {
-    /// What was claimed.
+    /// The claim that waits.
     pub claim: Claim,
-    /// How it came.
+    /// The way by which the claim arrived.
     pub origin: Origin,
     /// The epoch of the run that was held elsewhere, and is asked, too.
     pub held: Option<u64>,
 }
 
-/// What becomes of it.
+/// The decision about a pending claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Somebody has yet to answer.

@@ -60,10 +60,10 @@ pub type Nanos = i128;
 /// An id and an epoch.
 pub type Run = (u64, u64);
 
-/// One second.
+/// One second, in nanoseconds.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// What an input did.
+/// The effect of an input on the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelOutcome {
     /// §2.5: such a claim is no message at all, and ends the payload it is in.
@@ -129,7 +129,7 @@ impl ModelOutcome {
 pub enum Choice {
     /// Its suspicion has run out, or ended by a second-hand death.
     Dies,
-    /// Its tombstone was forgotten.
+    /// The member's tombstone was forgotten.
     Forgotten,
 }
 

@@ -9,15 +9,15 @@ use super::{Claim, ModelOutcome, RefusalReason, State, metadata};
 /// The node's own record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// Who.
+    /// The id of this node.
     pub id: u64,
-    /// Which run.
+    /// The epoch of the node's run.
     pub epoch: u64,
     /// What it has said about itself, counted.
     pub incarnation: u32,
     /// Alive until it leaves.
     pub state: State,
-    /// Where it is.
+    /// The address of this node.
     pub address: SocketAddr,
     /// The lowest and the highest protocol version it speaks.
     pub versions: (u8, u8),

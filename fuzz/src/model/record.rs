@@ -5,14 +5,14 @@ use super::{Details, Nanos, SECOND, State, Suspicion};
 /// Bounds of a moment, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Not before this.
+    /// The earliest possible time, in nanoseconds.
     pub earliest: Nanos,
-    /// Not after this.
+    /// The latest possible time, in nanoseconds.
     pub latest: Nanos,
 }
 
 impl Window {
-    /// Exactly `now`.
+    /// Returns the window that contains only `now`.
     pub fn at(now: Nanos) -> Window {
         Window { earliest: now, latest: now }
     }
@@ -33,15 +33,15 @@ impl Window {
 /// One member's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Which run.
+    /// The epoch of the member's run.
     pub epoch: u64,
-    /// Which life of that run.
+    /// The incarnation of the member.
     pub incarnation: u32,
-    /// What it is.
+    /// The state of the member in the local view.
     pub state: State,
     /// What it said of itself, and in which incarnation.
     pub details: Details,
-    /// If suspect.
+    /// The suspicion, if the member is suspected.
     pub suspicion: Option<Suspicion>,
     /// When it died or left, if it did.
     pub died: Option<Window>,

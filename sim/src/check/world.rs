@@ -26,12 +26,12 @@ const ENDS_WITHIN: Duration = secs(2);
 /// Chooses for the story, which is on no host.
 const STORY: u32 = u32::MAX;
 
-/// So many seconds.
+/// Returns a duration of `count` seconds.
 pub const fn secs(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// So many milliseconds.
+/// Returns a duration of `count` milliseconds.
 pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
@@ -272,7 +272,7 @@ impl World {
         At { world: self.clone(), at: nanos(time), lasts: None }
     }
 
-    /// [`World::at`] this moment.
+    /// Returns [`World::at`] for the current time.
     pub fn now_goes_wrong(&self) -> At {
         self.at(self.now())
     }
@@ -351,7 +351,7 @@ impl World {
     }
 }
 
-/// After the faults.
+/// The phase after all faults have ended.
 #[must_use = "say within what time the cluster converges"]
 pub struct Calm {
     world: World,
@@ -476,7 +476,7 @@ impl At {
         self.fault(Fault::Leave(node));
     }
 
-    /// Anything.
+    /// Schedules any [`Fault`].
     pub fn fault(self, fault: Fault) {
         let until = self.lasts.map_or(u64::MAX, |lasts| self.at.saturating_add(lasts));
         self.world.orders(|orders| orders.faults.push(Timed { at: self.at, until, fault }));

@@ -8,14 +8,14 @@ use super::{Check, ensure};
 /// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
 const SLACK_MICROS: u64 = 1_000;
 
-/// What one node took in.
+/// A record of what one node received.
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     /// The stamp of the payload.
     pub stamp: Timestamp,
     /// The receiver's wall clock.
     pub wall: WallTime,
-    /// Its last stamp afterwards.
+    /// The node's last timestamp after the receipt.
     pub after: Timestamp,
     /// It refused the stamp as too far ahead.
     pub was_refused: bool,

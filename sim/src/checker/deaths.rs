@@ -33,7 +33,7 @@ pub struct Detection {
     pub last: Option<u64>,
 }
 
-/// Judges deaths.
+/// The oracle that checks declared deaths.
 #[derive(Debug)]
 pub struct Deaths {
     truth: Vec<Truth>,

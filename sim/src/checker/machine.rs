@@ -116,7 +116,7 @@ impl Machines {
         self.gauge(node, now).received += 1;
     }
 
-    /// What the machine has counted.
+    /// Checks the counters of the machine of `node`.
     ///
     /// # Errors
     /// `resources` if it shed anything although it was drained after every input.

@@ -33,12 +33,12 @@ pub mod views;
 
 use std::fmt;
 
-/// What an oracle has caught.
+/// A broken invariant that an oracle found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which oracle.
+    /// The name of the oracle.
     pub oracle: &'static str,
-    /// What it saw.
+    /// A description of what the oracle found.
     pub detail: String,
 }
 
@@ -50,7 +50,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// What a check answers.
+/// The result of a check.
 pub type Check = Result<(), Violation>;
 
 /// Ok if `holds`, else the violation; `detail` is only written then.

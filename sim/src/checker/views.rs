@@ -17,7 +17,7 @@ pub type Rank = (u64, u32, State);
 pub struct Word {
     /// It has said goodbye.
     pub has_left: bool,
-    /// So often has it refuted.
+    /// The number of refutations that the node has made.
     pub refutations: u64,
 }
 

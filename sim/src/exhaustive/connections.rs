@@ -26,7 +26,7 @@ pub use chinwag_core::rpc::Defect;
 use pair::{ACTS, Act, Pair};
 pub use stories::{Story, stories};
 
-/// What is searched.
+/// The parameters of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
     /// Whether and how often time passes before all else has happened.
@@ -45,10 +45,10 @@ impl Default for Search {
     }
 }
 
-/// What a search came to.
+/// The results of a search.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionFindings {
-    /// Distinct states.
+    /// The number of distinct states.
     pub states: usize,
     /// Steps taken from them.
     pub steps: u64,

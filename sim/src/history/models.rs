@@ -6,7 +6,7 @@ use chinwag::protocol::id::fnv1a;
 
 use super::Model;
 
-/// One value.
+/// The model of a register that holds one value.
 pub enum Register {}
 
 /// What is asked of a [`Register`].
@@ -14,7 +14,7 @@ pub enum Register {}
 pub enum RegisterOp {
     /// Answered with the value, if there is one.
     Read,
-    /// Answered with nothing.
+    /// A write of this value. Its answer is empty.
     Write(u64),
     /// Writes the second if the value is the first; answered with the value before.
     CompareAndSet(u64, u64),

@@ -18,7 +18,7 @@ const NAT_ADDRESSES: u64 = 16;
 /// A translator has so many hosts behind it at most.
 const NAT_HOSTS: u32 = 1 << 16;
 
-/// See the module.
+/// The mapping between addresses and hosts.
 #[derive(Clone, Debug)]
 pub struct AddressBook {
     hosts: u32,

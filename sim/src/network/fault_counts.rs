@@ -7,13 +7,13 @@ pub struct FaultCounts {
     pub lost: u64,
     /// Lost in a burst.
     pub burst: u64,
-    /// Came twice.
+    /// The number of payloads that arrived twice.
     pub duplicated: u64,
-    /// Came late.
+    /// The number of payloads that arrived late.
     pub reordered: u64,
     /// Came with a bit flipped.
     pub corrupted: u64,
-    /// Came short.
+    /// The number of payloads that were truncated.
     pub truncated: u64,
     /// Too long for the link.
     pub too_long: u64,
@@ -29,7 +29,7 @@ pub struct FaultCounts {
     pub retransmitted: u64,
     /// Vanished on a half-open stream.
     pub half_open: u64,
-    /// Streams reset.
+    /// The number of streams that were reset.
     pub reset: u64,
     /// Stopped where only one plane is open, by kind: streams, openings that vanish, openings
     /// refused, and openings that a proxy accepts.

@@ -17,12 +17,12 @@ use crate::checker::{Check, Violation, ensure};
 /// at the instant they come.
 const LATE_MAX: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// How calls ended.
+/// The numbers of calls, by how they ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Calls {
     /// Begun, one-way messages included.
     pub begun: u64,
-    /// Answered.
+    /// The number of calls that were answered.
     pub answered: u64,
     /// Failed, and no handler ran.
     pub never_ran: u64,
@@ -43,7 +43,7 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// As JSON.
+    /// Returns the counts as JSON.
     pub fn report(&self) -> Value {
         let Self {
             begun,

@@ -19,7 +19,7 @@ const SLOT: u32 = 0x3fff;
 /// Of a `Data` or a `Credit`: the receiver is the caller (§5.2.4).
 const FROM_CALLEE: u8 = 0x02;
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -58,7 +58,7 @@ pub enum Kind {
 /// A frame, listed with the payload in which its header ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Frame {
-    /// What it is.
+    /// The kind of the frame.
     pub frame: Kind,
     /// `SERVICE.METHOD` of the call or message that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -23,12 +23,12 @@ pub struct Record {
     /// The node that it happened to, by index from 0; none for what happens to the network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<u32>,
-    /// What it was.
+    /// The kind of the record, with its details.
     #[serde(flatten)]
     pub what: RecordKind,
 }
 
-/// Which way a payload goes.
+/// The transport that carries a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Way {
@@ -42,11 +42,11 @@ pub enum Way {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Belief {
-    /// There and answering.
+    /// The member answers.
     Alive,
     /// Accused of being gone.
     Suspect,
-    /// Gone.
+    /// The member was declared dead.
     Dead,
     /// Gone in good order.
     Left,
@@ -59,7 +59,7 @@ pub enum Belief {
 pub enum RecordKind {
     /// The process of the node starts.
     Start {
-        /// Which run of it.
+        /// The epoch of the node's run.
         epoch: u64,
     },
     /// The process ends.
@@ -69,13 +69,13 @@ pub enum RecordKind {
     },
     /// The node sends a payload.
     Send {
-        /// To whom.
+        /// The index of the node that the payload was sent to.
         peer: u32,
         /// Numbers the payload within the run.
         id: u64,
-        /// Which way.
+        /// The transport that carries the payload.
         way: Way,
-        /// Bytes.
+        /// The length of the payload, in bytes.
         len: u32,
         /// A digest of its bytes, so that two runs can be compared.
         digest: u32,
@@ -87,29 +87,29 @@ pub enum RecordKind {
     },
     /// A copy of the payload `id` reaches the process of the node; a second one is a duplicate.
     Arrive {
-        /// From whom.
+        /// The index of the sending node.
         peer: u32,
-        /// As in `Send`.
+        /// The id of the payload, as in `Send`.
         id: u64,
     },
     /// The payload `id`, sent by the node, is lost.
     Drop {
-        /// To whom it was sent.
+        /// The index of the node that the payload was sent to.
         peer: u32,
-        /// As in `Send`.
+        /// The id of the payload, as in `Send`.
         id: u64,
         /// `loss`, `partition`, `nobody` and the like.
         why: String,
     },
     /// What the node believes of another changes.
     View {
-        /// Of whom.
+        /// The index of the member that the belief is about.
         peer: u32,
-        /// Now.
+        /// The member's new state.
         state: Belief,
-        /// Which run of the other.
+        /// The epoch of the member's run.
         epoch: u64,
-        /// Its incarnation.
+        /// The incarnation of the member.
         incarnation: u32,
         /// Of one that is dead: the cause, and who saw it.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,30 +127,30 @@ pub enum RecordKind {
     Begin {
         /// Numbers it within the run.
         fault: u32,
-        /// Of which family.
+        /// The name of the fault's family.
         family: String,
         /// Whom it touches: the node, the senders, one side of a partition.
         from: Vec<u32>,
         /// Receivers, or the other side.
         to: Vec<u32>,
-        /// In words.
+        /// A description of the fault.
         text: String,
     },
     /// The fault with this number ends.
     End {
-        /// As in `Begin`.
+        /// The number of the fault, as in `Begin`.
         fault: u32,
     },
     /// Something worth a line and a mark: a broadcast, a call, what a user's test notes.
     Note {
-        /// In words.
+        /// The text of the note.
         text: String,
     },
     /// An invariant is violated; the run ends.
     Fail {
-        /// Which oracle.
+        /// The name of the oracle.
         oracle: String,
-        /// What it saw.
+        /// A description of what the oracle found.
         detail: String,
     },
 }

@@ -14,7 +14,7 @@ const DATA_AT: &str = "/*DATA*/null";
 /// Where the title goes.
 const TITLE_AT: &str = "TITLE";
 
-/// What stands over the picture.
+/// The heading of a timeline.
 #[derive(Clone, Debug, Default)]
 pub struct Heading {
     /// One line: what was run.

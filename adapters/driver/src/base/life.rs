@@ -38,7 +38,7 @@ struct Leave {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaveReport {
-    /// Members that acknowledged.
+    /// The number of members that acknowledged the leave.
     pub acked: u32,
     /// Acknowledgements that were wanted. Fewer came if time ran out.
     pub needed: u32,

@@ -47,7 +47,7 @@ where
 pub struct SeedError {
     /// The seed as it was given.
     pub seed: String,
-    /// What is wrong with it.
+    /// A description of what is wrong with the seed.
     pub fault: &'static str,
 }
 

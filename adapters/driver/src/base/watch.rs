@@ -304,7 +304,7 @@ impl fmt::Debug for Watch {
     }
 }
 
-/// Why [`Node::wait_for`](crate::Node::wait_for) gave up.
+/// The reason why [`Node::wait_for`](crate::Node::wait_for) gave up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitError {

@@ -231,7 +231,7 @@ pub struct Reply<M: Method> {
     pub headers: Headers,
     /// What the handler put beside the answer with [`Context::attach`](crate::Context::attach).
     pub attachments: Vec<Bytes>,
-    /// The answer.
+    /// The body of the answer.
     pub body: Received<M::Reply>,
 }
 

@@ -157,7 +157,7 @@ impl<M: Method> Calls<M> {
         self.open.push((member, Box::pin(async move { target.send(outbound).await })));
     }
 
-    /// How many have not ended.
+    /// Returns the number of calls that have not ended.
     pub fn open(&self) -> usize {
         self.open.len()
     }
@@ -212,7 +212,7 @@ impl<S> fmt::Debug for FanOut<S> {
 /// Fewer members answered than were needed.
 #[non_exhaustive]
 pub struct FanOutError<M: Method> {
-    /// How many answers were needed.
+    /// The number of answers that were needed.
     pub needed: usize,
     /// Who answered, and what, in the order of arrival: fewer than needed.
     pub answered: Vec<(NodeId, Received<M::Reply>)>,

@@ -88,12 +88,12 @@ pub struct CallReader<M: Streaming> {
 }
 
 impl<M: Streaming> CallReader<M> {
-    /// As [`Incoming::next`].
+    /// Returns the next chunk, like [`Incoming::next`].
     pub async fn next(&mut self) -> Option<Result<Received<M::Out>, Status>> {
         self.incoming.next().await
     }
 
-    /// As [`Incoming::next_with`].
+    /// Returns the next chunk with its attachments, like [`Incoming::next_with`].
     pub async fn next_with(&mut self) -> Option<Result<Chunk<M::Out>, Status>> {
         self.incoming.next_with().await
     }

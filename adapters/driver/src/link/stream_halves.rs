@@ -75,7 +75,7 @@ pub struct Incoming<B> {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Chunk<B: Body> {
-    /// The chunk.
+    /// The body of the chunk.
     pub body: Received<B>,
     /// Bytes beside it, as [`Outgoing::send_with`] was given them.
     pub attachments: Vec<Bytes>,
@@ -91,7 +91,7 @@ impl<B: Body> Incoming<B> {
         poll_fn(|cx| self.poll_chunk(cx)).await.map(|chunk| chunk.map(|chunk| chunk.body))
     }
 
-    /// [`Incoming::next`], with attachments.
+    /// Returns the next chunk like [`Incoming::next`], with its attachments.
     pub async fn next_with(&mut self) -> Option<Result<Chunk<B>, Status>> {
         poll_fn(|cx| self.poll_chunk(cx)).await
     }

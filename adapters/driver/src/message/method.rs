@@ -18,7 +18,7 @@ use crate::message::view::{ALIGN, Malformed, View};
 /// What a message's body can be: any [`Payload`], which is received as a [`View`] of it, or
 /// [`Raw`], which is received as the [`Bytes`] it is. Nothing else implements it.
 pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
-    /// What the receiver gets.
+    /// The type in which the receiver gets the body.
     type Received: Clone + Send + Sync + 'static;
 
     /// Size and alignment of what is read at the other end; part of a method's fingerprint.
@@ -182,13 +182,13 @@ pub trait Message: Payload + Sized {
 /// }
 /// ```
 pub trait Method: 'static {
-    /// What the caller sends.
+    /// The type of the request that the caller sends.
     type Request: Body;
 
-    /// What the handler answers.
+    /// The type of the handler's reply.
     type Reply: Body;
 
-    /// As [`Message::NAME`].
+    /// The name of the method; see [`Message::NAME`].
     const NAME: &'static str;
 
     /// As [`Message::FINGERPRINT`]. The layout of raw bytes is not known: what they hold is between
@@ -196,7 +196,7 @@ pub trait Method: 'static {
     const FINGERPRINT: Fingerprint =
         Fingerprint::new(fingerprint::<Self::Request, Self::Reply>(Self::NAME));
 
-    /// As [`Message::IDEMPOTENT`].
+    /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
 }
 
@@ -231,10 +231,10 @@ impl<M: Message> Method for M {
 /// }
 /// ```
 pub trait Streaming: Method {
-    /// What the caller sends.
+    /// The type of the chunks that the caller sends.
     type In: Body;
 
-    /// What the handler sends.
+    /// The type of the chunks that the handler sends.
     type Out: Body;
 
     /// Bytes of the largest chunk, encoded and with what is attached to it, that either end sends;
@@ -252,7 +252,7 @@ pub trait Streaming: Method {
         Fingerprint::new(halves(request, reply))
     };
 
-    /// Who sends chunks.
+    /// The directions in which the call carries chunks.
     #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
 }

@@ -232,7 +232,7 @@ impl<R> Builder<R> {
         self
     }
 
-    /// How [`Node::select`] chooses. Default [`Spread`].
+    /// Sets the selector that [`Node::select`] uses. The default is [`Spread`].
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
         self.selector = Box::new(selector);

@@ -34,7 +34,7 @@ use crate::node::handle::Node;
 pub trait ClusterExtension: Send {
     /// What the user gets: the extension's handle.
     type Output;
-    /// Why it could not start.
+    /// The error returned when the extension cannot start.
     type Error;
 
     /// Starts the extension on `node`.

@@ -116,7 +116,7 @@ impl Guest {
         self.node.watch()
     }
 
-    /// As [`Node::wait_for`].
+    /// Waits for a condition on the members, like [`Node::wait_for`].
     ///
     /// # Errors
     /// As [`Node::wait_for`].
@@ -326,7 +326,7 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.rpc(config))
     }
 
-    /// How [`Guest::select`] chooses.
+    /// Sets the selector that [`Guest::select`] uses.
     pub fn selector(self, selector: impl NodeSelector + 'static) -> Self {
         self.with(|node| node.selector(selector))
     }

@@ -64,7 +64,7 @@ impl Node {
         &self.handle.shared
     }
 
-    /// Its id.
+    /// Returns the id of this node.
     pub fn id(&self) -> NodeId {
         self.shared().node.id
     }
@@ -234,7 +234,7 @@ impl Node {
         extension.init(self).await
     }
 
-    /// What the node has counted.
+    /// Returns the node's counters.
     pub fn stats(&self) -> Stats {
         let shared = self.shared();
         let (membership, awareness) = {

@@ -18,9 +18,9 @@ use crate::base::seeds::SeedError;
 pub enum StartError {
     /// A socket could not be bound: the port is in use, say.
     Bind {
-        /// Where.
+        /// The address that could not be bound.
         addr: SocketAddr,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
     /// The address is not that of one host: the node listens on all interfaces, and was not told

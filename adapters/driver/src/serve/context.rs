@@ -37,7 +37,7 @@ struct Beside {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Caller {
-    /// The node.
+    /// The id of the calling node.
     pub id: NodeId,
     /// The run of it.
     pub epoch: Epoch,

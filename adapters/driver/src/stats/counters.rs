@@ -21,7 +21,7 @@ pub struct Stats {
     pub membership: membership::Stats,
     /// Connections now, either way, those still being set up included.
     pub connections: usize,
-    /// Connections dialled.
+    /// The number of connections dialled.
     pub dialed: u64,
     /// Dials that did not get as far as the peer's hello.
     pub dials_failed: u64,
@@ -29,11 +29,11 @@ pub struct Stats {
     pub seed_dials_failed: u64,
     /// Look-ups of seeds that failed, gave nothing, or were not answered in time.
     pub lookups_failed: u64,
-    /// Connections accepted.
+    /// The number of connections accepted.
     pub accepted: u64,
     /// Connections turned away because there were too many.
     pub connections_refused: u64,
-    /// Failures to accept.
+    /// The number of failures to accept a connection.
     pub accepts_failed: u64,
     /// Calls begun here, those to this node itself included.
     pub calls_out: u64,
@@ -70,7 +70,7 @@ impl Stats {
     }
 }
 
-/// Which end of a call.
+/// A side of a call: the caller's or the handler's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Role {
@@ -86,11 +86,11 @@ pub enum Role {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct MethodStats {
-    /// Which end this is.
+    /// The side of the calls that these counters cover.
     pub role: Role,
-    /// The service.
+    /// The name of the service.
     pub service: &'static str,
-    /// The method.
+    /// The name of the method.
     pub method: &'static str,
     /// Calls that have begun. Of inbound calls, those that reached the handler.
     pub calls: u64,

@@ -81,17 +81,17 @@ pub struct CallInfo {
 }
 
 impl CallInfo {
-    /// Which end this is.
+    /// Returns the side of the call that this node is on.
     pub fn role(&self) -> Role {
         self.role
     }
 
-    /// The service.
+    /// Returns the name of the service.
     pub fn service(&self) -> &'static str {
         self.service
     }
 
-    /// The method.
+    /// Returns the name of the method.
     pub fn method(&self) -> &'static str {
         self.method
     }

@@ -62,7 +62,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// How many calls.
+    /// Returns the number of calls recorded.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }

@@ -14,14 +14,14 @@ pub struct Metric {
     pub name: &'static str,
     /// One sentence for people.
     pub help: &'static str,
-    /// How it behaves.
+    /// The way in which the metric's value changes.
     pub kind: MetricKind,
-    /// What it counts.
+    /// The unit of the metric's value.
     pub unit: MetricUnit,
     pub(crate) source: Source,
 }
 
-/// How a [`Metric`] behaves.
+/// The way in which the value of a [`Metric`] changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MetricKind {
@@ -33,15 +33,15 @@ pub enum MetricKind {
     Histogram,
 }
 
-/// What a [`Metric`] counts.
+/// The unit of a [`Metric`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MetricUnit {
     /// Things that happened, or that there are.
     Count,
-    /// Bytes.
+    /// A size in bytes.
     Bytes,
-    /// Seconds.
+    /// A duration in seconds.
     Seconds,
 }
 

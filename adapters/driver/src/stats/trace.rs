@@ -59,12 +59,12 @@ impl TraceContext {
         headers.get(TRACEPARENT).and_then(Self::parse)
     }
 
-    /// The trace.
+    /// Returns the id of the trace.
     pub const fn trace_id(&self) -> u128 {
         self.trace_id
     }
 
-    /// The span.
+    /// Returns the id of the span.
     pub const fn span_id(&self) -> u64 {
         self.span_id
     }

@@ -15,14 +15,14 @@ use crate::time::Instant;
 use crate::wire::update::Update;
 use crate::wire::{Reader, VERSION_MAX, VERSION_MIN};
 
-/// How a claim comes.
+/// The way by which a claim arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Beside other messages.
+    /// The claim was gossiped with other messages.
     Gossip,
     /// Beside other messages, over the connection of a live member at its run.
     Link,
-    /// In a table transfer.
+    /// The claim came in a table transfer.
     Transfer,
     /// In a table transfer, over the connection of a live member at its run.
     MemberTransfer,
@@ -32,7 +32,7 @@ pub enum Origin {
     Decided,
 }
 
-/// What a claim did.
+/// The effects of applying a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimReport {
     /// Whether it changed a record of another member, or brought an accuser.
@@ -118,13 +118,13 @@ impl Machine {
         self.claims.table().member(crate::membership::state::table::LOCAL)
     }
 
-    /// What is known of `id`.
+    /// Returns the member `id`, if it is known.
     pub fn get(&self, id: NodeId) -> Option<Member> {
         let table = self.claims.table();
         table.find(id).map(|slot| table.member(slot))
     }
 
-    /// Other live members.
+    /// Returns the number of live members other than this node.
     pub fn live_count(&self) -> usize {
         self.claims.table().live_count()
     }

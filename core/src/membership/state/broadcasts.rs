@@ -13,7 +13,7 @@ use crate::wire::datagram::Run;
 pub enum BroadcastError {
     /// The payload is longer than [`BROADCAST_LEN_MAX`].
     TooLong {
-        /// Its length.
+        /// The length of the payload, in bytes.
         len: usize,
     },
     /// [`BROADCASTS_MAX`] broadcasts wait already; later ones have room.
@@ -42,7 +42,7 @@ impl core::error::Error for BroadcastError {}
 pub enum SendError {
     /// The payload is longer than [`MESSAGE_LEN_MAX`].
     TooLong {
-        /// Its length.
+        /// The length of the payload, in bytes.
         len: usize,
     },
     /// No live member has this id.

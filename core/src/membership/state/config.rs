@@ -482,7 +482,7 @@ const _: () = assert!(
 pub struct ConfigError {
     /// The field of [`Config`] that is wrong.
     pub field: &'static str,
-    /// What it must be.
+    /// The rule that the value must satisfy.
     pub rule: &'static str,
 }
 

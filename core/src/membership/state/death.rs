@@ -87,7 +87,7 @@ impl fmt::Display for Cause {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Death {
-    /// Why it was declared dead.
+    /// The reason why the member was declared dead.
     pub cause: Cause,
     /// The members that saw it, at most [`ACCUSERS_MAX`](crate::membership::ACCUSERS_MAX): those
     /// whose probes failed, or whose connections were refused. Empty if the member's own next run

@@ -19,7 +19,7 @@ pub enum TimeoutReason {
     Refusal,
     /// This node's link is checked, or its quarantine is over.
     Quarantine,
-    /// Rumours wait.
+    /// Rumours are waiting to be gossiped.
     Gossip,
     /// A table exchange begins or fails.
     Sync,

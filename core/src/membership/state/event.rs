@@ -13,7 +13,7 @@ use crate::membership::state::since::Since;
 use crate::membership::{Cause, Member};
 use crate::time::Now;
 
-/// What happened, in order.
+/// A membership event. Events are emitted in the order in which they happen.
 ///
 /// The first six are changes of the view; each carries the member as it is after the change, and
 /// folding them over an empty map (insert for `Joined`, `Suspected`, `Recovered`, `Updated`; remove
@@ -44,17 +44,17 @@ pub enum Event {
     /// pair at most once in [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET). The node that
     /// was there stays.
     Conflict {
-        /// The id.
+        /// The id that two nodes claim.
         id: NodeId,
         /// Where this node knows the id: its own address, if the id is its own.
         known: SocketAddr,
-        /// Where the other claimant is.
+        /// The address of the other claimant.
         other: SocketAddr,
     },
     /// An earlier run of this node's id is known to the cluster and does not answer. This node is
     /// let in when that run has been silent for as long as the cluster forgives.
     Waiting {
-        /// Where the earlier run was.
+        /// The address of the earlier run.
         addr: SocketAddr,
     },
     /// This run of the node was evicted (`docs/protocol.md` §4.9.8): it is no member any more, and
@@ -86,7 +86,7 @@ pub enum Event {
     /// name, for a bounded number of them.
     #[cfg_attr(feature = "serde", serde(rename = "foreign"))]
     ForeignCluster {
-        /// Where it is.
+        /// The address of the foreign node.
         from: SocketAddr,
         /// Its cluster's name, known where it was met on a stream; datagrams carry a hash only.
         cluster: Option<Arc<str>>,
@@ -95,26 +95,26 @@ pub enum Event {
     Lost(u64),
     /// A payload that `from` broadcast to all; given out at most once, in any order.
     Broadcast {
-        /// Who broadcast it.
+        /// The id of the sending node.
         from: NodeId,
         /// Its number among those of this run of `from`, which begin at 1.
         number: u32,
         /// When `from` broadcast it, by its causal clock.
         stamp: Timestamp,
-        /// What.
+        /// The bytes that were sent.
         payload: Bytes,
     },
     /// A payload that `from` sent to this node.
     Message {
-        /// Who sent it.
+        /// The id of the sending node.
         from: NodeId,
-        /// What.
+        /// The bytes that were sent.
         payload: Bytes,
     },
     /// The leave is done: enough members acknowledged it, there was nobody to notify, or its time
     /// ran out.
     LeaveCompleted {
-        /// Members that acknowledged.
+        /// The number of members that acknowledged the leave.
         acked: u32,
         /// Acknowledgements that were wanted.
         needed: u32,

@@ -7,7 +7,7 @@ use crate::id::{Epoch, NodeId};
 use crate::membership::Metadata;
 use crate::rpc::PeerHello;
 
-/// Who the local node is.
+/// The identity of the local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Local {
     /// Its id, unique in the cluster.
@@ -16,16 +16,16 @@ pub struct Local {
     pub epoch: Epoch,
     /// Where others reach it, by datagram and by stream; the port is not 0.
     pub addr: SocketAddr,
-    /// What it says about itself.
+    /// The metadata that the node publishes.
     pub metadata: Metadata,
 }
 
 /// The peer of a stream-plane payload, as its connection's hello and socket say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPeer {
-    /// Who.
+    /// The id of the peer.
     pub id: NodeId,
-    /// Which run.
+    /// The epoch of the peer's run.
     pub epoch: Epoch,
     /// The address that the peer's hello advertises.
     pub addr: SocketAddr,

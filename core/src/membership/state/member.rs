@@ -16,17 +16,17 @@ use crate::membership::{Death, Metadata, State};
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Member {
-    /// Who.
+    /// The id of the member.
     pub id: NodeId,
-    /// Which run.
+    /// The epoch of the member's run.
     pub epoch: Epoch,
     /// How often that run has spoken about itself.
     pub incarnation: Incarnation,
-    /// What is believed about it.
+    /// The state of the member in the local view.
     pub state: State,
     /// Where its datagrams and connections go.
     pub addr: SocketAddr,
-    /// What it says about itself.
+    /// The metadata that the member publishes.
     pub metadata: Metadata,
     /// The smoothed round trip of this node's probes of it, in whole microseconds; `None` until one
     /// has been answered, and for the local node. Each member is probed once in

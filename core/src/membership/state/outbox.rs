@@ -12,16 +12,16 @@ use crate::membership::state::table::Table;
 use crate::membership::{Certified, EVENTS_MAX, Event, OUTBOX_MAX, Planes, Stats};
 use crate::wire::datagram::{Run, Vote};
 
-/// How a message travels.
+/// The transport of a message: a datagram or a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Plane {
-    /// As one UDP datagram.
+    /// The message travels as one UDP datagram.
     Datagram,
     /// As one gossip frame on a connection.
     Stream,
 }
 
-/// Where a message goes.
+/// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Destination {
     /// The address of its datagram socket and listener.
@@ -49,9 +49,9 @@ impl Destination {
 /// A message that `poll_transmit` has written into the caller's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// Where it goes.
+    /// The recipient of the payload.
     pub to: Destination,
-    /// How.
+    /// The transport that carries the payload.
     pub plane: Plane,
 }
 

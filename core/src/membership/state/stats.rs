@@ -12,19 +12,19 @@ use crate::membership::state::outbox::Plane;
 pub struct Stats {
     /// Datagrams handed out by `poll_transmit`.
     pub datagrams_out: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes_out: u64,
     /// Datagrams taken in, whatever became of them.
     pub datagrams_in: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams received, in bytes.
     pub datagram_bytes_in: u64,
     /// Stream-plane payloads handed out.
     pub streams_out: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes_out: u64,
     /// Stream-plane payloads taken in.
     pub streams_in: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads received, in bytes.
     pub stream_bytes_in: u64,
     /// Dropped: not a whole header, or a message that breaks the format.
     pub malformed: u64,
@@ -44,7 +44,7 @@ pub struct Stats {
     pub updates_refused: u64,
     /// Stamps refused because they were too far ahead.
     pub stamps_refused: u64,
-    /// Probe rounds begun.
+    /// The number of probe rounds started.
     pub probes: u64,
     /// Probe rounds that ended with no answer.
     pub probes_failed: u64,
@@ -58,7 +58,7 @@ pub struct Stats {
     pub refutations: u64,
     /// Times its own timers were so late that it passed no verdicts (see `Config::pause_guard`).
     pub pauses: u64,
-    /// Table exchanges begun.
+    /// The number of table exchanges started.
     pub syncs: u64,
     /// Table exchanges that found the tables equal.
     pub syncs_equal: u64,

@@ -27,7 +27,7 @@ impl Shape {
     pub const CLIENT_STREAMING: Self = Self { streams_in: true, streams_out: false };
     /// Chunks from the handler, then the response.
     pub const SERVER_STREAMING: Self = Self { streams_in: false, streams_out: true };
-    /// Chunks both ways.
+    /// The shape of a call that carries chunks in both directions.
     pub const BIDIRECTIONAL: Self = Self { streams_in: true, streams_out: true };
 
     /// As a `Request` says it (`docs/protocol.md` §5.2.4).

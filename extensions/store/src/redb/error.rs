@@ -17,7 +17,7 @@ pub enum RedbError {
     NotAStore,
     /// The file is of another version of the store's format, or of redb's. It was not touched.
     Format {
-        /// Its version.
+        /// The format version found in the file.
         found: u64,
         /// The version this program writes.
         known: u64,

@@ -30,9 +30,9 @@ const ASKS_MAX: u8 = 6;
 pub enum Act {
     /// The end writes once.
     Write(usize),
-    /// It reads once.
+    /// The given side reads once.
     Read(usize),
-    /// Its application hears one event.
+    /// The application of the given side takes one event.
     Hear(usize),
     /// The handler that has run for longest answers.
     Answer(usize),

@@ -20,7 +20,7 @@ pub(super) enum Ask {
 /// Two ends of one configuration, and what each asks.
 #[derive(Clone, Debug)]
 pub struct Story {
-    /// In a few words.
+    /// A short description of the story.
     pub name: &'static str,
     pub(super) config: Config,
     /// Of the dialler and of the acceptor.

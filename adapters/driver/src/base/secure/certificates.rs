@@ -43,24 +43,24 @@ pub struct Certificates {
     pub(super) is_transitional: bool,
 }
 
-/// Why certificates are not used.
+/// The reason why certificates cannot be used.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum CertificateFault {
     /// A file could not be read.
     File {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
     /// A file has nothing of what it should have.
     Empty(PathBuf),
     /// A file has something else, or what it has is damaged.
     Malformed {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of what is wrong with the file.
         why: String,
     },
     /// The key belongs to another certificate: a half-written pair, perhaps.

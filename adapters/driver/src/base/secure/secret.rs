@@ -21,21 +21,21 @@ const LEN: usize = 32;
 #[derive(Clone)]
 pub struct Secret(Zeroizing<[u8; LEN]>);
 
-/// Why there is no secret.
+/// The reason why a secret could not be obtained.
 #[non_exhaustive]
 pub enum SecretError {
     /// The file could not be read or written.
     File {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
     /// Others than its owner can read the file, or its group can write it.
     Permissions {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Its mode.
+        /// The Unix permission bits of the file.
         mode: u32,
     },
     /// The text is not 64 hexadecimal digits. A passphrase is no secret.
