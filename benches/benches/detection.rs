@@ -1,11 +1,13 @@
 //! `cargo bench -p chinwag-benches --features peers --bench detection [-- --quick] [--json FILE]`:
 //! how soon clusters of chinwag and of other projects know that a member is gone, and whom they
-//! take for dead on a bad network. All of it is virtual time, so a busy machine changes nothing but
+//! take for dead on a bad network. All of it is virtual time, so a busy host changes nothing but
 //! how long the bench takes.
 
 use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, Cluster, Ending, Virtual};
-use chinwag_benches::detection::{KNOWN_FOR_MAX, Known, end_nodes, leave_alone, percentile};
+use chinwag_benches::detection::{
+    DetectionTimes, KNOWN_FOR_MAX, end_nodes, leave_alone, percentile,
+};
 use chinwag_benches::table::{Better, Role, Table, figure};
 use clap::Parser;
 
@@ -104,8 +106,9 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
             percentile is the longest. An end that somebody does not know of after \
             {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
     );
-    let vanished =
-        format!("{CLUSTERS}A member's host is gone, and nothing but its silence tells. {counted}");
+    let vanished = format!(
+        "{CLUSTERS}A member's host is gone, and nothing but its silence reveals that. {counted}"
+    );
     let killed = format!(
         "{CLUSTERS}A member's process is killed, and its host goes on: the kernel closes the \
             process's connections and refuses new ones. chinwag goes by that; the others go by \
@@ -138,7 +141,13 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
 }
 
 /// Two columns: the median of these times, and their 99th percentile.
-fn add(table: &mut Table, kind: &Kind, nodes: u32, known: &[Known], pick: fn(&Known) -> f64) {
+fn add(
+    table: &mut Table,
+    kind: &Kind,
+    nodes: u32,
+    known: &[DetectionTimes],
+    pick: fn(&DetectionTimes) -> f64,
+) {
     let mut times: Vec<f64> = known.iter().map(pick).collect();
     // Ratios are those of the rounds: the shortest to the shortest, the longest to the longest.
     times.sort_by(f64::total_cmp);

@@ -34,7 +34,7 @@ pub use self::foca::Foca;
 #[cfg(feature = "peers")]
 pub use self::kinship::Kinship;
 
-/// Nanoseconds.
+/// One second, in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
 /// Everybody is given the first so many nodes for seeds.
 pub const SEEDS: u32 = 3;
@@ -43,9 +43,9 @@ const START_EVERY: u64 = SECOND / 1_000;
 
 /// One node's machine. Its driver is the [`Cluster`].
 pub trait Machine: Sized {
-    /// What travels between nodes.
+    /// A payload that travels between nodes.
     type Parcel;
-    /// A timer that says what it is for; a machine that tells its next deadline has none.
+    /// A timer that says what it is for; a machine that reports its next deadline has none.
     type Alarm;
 
     /// A node of a cluster that will have `nodes`, which is to join through `seeds`.
@@ -60,7 +60,7 @@ pub trait Machine: Sized {
     /// When it wants to be woken next.
     fn deadline(&self) -> Option<u64>;
 
-    /// That deadline is reached.
+    /// Handles the machine's deadline when it is reached.
     fn wake(&mut self, net: &mut Net<Self>);
 
     /// How many are alive in its view, itself included.
@@ -78,7 +78,7 @@ pub trait Machine: Sized {
     }
 }
 
-enum What<M: Machine> {
+enum ClusterEvent<M: Machine> {
     Start(u32),
     Arrive { to: u32, from: u32, parcel: M::Parcel, is_stream: bool },
     Alarm(u32, M::Alarm),
@@ -86,31 +86,31 @@ enum What<M: Machine> {
     Notice { node: u32, of: u32, notice: Notice<M::Parcel> },
 }
 
-/// What a machine acts upon.
+/// The network as a machine sees it.
 pub struct Net<M: Machine> {
     now: u64,
     /// Whose turn it is.
     node: u32,
-    queue: Queue<What<M>>,
+    queue: Queue<ClusterEvent<M>>,
     spares: Vec<Vec<u8>>,
     sent: Sent,
     loss: Option<Loss>,
     hosts: Hosts,
 }
 
-/// What all nodes have sent.
+/// The traffic that all nodes have sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sent {
-    /// Datagrams.
+    /// The number of datagrams sent.
     pub datagrams: u64,
-    /// Their bytes.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes: u64,
-    /// Bytes on streams.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes: u64,
 }
 
 impl Sent {
-    /// Since then.
+    /// Returns the traffic that was added after the reading `then`.
     #[must_use]
     pub fn since(self, then: Self) -> Self {
         Self {
@@ -149,13 +149,13 @@ impl<M: Machine> Net<M> {
     }
 
     fn arrive(&mut self, to: SocketAddr, at: u64, parcel: M::Parcel, is_stream: bool) {
-        let what = What::Arrive { to: node_at(to), from: self.node, parcel, is_stream };
+        let what = ClusterEvent::Arrive { to: node_at(to), from: self.node, parcel, is_stream };
         self.queue.push(at, what);
     }
 
     /// Sets an alarm for the node whose turn it is.
     pub fn set_alarm(&mut self, after: Duration, alarm: M::Alarm) {
-        self.queue.push(self.now + nanos(after), What::Alarm(self.node, alarm));
+        self.queue.push(self.now + nanos(after), ClusterEvent::Alarm(self.node, alarm));
     }
 
     /// An empty buffer, with room if there is one that has been given back.
@@ -214,7 +214,7 @@ impl<M: Machine> Cluster<M> {
     pub fn started_by(nodes: u32, start: Start<M>) -> Self {
         let mut queue = Queue::default();
         for node in 0..nodes {
-            queue.push(u64::from(node) * START_EVERY, What::Start(node));
+            queue.push(u64::from(node) * START_EVERY, ClusterEvent::Start(node));
         }
         let net = Net {
             now: 0,
@@ -264,14 +264,14 @@ impl<M: Machine> Cluster<M> {
         events
     }
 
-    fn happen(&mut self, what: What<M>) {
+    fn happen(&mut self, what: ClusterEvent<M>) {
         let node = match what {
-            What::Start(node) => {
+            ClusterEvent::Start(node) => {
                 self.net.node = node;
                 self.machines.push((self.start)(node, self.nodes, &mut self.net));
                 node
             }
-            What::Arrive { to, from, parcel, is_stream } => {
+            ClusterEvent::Arrive { to, from, parcel, is_stream } => {
                 if self.net.hosts.has_ended(to) {
                     if is_stream {
                         self.net.give_up(from, to, parcel);
@@ -282,16 +282,18 @@ impl<M: Machine> Cluster<M> {
                 self.machines[to as usize].receive(from, parcel, &mut self.net);
                 to
             }
-            What::Dial { to, from } => return self.net.answer_dial(from, to),
-            What::Alarm(node, _) | What::Notice { node, .. } if self.net.hosts.has_ended(node) => {
+            ClusterEvent::Dial { to, from } => return self.net.answer_dial(from, to),
+            ClusterEvent::Alarm(node, _) | ClusterEvent::Notice { node, .. }
+                if self.net.hosts.has_ended(node) =>
+            {
                 return;
             }
-            What::Alarm(node, alarm) => {
+            ClusterEvent::Alarm(node, alarm) => {
                 self.net.node = node;
                 self.machines[node as usize].alarm(alarm, &mut self.net);
                 node
             }
-            What::Notice { node, of, notice } => {
+            ClusterEvent::Notice { node, of, notice } => {
                 self.net.node = node;
                 self.machines[node as usize].notice(of, notice, &mut self.net);
                 node
@@ -364,7 +366,7 @@ fn seeds(node: u32) -> Vec<SocketAddr> {
     (0..SEEDS.min(node)).map(addr).collect()
 }
 
-/// Where a node is.
+/// Returns the address of `node`.
 pub fn addr(node: u32) -> SocketAddr {
     let [_, high, middle, low] = node.to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), 7_000)

@@ -1,4 +1,4 @@
-//! One membership machine of each make, which knows so many members and is told the same things by
+//! One membership machine of each make, which knows so many members and is given the same things by
 //! one of them.
 //!
 //! Everybody else is played: the datagrams are those that the make's own kind would send, in its
@@ -22,7 +22,7 @@ pub trait Machine {
     /// incarnation.
     fn updates(&self, first: u64, incarnation: u32) -> Vec<u8>;
 
-    /// A datagram comes which is not answered, and what the machine has to tell is taken out.
+    /// A datagram comes which is not answered, and the machine's events are taken out.
     fn hear(&mut self, datagram: &[u8]);
 
     /// A datagram with a ping alone.
@@ -32,7 +32,7 @@ pub trait Machine {
     fn answer(&mut self, ping: &[u8]) -> usize;
 }
 
-/// Who made a machine.
+/// The project that a state machine comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Make {
     /// The machine of `chinwag-core`.
@@ -55,7 +55,7 @@ impl Make {
         Self::Kinship,
     ];
 
-    /// Its name in tables.
+    /// Returns the project's name in tables.
     pub fn name(self) -> &'static str {
         match self {
             Self::Chinwag => "chinwag",
@@ -71,16 +71,16 @@ impl Make {
         Self::EVERY.iter().copied().find(|make| make.name() == name)
     }
 
-    /// Which side it is on.
+    /// Returns the project's role in the comparison.
     pub fn role(self) -> Role {
         if self == Self::Chinwag { Role::Main } else { Role::Peer }
     }
 
-    /// One that knows so many members and has told what it had to tell of them.
+    /// One that knows so many members and has finished gossiping about them.
     pub fn start(self, members: u64) -> Box<dyn Machine> {
         let mut machine = self.know(members);
         let ping = machine.ping();
-        // News of oneself rides on the answers, until it has been told often enough.
+        // News of oneself rides on the answers, until it has been gossiped often enough.
         for _ in 0..200 {
             assert!(machine.answer(&ping) > 0, "{}: a ping is answered", self.name());
         }

@@ -59,7 +59,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent with JSON output, timings for one machine, and further arguments; ready once
+    /// Starts an agent with JSON output, timings for one host, and further arguments; ready once
     /// it listens.
     ///
     /// # Errors
@@ -111,12 +111,12 @@ impl Agent {
         Ok(agent)
     }
 
-    /// Its node's id.
+    /// Returns the id of the agent's node.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Where its node listens.
+    /// Returns the address that the agent's node listens on.
     pub fn addr(&self) -> &str {
         &self.addr
     }

@@ -33,7 +33,7 @@ const START_MAX: Duration = Duration::from_secs(5);
 const CONVERGE_MAX: Duration = Duration::from_secs(8);
 const CALLS_MAX: Duration = Duration::from_secs(5);
 const STAMPS_MAX: Duration = Duration::from_secs(4);
-/// The host of a killed process says so at once. On a machine that is too busy to hear it the death
+/// The host of a killed process says so at once. On a host that is too busy to hear it the death
 /// comes by silence: a suspicion with two observers lasts 9 s at most, after a probe that failed.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 const RETURN_MAX: Duration = Duration::from_secs(8);
@@ -110,7 +110,7 @@ impl Files {
     }
 }
 
-/// Tells the story on stdout. `program` is what the agents run; `args` are the command line, the
+/// Runs the story on stdout. `program` is what the agents run; `args` are the command line, the
 /// program's own name first.
 pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args = Args::parse_from(args);
@@ -125,11 +125,11 @@ pub fn main(program: io::Result<Program>, args: impl IntoIterator<Item = OsStrin
     })
 }
 
-/// Tells the story, all but its last line.
+/// Runs the story, all but its last line.
 ///
 /// # Errors
 /// The first step that fell short.
-pub async fn tell(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
+pub async fn run_story(program: &Program, runtime: Kind) -> Result<(), Shortfall> {
     run_once(program, runtime, Files::default()).await
 }
 
@@ -256,7 +256,7 @@ impl Story<'_> {
     }
 
     /// A call carries the caller's stamp there and the server's back, so stamps rise along a chain
-    /// of calls, whatever the clocks of the machines say.
+    /// of calls, whatever the clocks of the hosts say.
     async fn compare_stamps(&mut self) -> Result<(), Shortfall> {
         let mut stamps: Vec<(u64, String)> = Vec::new();
         for (from, to) in [(1, 2), (2, 3), (3, 1)] {

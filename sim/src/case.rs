@@ -13,7 +13,7 @@ use crate::args::{PRESETS, preset};
 use crate::choices::{Choices, Recorder, Seeded, Tape};
 use crate::fault::{Addresses, Answers, Fault, Plan, Quality, text};
 use crate::minimise::{Minimised, Parts, minimise};
-use crate::run::{Faults, Level, Outcome, Scenario, plan_of, run_with};
+use crate::run::{Faults, Level, RunOutcome, Scenario, plan_of, run_with};
 use crate::trace::record::{Record, write_lines};
 use crate::trace::timeline::{Heading, page};
 
@@ -27,7 +27,7 @@ const SECOND: u64 = 1_000_000_000;
 /// A scenario whose faults are written out, with its choices if they are, too.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// Its faults are [`Faults::These`].
+    /// The scenario, whose faults are [`Faults::These`].
     pub scenario: Scenario,
     /// The choices other than 0; without, the seed chooses.
     pub tape: Option<Tape>,
@@ -40,8 +40,8 @@ impl Case {
         Self { scenario: Scenario { faults: Faults::These(plan), ..scenario.clone() }, tape: None }
     }
 
-    /// Runs it.
-    pub fn run(&self) -> Outcome {
+    /// Runs the case and returns its outcome.
+    pub fn run(&self) -> RunOutcome {
         let choices: Box<dyn Choices> = match &self.tape {
             Some(tape) => Box::new(tape.clone()),
             None => Box::new(Seeded::new(self.scenario.seed)),
@@ -50,12 +50,12 @@ impl Case {
     }
 
     /// Runs it and keeps a trace.
-    pub fn traced(&self) -> Outcome {
+    pub fn traced(&self) -> RunOutcome {
         let scenario = Scenario { traces: true, ..self.scenario.clone() };
         Self { scenario, tape: self.tape.clone() }.run()
     }
 
-    /// The faults.
+    /// Returns the plan of faults.
     pub fn plan(&self) -> &Plan {
         match &self.scenario.faults {
             Faults::These(plan) => plan,
@@ -137,7 +137,7 @@ const NODES: usize = 1;
 const OPERATIONS: usize = 2;
 
 impl Parts for Case {
-    type Outcome = Outcome;
+    type Outcome = RunOutcome;
     const GROUPS: &'static [&'static str] = &["faults", "nodes", "operations", "choices"];
 
     fn count(&self, group: usize) -> usize {
@@ -177,7 +177,7 @@ impl Parts for Case {
         }
     }
 
-    fn simpler(&self, outcome: &Outcome) -> Vec<Self> {
+    fn simpler(&self, outcome: &RunOutcome) -> Vec<Self> {
         let mut simpler = self.shorter(outcome);
         for number in 0..self.plan().faults.len() {
             let mut push = |change: &dyn Fn(&mut crate::fault::Timed)| {
@@ -208,7 +208,7 @@ impl Parts for Case {
 }
 
 impl Case {
-    fn shorter(&self, outcome: &Outcome) -> Vec<Self> {
+    fn shorter(&self, outcome: &RunOutcome) -> Vec<Self> {
         let span = self.scenario.span;
         let failed_at = outcome.failure.as_ref().map_or(u64::MAX, |failure| failure.at + 1);
         let last = self
@@ -312,9 +312,9 @@ fn plainer_restarts(fault: &Fault) -> Vec<Fault> {
 /// choices. `holds` says whether what is left still fails in the way that is looked for.
 pub fn shrink(
     scenario: &Scenario,
-    outcome: &Outcome,
-    holds: impl Fn(&Outcome) -> bool,
-) -> Minimised<Case, Outcome> {
+    outcome: &RunOutcome,
+    holds: impl Fn(&RunOutcome) -> bool,
+) -> Minimised<Case, RunOutcome> {
     let fails = |case: &Case| {
         let outcome = case.run();
         holds(&outcome).then_some(outcome)
@@ -326,10 +326,10 @@ pub fn shrink(
     Minimised { runs: seeded.runs + taped.runs, ..taped }
 }
 
-/// [`shrink`], where the failure is that the same oracle bites.
-pub fn shrink_failure(scenario: &Scenario, outcome: &Outcome) -> Minimised<Case, Outcome> {
+/// [`shrink`], where the failure is that the same oracle fails.
+pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Case, RunOutcome> {
     let oracle_of =
-        |outcome: &Outcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);
+        |outcome: &RunOutcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);
     let oracle = oracle_of(outcome);
     shrink(scenario, outcome, |tried| oracle.is_some() && oracle_of(tried) == oracle)
 }
@@ -427,11 +427,11 @@ impl Case {
 /// Where the files of a failure are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// What repeats it.
+    /// The path of the tape that replays the run.
     pub tape: PathBuf,
-    /// What happened, as JSON lines.
+    /// The path of the trace, in JSON lines.
     pub trace: PathBuf,
-    /// What happened, as a picture.
+    /// The path of the picture of the run.
     pub timeline: PathBuf,
 }
 

@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use crate::checker::{Check, Violation};
 use crate::choices::{Choices, Key, Odds, Site};
 use crate::mutant::Mutant;
-use crate::world::TOLD;
+use crate::world::EVENT_NAMES;
 use cluster::Cluster;
 
 /// Steps in which a calm cluster of three has long joined.
@@ -37,7 +37,7 @@ const JOIN_STEPS_MAX: usize = 10_000;
 /// two, and an exchange of tables.
 const HEALS_WITHIN: u64 = 300_000_000_000;
 
-/// What is searched.
+/// The parameters of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
     /// Two or three nodes.
@@ -54,15 +54,15 @@ pub struct Search {
     pub states_max: usize,
     /// Whether every state at the full depth is shown to heal.
     pub heals: bool,
-    /// Of each node.
+    /// The configuration of each node.
     pub config: Config,
     /// A defect put in on purpose.
     pub mutant: Option<Mutant>,
 }
 
 /// Three nodes, one suspicion, one crash and one restart. A suspicion lasts one round of probes, so
-/// that its end is within the depth; a rumour is told once, and a table exchange that nothing calls
-/// for is far away, so that the depth is not spent on them.
+/// that its end is within the depth; a rumour is gossiped once, and a table exchange that nothing
+/// calls for is far away, so that the depth is not spent on them.
 impl Default for Search {
     fn default() -> Self {
         let config = Config {
@@ -90,27 +90,27 @@ impl Default for Search {
 /// A way to a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
-    /// What was violated.
+    /// The invariant that was broken.
     pub violation: Violation,
     /// The choices that lead there.
     pub order: Vec<u32>,
 }
 
-/// What a search came to.
+/// The results of a search.
 #[derive(Clone, Debug, Default)]
-pub struct Found {
+pub struct ClusterFindings {
     /// Distinct states by the least number of steps to them.
     pub states: Vec<usize>,
-    /// Steps taken from them, and those of them that led to a state that was known.
+    /// The number of steps taken from those states.
     pub steps: u64,
-    /// See `steps`.
+    /// The number of steps that led to a known state.
     pub merged: u64,
     /// Steps that would have begun one suspicion too many.
     pub cut: u64,
     /// States that were shown to heal.
     pub healed: u64,
-    /// Events told on the way, by name.
-    pub told: Vec<(&'static str, u64)>,
+    /// Events emitted on the way, by name.
+    pub emitted: Vec<(&'static str, u64)>,
     /// Whether all was searched that was asked for.
     pub is_complete: bool,
     /// The first violation, by the shortest way.
@@ -135,9 +135,9 @@ pub const INVARIANTS: [&str; 13] = [
 ];
 
 /// Searches every order.
-pub fn search(search: &Search) -> Found {
-    let mut found = Found { is_complete: true, ..Found::default() };
-    let mut told = [0; TOLD.len()];
+pub fn search(search: &Search) -> ClusterFindings {
+    let mut found = ClusterFindings { is_complete: true, ..ClusterFindings::default() };
+    let mut emitted = [0; EVENT_NAMES.len()];
     let mut known = BTreeSet::new();
     let mut start = match joined(search, false) {
         Ok(start) => start,
@@ -164,7 +164,7 @@ pub fn search(search: &Search) -> Found {
                 if let Err(violation) = checked {
                     return found.failed(violation, longer);
                 }
-                told.iter_mut().zip(cluster.told).for_each(|(sum, told)| *sum += told);
+                emitted.iter_mut().zip(cluster.emitted).for_each(|(sum, emitted)| *sum += emitted);
                 choice += 1;
                 if cluster.suspected() > search.suspicions {
                     found.cut += 1;
@@ -186,7 +186,7 @@ pub fn search(search: &Search) -> Found {
             }
         }
         found.states.push(next.len());
-        found.told = TOLD.into_iter().zip(told).collect();
+        found.emitted = EVENT_NAMES.into_iter().zip(emitted).collect();
         frontier = next;
         if !found.is_complete {
             break;
@@ -195,29 +195,29 @@ pub fn search(search: &Search) -> Found {
     found
 }
 
-impl Found {
+impl ClusterFindings {
     fn failed(mut self, violation: Violation, order: Vec<u32>) -> Self {
         self.failure = Some(Counterexample { violation, order });
         self.is_complete = false;
         self
     }
 
-    /// Distinct states.
+    /// Returns the number of distinct states.
     pub fn state_count(&self) -> usize {
         self.states.iter().sum()
     }
 
-    /// One JSON object.
+    /// Returns the results as one JSON object.
     pub fn report(&self, search: &Search, wall_s: f64) -> Value {
-        let told: serde_json::Map<String, Value> =
-            self.told.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect();
+        let emitted: serde_json::Map<String, Value> =
+            self.emitted.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect();
         json!({
             "nodes": search.nodes, "depth": search.depth, "crashes": search.crashes,
             "restarts": search.restarts,
             "suspicions": search.suspicions, "states": self.state_count(),
             "states_by_depth": self.states,
             "steps": self.steps, "merged": self.merged, "cut": self.cut, "healed": self.healed,
-            "told": told,
+            "told": emitted,
             "is_complete": self.is_complete, "wall_s": wall_s,
             "invariants": if self.failure.is_none() { &INVARIANTS[..] } else { &[] },
             "failure": self.failure.as_ref().map(|failure| json!({
@@ -262,11 +262,11 @@ fn step(cluster: &mut Cluster, nth: usize, choices: &mut dyn Choices) -> Check {
 }
 
 /// A cluster in which all see all and nothing is under way.
-fn joined(search: &Search, tells: bool) -> Result<Cluster, Violation> {
+fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
         if cluster.is_converged() {
-            cluster.let_go(search.crashes, search.restarts, tells);
+            cluster.release(search.crashes, search.restarts, is_tracing);
             return Ok(cluster);
         }
         step(&mut cluster, nth, &mut Order(&[]))?;

@@ -10,10 +10,10 @@ use chinwag_core::rng::mix;
 use crate::checker::Violation;
 use crate::fault::FAMILIES;
 use crate::repeat::{CAUSES, Twice};
-use crate::run::{Failure, Faults, Outcome, Scenario, run};
+use crate::run::{Failure, Faults, RunOutcome, Scenario, run};
 use crate::swarm::odd_families;
 use crate::trace::digest;
-use crate::world::TOLD;
+use crate::world::EVENT_NAMES;
 
 /// So many seeds of the swarm reach every family of faults and every kind of event, or the search
 /// was vacuous.
@@ -30,22 +30,22 @@ pub struct Search {
     pub events: u64,
     /// One hash over the hashes of all runs, whatever the order they ended in.
     pub hash: u64,
-    /// How often each family of faults struck.
-    pub struck: BTreeMap<&'static str, u64>,
-    /// In how many seeds each family of faults struck.
-    pub struck_seeds: BTreeMap<&'static str, u64>,
-    /// How often users were told of each kind of event.
-    pub told: BTreeMap<&'static str, u64>,
-    /// The longest and the mean calm, in nanoseconds, until a run's views were the truth.
+    /// How often each family of faults took effect.
+    pub applied: BTreeMap<&'static str, u64>,
+    /// In how many seeds each family of faults took effect.
+    pub applied_seeds: BTreeMap<&'static str, u64>,
+    /// How often each kind of event was emitted.
+    pub emitted: BTreeMap<&'static str, u64>,
+    /// The longest calm, in nanoseconds, until a run's views were the truth.
     pub healed_max: u64,
-    /// See `healed_max`.
+    /// The sum over all runs of the time until views were correct, in nanoseconds.
     pub healed_sum: u64,
     /// Deaths of the living, all of them excused by faults.
     pub false_deaths: u64,
     /// The same by the family of faults that excused them.
     pub excused: BTreeMap<&'static str, u64>,
     /// The failing seeds, lowest first, with what failed.
-    pub failures: Vec<(u64, Outcome)>,
+    pub failures: Vec<(u64, RunOutcome)>,
 }
 
 /// Runs `scenario` under every seed of a range on `jobs` threads, until `failures_max` have failed.
@@ -89,7 +89,7 @@ pub fn search(
 }
 
 /// Returns the outcome of two runs of one seed: the first, failed if the second is not the same.
-fn compare(one: Outcome, other: Outcome) -> Outcome {
+fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     if other.failure.is_some() {
         return other;
     }
@@ -102,21 +102,21 @@ fn compare(one: Outcome, other: Outcome) -> Outcome {
         at: one.virtual_nanos,
         event: one.tally.events,
     });
-    Outcome { failure, ..one }
+    RunOutcome { failure, ..one }
 }
 
 impl Search {
-    fn add(&mut self, seed: u64, outcome: Outcome) {
+    fn add(&mut self, seed: u64, outcome: RunOutcome) {
         self.seeds += 1;
         self.events += outcome.tally.events;
         self.hash =
             self.hash.wrapping_add(mix(mix(seed) ^ digest(outcome.hash.to_string().as_bytes())));
-        for (&family, count) in &outcome.struck {
-            *self.struck.entry(family).or_default() += count;
-            *self.struck_seeds.entry(family).or_default() += 1;
+        for (&family, count) in &outcome.applied {
+            *self.applied.entry(family).or_default() += count;
+            *self.applied_seeds.entry(family).or_default() += 1;
         }
-        for (name, count) in TOLD.iter().zip(outcome.tally.told) {
-            *self.told.entry(name).or_default() += count;
+        for (name, count) in EVENT_NAMES.iter().zip(outcome.tally.emitted) {
+            *self.emitted.entry(name).or_default() += count;
         }
         let healed = outcome.healed.unwrap_or(0);
         self.healed_max = healed.max(self.healed_max);
@@ -145,8 +145,10 @@ impl Search {
         if self.seeds < REACHES_ALL_FROM {
             return Vec::new();
         }
-        let families = families.iter().filter(|family| !self.struck.contains_key(*family));
-        let told = TOLD.iter().filter(|name| self.told.get(*name).is_none_or(|&count| count == 0));
-        families.chain(told.filter(|name| !RARE.contains(name))).copied().collect()
+        let families = families.iter().filter(|family| !self.applied.contains_key(*family));
+        let emitted = EVENT_NAMES
+            .iter()
+            .filter(|name| self.emitted.get(*name).is_none_or(|&count| count == 0));
+        families.chain(emitted.filter(|name| !RARE.contains(name))).copied().collect()
     }
 }

@@ -32,11 +32,11 @@ use crate::node::lock;
 
 /// What the operations mean, one at a time.
 pub trait Model: 'static {
-    /// What they work on.
+    /// The state that operations work on.
     type State: Clone + Eq + Hash + Default;
-    /// What is asked.
+    /// An operation that a client requests.
     type Op: Clone + fmt::Debug;
-    /// What is answered.
+    /// The answer to an operation.
     type Answer: Clone + Eq + fmt::Debug;
 
     /// Does `op`, and gives the answer to it.
@@ -50,10 +50,10 @@ pub trait Model: 'static {
     }
 }
 
-/// How an operation ended.
+/// The way in which an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome<A> {
-    /// With this answer.
+pub enum Completion<A> {
+    /// The operation succeeded with this answer.
     Ok(A),
     /// It certainly took no effect, and never will.
     Fail,
@@ -63,10 +63,10 @@ pub enum Outcome<A> {
 
 /// An operation as its client saw it.
 pub struct Operation<M: Model> {
-    /// What was asked.
+    /// The operation that the client requested.
     pub op: M::Op,
-    /// How it ended.
-    pub outcome: Outcome<M::Answer>,
+    /// The way in which the operation ended.
+    pub outcome: Completion<M::Answer>,
     /// When it was asked, and when it ended, as places in the order of all of these.
     pub called: usize,
     /// See `called`; `None` if it never did.
@@ -107,7 +107,7 @@ impl<M: Model> History<M> {
     pub fn begin(&self, op: M::Op) -> Pending<M> {
         let mut book = lock(&self.book);
         let called = book.moment();
-        book.operations.push(Operation { op, outcome: Outcome::Unknown, called, ended: None });
+        book.operations.push(Operation { op, outcome: Completion::Unknown, called, ended: None });
         Pending { history: self.clone(), at: book.operations.len() - 1 }
     }
 
@@ -143,18 +143,18 @@ pub struct Pending<M: Model> {
 impl<M: Model> Pending<M> {
     /// It ends with this answer.
     pub fn ok(self, answer: M::Answer) {
-        self.end(Outcome::Ok(answer));
+        self.end(Completion::Ok(answer));
     }
 
     /// It took no effect and never will.
     pub fn fail(self) {
-        self.end(Outcome::Fail);
+        self.end(Completion::Fail);
     }
 
     /// It ends, and may have taken effect. So does dropping this.
     pub fn unknown(self) {}
 
-    fn end(self, outcome: Outcome<M::Answer>) {
+    fn end(self, outcome: Completion<M::Answer>) {
         let mut book = lock(&self.history.book);
         let ended = book.moment();
         let operation = &mut book.operations[self.at];

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::checker::deaths::seconds;
 use crate::choices::Seeded;
 use crate::fault::{Fault, Plan};
-use crate::world::{Burial, Setup, World};
+use crate::world::{DeclaredDeath, Setup, World};
 
 /// Members, as in the paper.
 pub const MEMBERS: usize = 128;
@@ -34,19 +34,19 @@ const LASTS: u64 = 120;
 /// longest suspicion.
 const THRESHOLD: u64 = 80;
 
-/// How a member is slow.
+/// The way in which members are slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slowness {
     /// Timers run, what is sent and received waits: the paper's.
     IoBlock,
-    /// Nothing runs, as in a long collection or a suspended machine.
+    /// Nothing runs, as in a long collection or a suspended host.
     FullPause,
 }
 
 /// Which runs are made, of every configuration.
 #[derive(Clone, Debug)]
 pub struct Grid {
-    /// How many members are slow.
+    /// The numbers of slow members to try.
     pub slow: Vec<usize>,
     /// Milliseconds that they are slow.
     pub spans: Vec<u64>,
@@ -54,7 +54,7 @@ pub struct Grid {
     pub gaps: Vec<u64>,
     /// Each combination with so many seeds.
     pub seeds: u64,
-    /// In which way.
+    /// The way in which members are slow.
     pub slowness: Slowness,
 }
 
@@ -136,7 +136,7 @@ fn paper() -> Config {
 /// What all runs of one configuration have come to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
-    /// Interval runs.
+    /// The number of interval runs.
     pub runs: u64,
     /// Deaths of healthy members, each member that declares one counted.
     pub false_positives: u64,
@@ -144,14 +144,14 @@ pub struct Row {
     pub at_healthy: u64,
     /// Healthy members declared dead, each word of theirs counted once.
     pub distinct: u64,
-    /// Payloads sent in the interval runs, and their bytes.
+    /// The number of payloads sent in the interval runs.
     pub messages: u64,
-    /// Bytes of them.
+    /// The total length of the payloads sent in the interval runs, in bytes.
     pub bytes: u64,
     /// Nanoseconds until the first healthy member has declared a slow one dead, rising; threshold
     /// runs.
     pub first: Vec<u64>,
-    /// And until the last has.
+    /// Nanoseconds until the last healthy member has declared a slow one dead.
     pub last: Vec<u64>,
     /// Slow members of threshold runs that were not declared dead by all.
     pub missed: u64,
@@ -254,22 +254,23 @@ impl Case {
         let begins = SETTLES_FOR * 1_000_000_000;
         let lasts = if self.turns.is_some() { LASTS } else { THRESHOLD } * 1_000_000_000;
         world.run_until(begins).expect("nothing is checked");
-        world.record_burials();
+        world.record_deaths();
         let before = world.tally();
         world.run_until(begins + lasts).expect("nothing is checked");
-        let (burials, after) = (world.take_burials(), world.tally());
+        let (declared_deaths, after) = (world.take_deaths(), world.tally());
         if self.turns.is_none() {
-            return detection(&burials, &slow, begins);
+            return detection(&declared_deaths, &slow, begins);
         }
         let healthy = |node: u32| !slow.contains(&node);
-        let false_ones: Vec<&Burial> =
-            burials.iter().filter(|burial| healthy(burial.subject)).collect();
+        let false_ones: Vec<&DeclaredDeath> =
+            declared_deaths.iter().filter(|declared| healthy(declared.subject)).collect();
         let lives: BTreeSet<_> =
-            false_ones.iter().map(|burial| (burial.subject, burial.life)).collect();
+            false_ones.iter().map(|declared| (declared.subject, declared.life)).collect();
         Row {
             runs: 1,
             false_positives: false_ones.len() as u64,
-            at_healthy: false_ones.iter().filter(|burial| healthy(burial.observer)).count() as u64,
+            at_healthy: false_ones.iter().filter(|declared| healthy(declared.observer)).count()
+                as u64,
             distinct: lives.len() as u64,
             messages: after.datagrams + after.streams - before.datagrams - before.streams,
             bytes: after.datagram_bytes + after.stream_bytes
@@ -354,19 +355,19 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
 }
 
 /// How soon slow members were declared dead by the healthy.
-fn detection(burials: &[Burial], slow: &BTreeSet<u32>, since: u64) -> Row {
+fn detection(declared_deaths: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64) -> Row {
     let mut row = Row::default();
     for &subject in slow {
         let mut seen = BTreeSet::new();
         let mut first = None;
         let mut last = since;
-        for burial in burials
+        for declared in declared_deaths
             .iter()
-            .filter(|burial| burial.subject == subject && !slow.contains(&burial.observer))
+            .filter(|declared| declared.subject == subject && !slow.contains(&declared.observer))
         {
-            first.get_or_insert(burial.at - since);
-            if seen.insert(burial.observer) {
-                last = burial.at;
+            first.get_or_insert(declared.at - since);
+            if seen.insert(declared.observer) {
+                last = declared.at;
             }
         }
         row.first.extend(first);

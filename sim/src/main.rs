@@ -24,7 +24,7 @@ use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
 use chinwag_sim::progress::Progress;
 use chinwag_sim::repeat::Twice;
-use chinwag_sim::run::{Faults, Level, Outcome, Scenario, run};
+use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -57,8 +57,8 @@ enum Command {
     /// How soon members with bad links are out, whether they come back before the links are good,
     /// and how long after that, as the table of `docs/operations.md`
     Quarantine(quarantine::QuarantineArgs),
-    /// The families of faults, in how many seeds each struck at either level, and the oracles that
-    /// watch them, as a table in Markdown
+    /// The families of faults, in how many seeds each took effect at either level, and the oracles
+    /// that watch them, as a table in Markdown
     Families(families::FamiliesArgs),
 }
 
@@ -145,20 +145,20 @@ impl KeepArgs {
         self.trace.is_some() || self.timeline.is_some()
     }
 
-    fn keep(&self, scenario: &Scenario, outcome: &Outcome) -> Result<(), String> {
+    fn keep(&self, scenario: &Scenario, outcome: &RunOutcome) -> Result<(), String> {
         if let Some(path) = &self.trace {
-            case::write_trace(&outcome.trace, path).map_err(|error| told(path, &error))?;
+            case::write_trace(&outcome.trace, path).map_err(|error| file_error(path, &error))?;
         }
         if let Some(path) = &self.timeline {
             let heading = case::heading(scenario, None);
             case::write_timeline(&heading, &outcome.trace, path)
-                .map_err(|error| told(path, &error))?;
+                .map_err(|error| file_error(path, &error))?;
         }
         Ok(())
     }
 }
 
-fn told(path: &Path, error: &std::io::Error) -> String {
+fn file_error(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
 }
 
@@ -305,7 +305,7 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| told(path, &error))
+    std::fs::read_to_string(path).map_err(|error| file_error(path, &error))
 }
 
 fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {
@@ -336,9 +336,10 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     };
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };
     let progress = Progress::new(args.seeds.end - args.seeds.start);
-    let told = |done| progress.done(done);
-    let (found, wall_s) =
-        timed(|| search(&scenario, args.seeds.clone(), args.jobs, twice, args.failures, &told));
+    let on_progress = |done| progress.done(done);
+    let (found, wall_s) = timed(|| {
+        search(&scenario, args.seeds.clone(), args.jobs, twice, args.failures, &on_progress)
+    });
     progress.end();
     let unreached = found.unreached_of(&scenario.faults);
     let mut failures = Vec::new();
@@ -351,7 +352,11 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
 }
 
 /// Makes a failing seed small, leaves its files, and says how to repeat it.
-fn make_small(scenario: &Scenario, outcome: &Outcome, args: &ExploreArgs) -> Result<Value, String> {
+fn make_small(
+    scenario: &Scenario,
+    outcome: &RunOutcome,
+    args: &ExploreArgs,
+) -> Result<Value, String> {
     let seed = scenario.seed;
     if run(scenario).hash != outcome.hash {
         eprintln!(
@@ -362,8 +367,8 @@ fn make_small(scenario: &Scenario, outcome: &Outcome, args: &ExploreArgs) -> Res
     let level = if scenario.level == Level::Node { "node-" } else { "" };
     let folder = args.out.join(format!("{level}{}-{}-{seed}", args.preset, scenario.nodes));
     let files = case::leave(&small.scenario, &args.preset, &folder)
-        .map_err(|error| told(&folder, &error))?;
-    let of = |outcome: &Outcome| outcome.failure.as_ref().map(ToString::to_string);
+        .map_err(|error| file_error(&folder, &error))?;
+    let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
     let (what, left) = (of(outcome), of(&small.outcome));
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
@@ -411,8 +416,8 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
             "trace_hash": format!("{hash:016x}"),
             "healed_max_s": nanos(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
-            "faults": found.struck, "fault_seeds": found.struck_seeds,
-            "events_told": found.told, "unreached": unreached,
+            "faults": found.applied, "fault_seeds": found.applied_seeds,
+            "events_told": found.emitted, "unreached": unreached,
             "failures": failures,
         });
         println!("{report}");
@@ -424,8 +429,8 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
         nanos(*healed_max)
     );
     println!("excused by: {excused:?}");
-    println!("faults: {:?}", found.struck);
-    println!("told: {:?}", found.told);
+    println!("faults: {:?}", found.applied);
+    println!("emitted: {:?}", found.emitted);
     if !unreached.is_empty() {
         println!("VACUOUS: never reached {unreached:?}");
     }
@@ -449,7 +454,7 @@ fn replay_command(args: &ReplayArgs) -> Result<bool, String> {
     Ok(outcome.failure.is_none())
 }
 
-fn show(scenario: &Scenario, outcome: &Outcome, wall_s: f64, as_json: bool) {
+fn show(scenario: &Scenario, outcome: &RunOutcome, wall_s: f64, as_json: bool) {
     let report = outcome.report(scenario, wall_s);
     if as_json {
         println!("{report}");

@@ -33,7 +33,7 @@ pub enum Link {
     Cut,
 }
 
-/// Those of the table.
+/// The links that the table compares, with their names.
 pub const LINKS: [(&str, Link); 4] = [
     ("80 % of all packets get lost", Link::Loses(800_000)),
     ("hears nothing, for 20 s in every 40", Link::Deaf),
@@ -56,7 +56,7 @@ pub enum Trouble {
     Refuses,
 }
 
-/// Those of the table.
+/// The troubles that the table compares, with their names.
 pub const TROUBLES: [(&str, Trouble); 10] = [
     ("nothing", Trouble::Loses(0)),
     ("10 % loss everywhere", Trouble::Loses(100_000)),
@@ -123,7 +123,7 @@ pub fn measure(
     let well = members - bad;
     let plan = plan(link, (well..members).collect(), members, span);
     let mut world = world(config, members, plan, seed);
-    world.record_burials();
+    world.record_deaths();
     let (begins, ends) = (nanos(SETTLES_FOR), nanos(SETTLES_FOR + span));
     let mut report = Report::default();
     let mut states = vec![(false, false, false); bad as usize];
@@ -146,7 +146,7 @@ pub fn measure(
         }
         now += nanos(LOOK_EVERY);
     }
-    let dead = world.take_burials().into_iter();
+    let dead = world.take_deaths().into_iter();
     let well_dead = dead.filter(|death| death.observer < well && death.subject < well);
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
     report.out.sort_unstable();

@@ -16,7 +16,7 @@ pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. 
     threads; timers and sockets of another runtime; addresses in memory; \
     a static or an Arc that keeps state from one run to the next.";
 
-/// Which seeds are run twice.
+/// The choice of seeds that are run twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Twice {
     /// One seed in 16, the first of a range among them.
@@ -61,10 +61,10 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trace::record::What;
+    use crate::trace::record::RecordKind;
 
     fn note(at: u64, text: &str) -> Record {
-        Record { at, node: Some(1), what: What::Note { text: text.into() } }
+        Record { at, node: Some(1), what: RecordKind::Note { text: text.into() } }
     }
 
     #[test]

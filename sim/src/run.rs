@@ -17,7 +17,7 @@ use crate::node::Calls;
 use crate::swarm;
 use crate::trace::TraceHash;
 use crate::trace::record::Record;
-use crate::world::{Setup, TOLD, Tally, World};
+use crate::world::{EVENT_NAMES, Setup, Tally, World};
 
 const SECOND: u64 = 1_000_000_000;
 /// How often convergence is looked for, nanoseconds.
@@ -35,11 +35,11 @@ pub enum Faults {
     Odd(Option<Vec<usize>>),
     /// What the seed draws of the mild faults alone ([`swarm::mild`]), which excuse nothing.
     Mild,
-    /// This.
+    /// The faults of this plan.
     These(Plan),
 }
 
-/// How deep a run goes.
+/// The level of the stack that a run simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -54,17 +54,17 @@ pub enum Level {
 /// Everything a run follows from.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// How deep it goes.
+    /// The level of the stack that a run simulates.
     pub level: Level,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
     /// Decides everything that is left to chance.
     pub seed: u64,
     /// Nanoseconds of virtual time with faults; the calm comes after.
     pub span: u64,
-    /// Of each node.
+    /// The configuration of each node.
     pub config: Config,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Faults,
     /// Whether a calm phase follows in which the cluster must converge.
     pub calms: bool,
@@ -107,9 +107,9 @@ impl Default for Scenario {
 /// Where and how a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What was violated.
+    /// The invariant that was broken.
     pub violation: Violation,
-    /// At which true nanosecond.
+    /// The time of the failure, in nanoseconds of true time.
     pub at: u64,
     /// The number of the event, from the start of the run.
     pub event: u64,
@@ -122,22 +122,22 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The hash of everything that happened.
     pub hash: TraceHash,
-    /// Virtual nanoseconds.
+    /// The length of the run, in nanoseconds of virtual time.
     pub virtual_nanos: u64,
     /// The failure, if there was one.
     pub failure: Option<Failure>,
-    /// When all first saw all.
+    /// The time at which every node first saw all others, in nanoseconds.
     pub converged: Option<u64>,
     /// How long the calm took until all views were the truth.
     pub healed: Option<u64>,
-    /// Counts.
+    /// The counters of the run.
     pub tally: Tally,
-    /// How each crash was noticed.
+    /// The detection of each crash.
     pub detections: Vec<Detection>,
     /// Suspicions of the living, each observer counted.
     pub false_suspicions: u64,
@@ -147,14 +147,14 @@ pub struct Outcome {
     pub excused: BTreeMap<&'static str, u64>,
     /// The living that were doubted and are believed again.
     pub flaps: u64,
-    /// The plan.
+    /// The plan of faults that the run used.
     pub plan: Plan,
     /// How calls ended, at node level.
     pub calls: Option<Calls>,
     /// What was chosen other than 0, if the choices are recorded.
     pub tape: Option<Tape>,
-    /// How often each family of faults has struck.
-    pub struck: BTreeMap<&'static str, u64>,
+    /// How often each family of faults has taken effect.
+    pub applied: BTreeMap<&'static str, u64>,
     /// What happened, if a trace was asked for.
     pub trace: Vec<Record>,
     /// The last lines of what happened.
@@ -183,12 +183,12 @@ pub fn plan_of(scenario: &Scenario, choices: &mut dyn Choices) -> Plan {
 }
 
 /// Runs a scenario under its seed.
-pub fn run(scenario: &Scenario) -> Outcome {
+pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
 /// Runs a scenario with other choices than those of its seed.
-pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
+pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
     if scenario.level == Level::Node {
         return crate::node::run_with(scenario, choices);
     }
@@ -207,14 +207,14 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
     let mut times = Times::default();
     let ended = drive(scenario, &mut world, &mut times);
     if let Err(violation) = &ended {
-        world.tell_failure(violation);
+        world.record_failure(violation);
     }
     let failure = ended.err().map(|violation| Failure {
         violation,
         at: world.now(),
         event: world.tally().events,
     });
-    Outcome {
+    RunOutcome {
         hash: world.hash(),
         virtual_nanos: world.now(),
         failure,
@@ -226,7 +226,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
         false_deaths: world.deaths.false_deaths,
         excused: world.deaths.excused.clone(),
         flaps: world.deaths.flaps,
-        struck: world.struck(),
+        applied: world.applied(),
         trace: std::mem::take(&mut world.trace).into_records(),
         story: world.take_story(),
         tape: world.take_tape(),
@@ -249,7 +249,7 @@ fn drive(scenario: &Scenario, world: &mut World, times: &mut Times) -> Result<()
         }
     }
     world.run_until(scenario.span)?;
-    if scenario.checks && scenario.nodes > 1 && world.tally().told[0] == 0 {
+    if scenario.checks && scenario.nodes > 1 && world.tally().emitted[0] == 0 {
         return Err(Violation { oracle: "vacuity", detail: "nobody ever joined".into() });
     }
     let within = nanos(converges_within(&scenario.config, scenario.nodes));
@@ -320,16 +320,16 @@ fn stay(scenario: &Scenario, world: &mut World) -> Result<(), Violation> {
     world.run_until(until)
 }
 
-impl Outcome {
+impl RunOutcome {
     /// The report as one JSON object; `wall_s` is how long the run took.
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
         let virtual_s = seconds(self.virtual_nanos);
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
         let per =
             |count: u64, of: f64| if of > 0.0 { round(seconds(count) * 1e9 / of) } else { 0.0 };
-        let told = TOLD
+        let emitted = EVENT_NAMES
             .iter()
-            .zip(self.tally.told)
+            .zip(self.tally.emitted)
             .map(|(name, count)| ((*name).to_owned(), json!(count)));
         let of = |pick: fn(&Detection) -> Option<u64>| {
             let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
@@ -361,9 +361,9 @@ impl Outcome {
             "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
             "bytes_per_node_s":
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
-            "events_told": Value::Object(told.collect()),
+            "events_told": Value::Object(emitted.collect()),
             "calls": self.calls.as_ref().map(Calls::report),
-            "faults": self.struck,
+            "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({
                 "oracle": failure.violation.oracle,
                 "detail": failure.violation.detail,

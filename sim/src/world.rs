@@ -6,7 +6,7 @@ mod impostors;
 mod kernel;
 mod names;
 mod node;
-pub(crate) mod told;
+pub(crate) mod recording;
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ use crate::host::{FIRST_PORT, Host, Payload, Spares};
 use crate::mutant::{Mutant, Mutation};
 use crate::network::Network;
 use crate::queue::{Queue, Timers};
-use crate::trace::record::{Trace, What as Told};
+use crate::trace::record::{RecordKind, Trace};
 use crate::trace::{Story, TraceHash};
 
 /// A stream that cannot deliver fails to its sender after this long, as a dial or a write that
@@ -44,9 +44,9 @@ const SEEDS: usize = 8;
 /// What a world is made of.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Of each of them.
+    /// The configuration of each node.
     pub config: Config,
     /// Nanoseconds between one node's start and the next's.
     pub start_every: u64,
@@ -59,7 +59,7 @@ pub struct Setup {
     /// Nodes that never start: those that a failure does not need. The others keep their index,
     /// and so their choices.
     pub absent: Vec<u32>,
-    /// A defect put in on purpose, to see the oracles bite.
+    /// A defect put in on purpose, to see the oracles detect defects.
     pub mutant: Option<Mutant>,
 }
 
@@ -81,7 +81,7 @@ impl Default for Setup {
 
 /// What happens.
 #[derive(Debug)]
-enum What {
+enum WorldEvent {
     Arrive(Box<Payload>),
     Start(u32),
     Begin(usize),
@@ -111,29 +111,29 @@ pub struct Tally {
     /// Inputs that a machine has handled: datagrams, stream payloads and their failures, timers,
     /// seeds. Not what was lost, what came to a process that was gone, or what the plan did.
     pub events: u64,
-    /// Datagrams sent, and their bytes.
+    /// The number of datagrams sent.
     pub datagrams: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes: u64,
-    /// Stream payloads sent.
+    /// The number of stream payloads sent.
     pub streams: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes: u64,
-    /// Events told to users, by kind: joined, suspected, recovered, died, left, updated, conflict,
-    /// isolated.
-    pub told: [u64; 8],
+    /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
+    /// conflict, isolated.
+    pub emitted: [u64; 8],
     /// Refutations, of all nodes.
     pub refutations: u64,
-    /// Broadcasts given out.
+    /// The number of broadcasts given out.
     pub broadcasts: u64,
 }
 
-/// The names of [`Tally::told`].
-pub const TOLD: [&str; 8] =
+/// The names of [`Tally::emitted`].
+pub const EVENT_NAMES: [&str; 8] =
     ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
 
-/// Which of [`TOLD`] an event counts as, if any.
-pub(crate) fn told_as(event: &Event) -> Option<usize> {
+/// Which of [`EVENT_NAMES`] an event counts as, if any.
+pub(crate) fn event_index(event: &Event) -> Option<usize> {
     Some(match event {
         Event::Joined(_) => 0,
         Event::Suspected(_) => 1,
@@ -149,12 +149,12 @@ pub(crate) fn told_as(event: &Event) -> Option<usize> {
 
 /// Somebody has declared somebody dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Burial {
-    /// When, nanoseconds of true time.
+pub struct DeclaredDeath {
+    /// The time of the declaration, in nanoseconds of true time.
     pub at: u64,
-    /// At whom.
+    /// The index of the node that declared the death.
     pub observer: u32,
-    /// Who.
+    /// The index of the node that was declared dead.
     pub subject: u32,
     /// Which word of its own: epoch and incarnation.
     pub life: (u64, u32),
@@ -166,7 +166,7 @@ pub struct World {
     plan: Plan,
     choices: Box<dyn Choices>,
     now: u64,
-    queue: Queue<What>,
+    queue: Queue<WorldEvent>,
     timers: Timers,
     spares: Spares,
     hosts: Vec<Host>,
@@ -174,15 +174,15 @@ pub struct World {
     pub network: Network,
     hash: TraceHash,
     story: Story,
-    /// What is believed.
+    /// The views that the nodes have of each other.
     pub views: Views,
     clocks: Clocks,
     machines: Machines,
     /// Who is there, and who was declared dead.
     pub deaths: Deaths,
     tally: Tally,
-    /// How often each family has struck, as far as the network does not count it.
-    strikes: BTreeMap<&'static str, u64>,
+    /// How often each family has taken effect, as far as the network does not count it.
+    applied: BTreeMap<&'static str, u64>,
     /// What happened, if it is kept.
     pub trace: Trace,
     /// Payloads put on their way.
@@ -193,9 +193,9 @@ pub struct World {
     rests: bool,
     seed: u64,
     /// Whom events of the present step were about.
-    told: Vec<u32>,
+    reported: Vec<u32>,
     /// Every death that was declared, if they are written down.
-    burials: Option<Vec<Burial>>,
+    declared_deaths: Option<Vec<DeclaredDeath>>,
 }
 
 impl World {
@@ -217,7 +217,7 @@ impl World {
             machines: Machines::new(nodes, setup.config.datagram_len_max),
             deaths: Deaths::new(nodes),
             tally: Tally::default(),
-            strikes: BTreeMap::new(),
+            applied: BTreeMap::new(),
             trace: Trace::new(setup.traces),
             carried: 0,
             mutation: setup.mutant.map(Mutation::new),
@@ -225,32 +225,32 @@ impl World {
             rests: false,
             now: 0,
             seed,
-            told: Vec::new(),
-            burials: None,
+            reported: Vec::new(),
+            declared_deaths: None,
             choices,
             plan,
             setup,
         };
         for (node, at) in (0..world.count()).zip((0..).step_by(world.step_of_starts())) {
             if !world.setup.absent.contains(&node) {
-                world.queue.push(at, What::Start(node));
+                world.queue.push(at, WorldEvent::Start(node));
             }
         }
         for (number, timed) in world.plan.faults.clone().iter().enumerate() {
             match timed.fault {
                 Fault::Offset { node, ms } => {
                     world.hosts[node as usize].clock.step(ms);
-                    world.strike("offset");
+                    world.count_fault("offset");
                 }
                 Fault::Ipv6(node) => {
                     world.network.addresses.is_v6(node);
-                    world.strike("ipv6");
+                    world.count_fault("ipv6");
                 }
                 _ => {}
             }
-            world.queue.push(timed.at, What::Begin(number));
+            world.queue.push(timed.at, WorldEvent::Begin(number));
             if timed.until != u64::MAX {
-                world.queue.push(timed.until, What::End(number));
+                world.queue.push(timed.until, WorldEvent::End(number));
             }
         }
         world
@@ -287,31 +287,31 @@ impl World {
         Ok(())
     }
 
-    fn happen(&mut self, what: What) -> Check {
+    fn happen(&mut self, what: WorldEvent) -> Check {
         match what {
-            What::Arrive(payload) => self.arrive(payload),
-            What::Start(node) => {
+            WorldEvent::Arrive(payload) => self.arrive(payload),
+            WorldEvent::Start(node) => {
                 self.hash.add(self.now, 1 << 32 | u64::from(node), 0);
                 self.start(node)
             }
-            What::Begin(number) => {
+            WorldEvent::Begin(number) => {
                 self.hash.add(self.now, 2 << 32, number as u64);
                 self.begin(number)
             }
-            What::End(number) => {
+            WorldEvent::End(number) => {
                 self.hash.add(self.now, 3 << 32, number as u64);
                 self.end(number)
             }
-            What::Flap(number) => {
+            WorldEvent::Flap(number) => {
                 self.hash.add(self.now, 9 << 32, number as u64);
                 self.flap(number);
                 Ok(())
             }
-            What::Read(node) => self.read_one(node),
-            What::ProxyGivesUp(payload) => self.fail_stream(&payload),
-            What::Notice(notice) => self.take_notice(notice),
-            What::Seeds(node, generation) => self.seeds_come(node, generation),
-            What::StreamFailed(failed) => {
+            WorldEvent::Read(node) => self.read_one(node),
+            WorldEvent::ProxyGivesUp(payload) => self.fail_stream(&payload),
+            WorldEvent::Notice(notice) => self.take_notice(notice),
+            WorldEvent::Seeds(node, generation) => self.seeds_come(node, generation),
+            WorldEvent::StreamFailed(failed) => {
                 let StreamFailed { node, generation, to, is_refused } = *failed;
                 let is_same_run = self.hosts[node as usize].generation == generation;
                 if !is_same_run || self.hosts[node as usize].pauses > 0 {
@@ -343,7 +343,7 @@ impl World {
             if self.now - payload.sent_at >= STREAM_TIMEOUT {
                 return self.fail_stream(&payload);
             }
-            self.queue.push(self.now + STREAM_RETRY, What::Arrive(payload));
+            self.queue.push(self.now + STREAM_RETRY, WorldEvent::Arrive(payload));
             return Ok(());
         }
         let there = node.filter(|&node| {
@@ -368,7 +368,8 @@ impl World {
             }
             None if is_stream => match node {
                 Some(node) if self.network.is_proxied(payload.from, node) => {
-                    self.queue.push(self.now + PROXY_RESETS_AFTER, What::ProxyGivesUp(payload));
+                    self.queue
+                        .push(self.now + PROXY_RESETS_AFTER, WorldEvent::ProxyGivesUp(payload));
                     Ok(())
                 }
                 // The host is there, and nothing listens.
@@ -376,7 +377,7 @@ impl World {
                 None => self.fail_stream(&payload),
             },
             None => {
-                self.tell_drop(&payload, "nobody");
+                self.record_drop(&payload, "nobody");
                 Ok(())
             }
         }
@@ -407,20 +408,20 @@ impl World {
         self.plan.forges()
     }
 
-    /// How often each family of faults has struck: changed what became of a payload, a process, a
-    /// clock, a look-up. A family that is in the plan and met nothing is not in here.
-    pub fn struck(&self) -> BTreeMap<&'static str, u64> {
-        let mut struck = self.strikes.clone();
-        for (family, count) in self.network.struck.by_family() {
+    /// How often each family of faults has taken effect: changed what became of a payload, a
+    /// process, a clock, a look-up. A family that is in the plan and met nothing is not in here.
+    pub fn applied(&self) -> BTreeMap<&'static str, u64> {
+        let mut applied = self.applied.clone();
+        for (family, count) in self.network.applied.by_family() {
             if count > 0 {
-                *struck.entry(family).or_default() += count;
+                *applied.entry(family).or_default() += count;
             }
         }
-        struck
+        applied
     }
 
-    fn strike(&mut self, family: &'static str) {
-        *self.strikes.entry(family).or_default() += 1;
+    fn count_fault(&mut self, family: &'static str) {
+        *self.applied.entry(family).or_default() += 1;
     }
 
     /// The worst that one of the well thinks of itself at present.
@@ -448,9 +449,9 @@ impl World {
     }
 
     /// The run ends in this violation.
-    pub fn tell_failure(&mut self, violation: &Violation) {
+    pub fn record_failure(&mut self, violation: &Violation) {
         let Violation { oracle, detail } = violation;
-        self.trace.tell(self.now, None, || Told::Fail {
+        self.trace.record(self.now, None, || RecordKind::Fail {
             oracle: (*oracle).into(),
             detail: detail.clone(),
         });
@@ -467,13 +468,13 @@ impl World {
     }
 
     /// Writes down every death that is declared from now on.
-    pub fn record_burials(&mut self) {
-        self.burials = Some(Vec::new());
+    pub fn record_deaths(&mut self) {
+        self.declared_deaths = Some(Vec::new());
     }
 
-    /// The deaths written down since [`World::record_burials`] or since they were last taken.
-    pub fn take_burials(&mut self) -> Vec<Burial> {
-        self.burials.as_mut().map(std::mem::take).unwrap_or_default()
+    /// The deaths written down since [`World::record_deaths`] or since they were last taken.
+    pub fn take_deaths(&mut self) -> Vec<DeclaredDeath> {
+        self.declared_deaths.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     fn choose(&mut self, site: Site, node: u32, nth: u32, odds: Odds) -> u32 {
@@ -487,9 +488,9 @@ impl World {
             .collect()
     }
 
-    fn count_told(&mut self, event: &Event) {
-        match told_as(event) {
-            Some(kind) => self.tally.told[kind] += 1,
+    fn count_emitted(&mut self, event: &Event) {
+        match event_index(event) {
+            Some(kind) => self.tally.emitted[kind] += 1,
             None => self.tally.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
         }
     }

@@ -60,7 +60,7 @@ pub async fn a_timer_can_be_moved_later(host: &dyn Host) {
     assert!(runtime.now().mono >= deadline, "it is never early");
 }
 
-/// By any distance.
+/// Checks that a timer fires however far in the past its deadline is.
 pub async fn a_deadline_in_the_past_has_come(host: &dyn Host) {
     let runtime = host.runtime();
     sleep_until(&*runtime, runtime.now().mono + SOON).await;
@@ -118,7 +118,7 @@ pub async fn many_timers_fire_each_at_its_own_time(host: &dyn Host) {
     }
 }
 
-/// Seen by one task, and by two that tell each other.
+/// Seen by one task, and by two that signal each other.
 pub async fn time_does_not_run_back(host: &dyn Host) {
     let runtime = host.runtime();
     let watch = |runtime: Arc<dyn chinwag::Runtime>| async move {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Machine, Net, addr, seeds};
 
-/// One node.
+/// A node that runs foca.
 pub struct Foca {
     machine: foca::Foca<Name, PostcardCodec, SmallRng, NoCustomBroadcast>,
 }
@@ -99,7 +99,7 @@ impl Machine for Foca {
     }
 
     fn wake(&mut self, _: &mut Net<Self>) {
-        unreachable!("it tells no deadline");
+        unreachable!("it reports no deadline");
     }
 
     fn live_count(&self) -> usize {

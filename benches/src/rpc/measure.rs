@@ -23,7 +23,7 @@ const WARM_UP: u32 = 4;
 /// What a number of callers got done.
 #[derive(Clone, Copy, Debug)]
 pub struct Throughput {
-    /// Calls a second.
+    /// The throughput in calls per second.
     pub calls: f64,
     /// Microseconds of CPU a call, of both sides, user and system.
     pub cpu: f64,
@@ -80,7 +80,7 @@ const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
 const OVER: u8 = 2;
 
-/// Calls until told to stop; how many ended while that counted.
+/// Calls until asked to stop; how many ended while that counted.
 async fn repeat(mut caller: impl Caller, phase: Arc<AtomicU8>) -> u64 {
     let mut count = 0;
     loop {

@@ -18,7 +18,7 @@ use core::time::Duration;
 use crate::address::Address;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::holder::{Answer, Decision};
-use crate::membership::claims::{Claims, Effect, Given};
+use crate::membership::claims::{ClaimInputs, Claims, Effect};
 use crate::membership::reports::Reports;
 use crate::membership::state::check::{Asked, Check, Claim};
 use crate::membership::state::context::Context;
@@ -304,7 +304,7 @@ impl Checks {
             Decision::Take => return Some(Settled::Apply(Via::Decided, check)),
             Decision::Merge => return Some(Settled::Apply(check.via, check)),
             Decision::MovePast => return check.asker.map(Settled::MovePast),
-            Decision::Conflict => self.tell_both(cx, &check),
+            Decision::Conflict => self.notify_both(cx, &check),
             Decision::HeldMovesPast => {
                 if let Some(held) = &check.held {
                     let to = Destination::new(held.addr, Some(held.run.id));
@@ -358,7 +358,7 @@ impl Checks {
     }
 
     /// Two live runs have one id: says so here, and to both (§4.9.2).
-    fn tell_both(&mut self, cx: &mut Context<'_>, check: &Check) {
+    fn notify_both(&mut self, cx: &mut Context<'_>, check: &Check) {
         let (claimed, Some(held)) = (&check.claim, &check.held) else { return };
         let is_news = self.reports.conflict(cx, claimed.run, held.addr, claimed.addr);
         let to_claimant = Body::Conflict { rival: held.run, addr: held.addr, is_awaited: false };
@@ -455,8 +455,9 @@ impl Membership {
                 }
             }
             Some(Settled::Pass(epoch)) => {
-                let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-                let changed = self.claims.pass(&mut given, epoch);
+                let mut inputs =
+                    ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+                let changed = self.claims.pass(&mut inputs, epoch);
                 self.carry_out(now, changed);
             }
             Some(Settled::Ended(run)) => {

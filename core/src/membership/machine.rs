@@ -9,7 +9,7 @@ use crate::clock::SharedHlc;
 use crate::id::{Fence, Incarnation, NodeId};
 use crate::membership::addresses::Addresses;
 use crate::membership::admit::Checks;
-use crate::membership::claims::{Changed, Claims, Given};
+use crate::membership::claims::{Changed, ClaimInputs, Claims};
 use crate::membership::join::{Join, Reconnect};
 use crate::membership::leave::Leave;
 use crate::membership::probe::Prober;
@@ -134,7 +134,7 @@ impl Membership {
         self.out.next_event()
     }
 
-    /// Replaces the metadata as a whole and tells the cluster.
+    /// Replaces the metadata as a whole and notifies the cluster.
     ///
     /// # Errors
     /// [`MetadataError::HasLeft`] after [`leave`](Self::leave); nothing changes.
@@ -145,8 +145,8 @@ impl Membership {
         if self.claims.table().local().metadata == metadata {
             return Ok(());
         }
-        let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.set_metadata(&mut given, metadata);
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = self.claims.set_metadata(&mut inputs, metadata);
         self.carry_out(now, changed);
         // It may be in another data centre now.
         let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
@@ -154,7 +154,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Says that others reach this node at `addr` from now on, and tells the cluster: for a host
+    /// Says that others reach this node at `addr` from now on, and notifies the cluster: for a host
     /// whose address changes under a running process (§4.9.7). `is_own_host` says whether `addr`
     /// is an address of this host, and not of a proxy or a translator: else a connection that is
     /// refused there says nothing about this process (§4.15.7).
@@ -175,11 +175,12 @@ impl Membership {
             return Err(AdvertiseError::NoAddress(addr));
         }
         if self.claims.table().addr(LOCAL) != addr {
-            let mut given = Given { now: now.mono, config: &self.config, rng: &mut self.rng };
+            let mut inputs =
+                ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
             let versions = versions(is_own_host && self.config.counts_refusals());
-            let changed = self.claims.relocate(&mut given, addr, versions);
+            let changed = self.claims.relocate(&mut inputs, addr, versions);
             self.carry_out(now, changed);
-            self.tell_certified(now, self.local_id());
+            self.gossip_certified(now, self.local_id());
         }
         Ok(())
     }
@@ -232,7 +233,7 @@ impl Membership {
         self.claims.table().find(id).map(|slot| self.claims.table().member(slot))
     }
 
-    /// Other live members.
+    /// Returns the number of live members other than this node.
     #[inline]
     pub fn live_count(&self) -> usize {
         self.claims.table().live_count()

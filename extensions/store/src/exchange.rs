@@ -16,11 +16,11 @@ use crate::limits::{
 };
 use crate::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::{Failure, Replica};
-use crate::roster::Heard;
+use crate::roster::PeerRoster;
 use crate::service::StoreService;
 use crate::wire::{
-    self, ArchivedCompared, ArchivedFetched, ArchivedTaken, Compare, Fetch, Invalid, Replicate,
-    Roots, Taken,
+    self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, Compare, Fetch, Invalid,
+    Replicate, ReplicateReply, Roots,
 };
 
 /// Why an exchange ended that has used up its time.
@@ -100,8 +100,8 @@ impl Exchange {
     }
 
     /// What the peer says of itself, and the sums of its keyspaces.
-    async fn roots(&self) -> Result<(Heard, BTreeMap<String, u64>), Status> {
-        let roster = self.replica.roster().told(self.replica.node()?.now().wall);
+    async fn roots(&self) -> Result<(PeerRoster, BTreeMap<String, u64>), Status> {
+        let roster = self.replica.roster().to_claim(self.replica.node()?.now().wall);
         let reply = self.client.call(&Roots { roster }).await?;
         if reply.roots.len() > crate::limits::KEYSPACES_MAX {
             return Err(self.replica.refuse("the number of its keyspaces"));
@@ -311,7 +311,7 @@ impl Exchange {
                 self.idle.store(0, Relaxed);
             }
             match self.replica.take(self.peer, origin, name, documents).await? {
-                Taken::Kept { .. } => self.replica.counters.fetched.add(count),
+                ReplicateReply::Kept { .. } => self.replica.counters.fetched.add(count),
                 _ => return Err(not_allowed("to take in what it gave")),
             }
             let Some((at, next)) = more else { return Ok(()) };
@@ -330,7 +330,7 @@ impl Exchange {
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
             match *self.client.call(&message).await? {
-                ArchivedTaken::Kept { newer } => {
+                ArchivedReplicateReply::Kept { newer } => {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
                     }
@@ -338,7 +338,7 @@ impl Exchange {
                     keys.drain(..got.len());
                     is_again = false;
                 }
-                ArchivedTaken::Stale { ticket: ref given } if !is_again => {
+                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
                 _ => return Err(not_allowed("it did not take what it was given")),

@@ -14,7 +14,7 @@ use crate::key::Key;
 use crate::limits::{BATCH_MAX, ROSTER_MAX};
 use crate::replica::{Failure, Replica};
 use crate::service::StoreService;
-use crate::wire::{ArchivedTicket, Confirm, Named, OriginClaim, Purge, Turn};
+use crate::wire::{ArchivedTicket, Confirm, Named, OriginClaim, Purge, ReadTurn};
 
 /// For so long a node that has left may be restarting. Less, if `forget_after` is less.
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
@@ -39,7 +39,7 @@ struct Candidates {
 
 /// What a node that has confirmed says.
 struct Confirmed {
-    turn: Turn,
+    turn: ReadTurn,
     /// The nodes that have spoken to it, without those that have left since.
     names: Vec<NodeId>,
 }
@@ -226,7 +226,7 @@ impl Janitor {
         Err(NotNow::Away)
     }
 
-    fn own_turn(&self) -> Result<Turn, NotNow> {
+    fn own_turn(&self) -> Result<ReadTurn, NotNow> {
         self.replica.turn().map_err(|_| NotNow::Failed)
     }
 
@@ -236,7 +236,7 @@ impl Janitor {
         &self,
         keyspace: &str,
         tombstones: &[(Key, Version)],
-        turns: &BTreeMap<NodeId, Turn>,
+        turns: &BTreeMap<NodeId, ReadTurn>,
     ) -> Result<(), NotNow> {
         let message = Purge {
             keyspace: keyspace.to_owned(),
@@ -245,12 +245,12 @@ impl Janitor {
         };
         let node = self.replica.node().map_err(|_| NotNow::Failed)?;
         let others = turns.keys().filter(|node| **node != self.replica.me);
-        let told = join_all(others.map(|&other| {
+        let notified = join_all(others.map(|&other| {
             let client = node.client::<StoreService>(other).timeout(self.config.timeout);
             let message = &message;
             async move { client.call(message).await }
         }));
-        let failed = told.await.into_iter().filter_map(Result::err).collect::<Vec<Status>>();
+        let failed = notified.await.into_iter().filter_map(Result::err).collect::<Vec<Status>>();
         let turns = turns.iter().map(|(node, turn)| (*node, *turn)).collect();
         let purged = self.replica.purge(keyspace, tombstones.to_vec(), turns).await;
         match purged {

@@ -56,7 +56,7 @@ pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Re
     }
     // Whoever waits for an answer must not keep the node.
     let client = replica.node()?.client::<StoreService>(peer).until(until);
-    let greeting = Roots { roster: roster.told(replica.node()?.now().wall) };
+    let greeting = Roots { roster: roster.to_claim(replica.node()?.now().wall) };
     let reply = call(replica, &client, &greeting).await?;
     replica.listen(peer, &reply.roster).await.map(drop)
 }
@@ -79,11 +79,11 @@ pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
 /// Selects among replicas by the node's selector.
 #[derive(Default)]
 pub(crate) struct Selection {
-    seen: Mutex<Seen>,
+    seen: Mutex<LastTopology>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct LastTopology {
     /// Of the latest view that somebody selected from: whose turn it is goes on from view to view.
     topology: Option<Arc<Topology>>,
     /// The data centre in which each replica was seen last.

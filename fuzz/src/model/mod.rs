@@ -8,7 +8,7 @@
 //! for an outcome that may or may not have come.
 //!
 //! ```
-//! use chinwag_fuzz::model::{Claim, Config, Details, Model, Origin, Outcome, Own, State};
+//! use chinwag_fuzz::model::{Claim, Config, Details, Model, Origin, ModelOutcome, Own, State};
 //!
 //! let address = |port| std::net::SocketAddr::from(([10, 0, 0, 1], port));
 //! let mut model = Model::new(Config::lan(), Own::new(1, 1_000, address(1)));
@@ -25,12 +25,12 @@
 //!     age: None,
 //!     details: Some(details),
 //! };
-//! assert_eq!(model.hear(0, &claim, Origin::Gossip), Outcome::Changed);
+//! assert_eq!(model.hear(0, &claim, Origin::Gossip), ModelOutcome::Changed);
 //! assert_eq!(model.live(), 2);
 //! ```
 //!
-//! Not modelled: who is probed when, how often a rumour is told, what a datagram holds, when tables
-//! are exchanged. Their results (a verdict, a claim heard, a check that ended) are inputs.
+//! Not modelled: who is probed when, how often a rumour is gossiped, what a datagram holds, when
+//! tables are exchanged. Their results (a verdict, a claim heard, a check that ended) are inputs.
 
 mod claim;
 mod config;
@@ -48,33 +48,33 @@ use std::collections::BTreeMap;
 
 pub use claim::{Claim, Details, EPOCH_MAX, Origin, State};
 pub use config::Config;
-pub use holder::{Kept, Verdict};
+pub use holder::{PendingClaim, Verdict};
 pub use own::Own;
 pub use record::{Record, Window};
 pub use suspicion::Suspicion;
 
-/// Nanoseconds of the monotonic clock. Wide and signed: a death that is told of with its age may
+/// Nanoseconds of the monotonic clock. Wide and signed: a death that is reported with its age may
 /// lie before the clock's zero.
 pub type Nanos = i128;
 
 /// An id and an epoch.
 pub type Run = (u64, u64);
 
-/// One second.
+/// One second, in nanoseconds.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// What an input did.
+/// The effect of an input on the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ModelOutcome {
     /// §2.5: such a claim is no message at all, and ends the payload it is in.
     Malformed,
     /// The claim is not taken.
-    Refused(Why),
+    Refused(RefusalReason),
     /// The claim is not greater and brings nothing (§4.2), or there is nothing to do.
     Nothing,
     /// A record changed.
     Changed,
-    /// §4.5.1: a told death shortened a suspicion. The record is as it was, apart from later
+    /// §4.5.1: a second-hand death shortened a suspicion. The record is as it was, apart from later
     /// details.
     Shortened,
     /// §4.2: about this node, which has raised its incarnation.
@@ -89,7 +89,7 @@ pub enum Outcome {
 
 /// Why a claim was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum RefusalReason {
     /// §4.2: of an unknown member or a later epoch, without details.
     NoDetails,
     /// §4.2: an unknown member's tombstone, without an age.
@@ -108,17 +108,18 @@ pub enum Why {
     Future,
 }
 
-impl Outcome {
+impl ModelOutcome {
     /// Whether the change is gossiped on; `None` where the text does not say. What came in a table
-    /// transfer is told on only while few rumours wait (§4.7), so for such a claim `true` means
+    /// transfer is gossiped only while few rumours wait (§4.7), so for such a claim `true` means
     /// "may be".
-    pub fn told_on(self) -> Option<bool> {
+    pub fn gossiped_on(self) -> Option<bool> {
         match self {
-            Outcome::Changed | Outcome::Refuted | Outcome::MovedOn => Some(true),
-            Outcome::Shortened | Outcome::Answered => None,
-            Outcome::Malformed | Outcome::Refused(_) | Outcome::Nothing | Outcome::Waits => {
-                Some(false)
-            }
+            ModelOutcome::Changed | ModelOutcome::Refuted | ModelOutcome::MovedOn => Some(true),
+            ModelOutcome::Shortened | ModelOutcome::Answered => None,
+            ModelOutcome::Malformed
+            | ModelOutcome::Refused(_)
+            | ModelOutcome::Nothing
+            | ModelOutcome::Waits => Some(false),
         }
     }
 }
@@ -126,9 +127,9 @@ impl Outcome {
 /// What may or may not have happened to a member by now, as far as the text goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Its suspicion has run out, or ended by a told death.
+    /// Its suspicion has run out, or ended by a second-hand death.
     Dies,
-    /// Its tombstone was forgotten.
+    /// The member's tombstone was forgotten.
     Forgotten,
 }
 
@@ -142,7 +143,7 @@ pub struct Model {
     /// §4.9.4: the latest epoch of all tombstones forgotten so far.
     watermark: Option<u64>,
     /// §4.9.1: claims that are kept aside.
-    kept: BTreeMap<Run, Kept>,
+    kept: BTreeMap<Run, PendingClaim>,
     open: BTreeMap<u64, Choice>,
 }
 
@@ -160,14 +161,14 @@ impl Model {
     }
 
     /// One claim that has come, about a member or about the node itself.
-    pub fn hear(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> Outcome {
+    pub fn hear(&mut self, now: Nanos, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
-            return Outcome::Malformed;
+            return ModelOutcome::Malformed;
         }
         let outcome = if claim.id == self.own.id {
             let outcome = self.own.hear(claim);
-            if outcome == Outcome::Waits {
+            if outcome == ModelOutcome::Waits {
                 self.keep(claim, origin);
             }
             outcome
@@ -179,13 +180,13 @@ impl Model {
     }
 
     /// §4.9.9: a stranger said that somebody unknown lives, who is asked first.
-    pub fn hear_of_unknown(&mut self, claim: &Claim, origin: Origin) -> Outcome {
+    pub fn hear_of_unknown(&mut self, claim: &Claim, origin: Origin) -> ModelOutcome {
         self.open.clear();
         if claim.malformed() {
-            return Outcome::Malformed;
+            return ModelOutcome::Malformed;
         }
         self.keep(claim, origin);
-        Outcome::Waits
+        ModelOutcome::Waits
     }
 
     /// §4.11. The node's record becomes left.

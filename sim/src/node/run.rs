@@ -17,8 +17,8 @@ use crate::checker::{Check, Violation, ensure};
 use crate::choices::{Choices, Seeded};
 use crate::clock::nanos;
 use crate::mutant::Defect;
-use crate::run::{Failure, Outcome, Scenario, plan_of, unhealed};
-use crate::trace::record::What as Told;
+use crate::run::{Failure, RunOutcome, Scenario, plan_of, unhealed};
+use crate::trace::record::RecordKind;
 
 const SECOND: u64 = 1_000_000_000;
 /// How often convergence is looked for.
@@ -38,20 +38,20 @@ const QUIET_WITHIN: u64 = 300 * SECOND;
 const ENDS_WITHIN: u64 = 2 * SECOND;
 
 /// Runs a scenario at node level under its seed.
-pub fn run(scenario: &Scenario) -> Outcome {
+pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
 /// Runs a scenario at node level with other choices than those of its seed.
-pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
+pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
     let plan = plan_of(scenario, &mut *choices);
     let is_over = Arc::new(AtomicBool::new(false));
     let mut run = Run::new(scenario, plan.clone(), choices, is_over);
     let ended = run.drive(scenario);
     run.square.clear();
     if let Err(Violation { oracle, detail }) = &ended {
-        let told = Told::Fail { oracle: (*oracle).into(), detail: detail.clone() };
-        run.cluster.engine.with(|state| state.trace.tell(state.now, None, || told));
+        let record = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
+        run.cluster.engine.with(|state| state.trace.record(state.now, None, || record));
     }
     let Run { mut cluster, converged, healed, .. } = run;
     let failure = ended.err().map(|violation| Failure {
@@ -59,7 +59,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
         at: cluster.engine.now(),
         event: cluster.tally().events,
     });
-    Outcome {
+    RunOutcome {
         hash: cluster.engine.hash(),
         virtual_nanos: cluster.engine.now(),
         failure,
@@ -71,7 +71,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> Outcome {
         false_deaths: cluster.deaths.false_deaths,
         excused: cluster.deaths.excused.clone(),
         flaps: cluster.deaths.flaps,
-        struck: cluster.struck(),
+        applied: cluster.applied(),
         trace: cluster.engine.with(|state| std::mem::take(&mut state.trace)).into_records(),
         story: std::mem::take(&mut cluster.story).into_lines(),
         tape: cluster.engine.take_tape(),
@@ -169,7 +169,7 @@ impl Run {
                 }
             }
         };
-        self.tell(REACHES_WITHIN, "rpc_heals", story)
+        self.run_story(REACHES_WITHIN, "rpc_heals", story)
     }
 
     /// Nobody waits for a call any more. A fault between nodes that never ends may slow down those
@@ -207,7 +207,7 @@ impl Run {
                 node.shutdown().await;
             }
         };
-        self.tell(ENDS_WITHIN, "shutdown", story)?;
+        self.run_story(ENDS_WITHIN, "shutdown", story)?;
         let ends = self.cluster.engine.now() + ENDS_WITHIN;
         self.cluster.run_until(ends)?;
         for host in well {
@@ -217,7 +217,7 @@ impl Run {
     }
 
     /// Runs a story that must end within so many nanoseconds.
-    fn tell(
+    fn run_story(
         &mut self,
         within: u64,
         oracle: &'static str,

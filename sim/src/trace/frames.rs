@@ -19,7 +19,7 @@ const SLOT: u32 = 0x3fff;
 /// Of a `Data` or a `Credit`: the receiver is the caller (§5.2.4).
 const FROM_CALLEE: u8 = 0x02;
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -58,7 +58,7 @@ pub enum Kind {
 /// A frame, listed with the payload in which its header ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Frame {
-    /// What it is.
+    /// The kind of the frame.
     pub frame: Kind,
     /// `SERVICE.METHOD` of the call or message that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -199,7 +199,7 @@ impl Frames {
             return self.hello(side, &header);
         }
         let (kind, flags) = (kind_of(header[8]), header[9]);
-        let frame = self.told(side, kind, whole, &header);
+        let frame = self.describe(side, kind, whole, &header);
         let is_message = matches!(kind, Kind::Request | Kind::OneWay | Kind::Answer | Kind::Chunk);
         let is_in_fragments = is_message && flags & MORE != 0;
         if is_in_fragments {
@@ -226,7 +226,7 @@ impl Frames {
     }
 
     /// A frame with the names of its method and its call.
-    fn told(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
+    fn describe(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
         let (len, call, flags) = (u32_at(header, 0), u32_at(header, 4), header[9]);
         let method = self.sides[side].methods.get(usize::from(u16_at(header, 10))).cloned();
         let frame = self.frame(kind, len);

@@ -1,8 +1,8 @@
 //! What happened in a run, one record an event: kept only if asked for, written as JSON lines,
 //! drawn as a timeline.
 //!
-//! Nothing here knows what kind of world it was: the protocol level and the node level tell the
-//! same records. `docs/simulation.md` shows the lines; [`What`] is their schema.
+//! Nothing here knows what kind of world it was: the protocol level and the node level write the
+//! same records. `docs/simulation.md` shows the lines; [`RecordKind`] is their schema.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -23,12 +23,12 @@ pub struct Record {
     /// The node that it happened to, by index from 0; none for what happens to the network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<u32>,
-    /// What it was.
+    /// The kind of the record, with its details.
     #[serde(flatten)]
-    pub what: What,
+    pub what: RecordKind,
 }
 
-/// Which way a payload goes.
+/// The transport that carries a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Way {
@@ -42,11 +42,11 @@ pub enum Way {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Belief {
-    /// There and answering.
+    /// The member answers.
     Alive,
     /// Accused of being gone.
     Suspect,
-    /// Gone.
+    /// The member was declared dead.
     Dead,
     /// Gone in good order.
     Left,
@@ -56,10 +56,10 @@ pub enum Belief {
 /// it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum What {
+pub enum RecordKind {
     /// The process of the node starts.
     Start {
-        /// Which run of it.
+        /// The epoch of the node's run.
         epoch: u64,
     },
     /// The process ends.
@@ -69,13 +69,13 @@ pub enum What {
     },
     /// The node sends a payload.
     Send {
-        /// To whom.
+        /// The index of the node that the payload was sent to.
         peer: u32,
         /// Numbers the payload within the run.
         id: u64,
-        /// Which way.
+        /// The transport that carries the payload.
         way: Way,
-        /// Bytes.
+        /// The length of the payload, in bytes.
         len: u32,
         /// A digest of its bytes, so that two runs can be compared.
         digest: u32,
@@ -87,29 +87,29 @@ pub enum What {
     },
     /// A copy of the payload `id` reaches the process of the node; a second one is a duplicate.
     Arrive {
-        /// From whom.
+        /// The index of the sending node.
         peer: u32,
-        /// As in `Send`.
+        /// The id of the payload, as in `Send`.
         id: u64,
     },
     /// The payload `id`, sent by the node, is lost.
     Drop {
-        /// To whom it was sent.
+        /// The index of the node that the payload was sent to.
         peer: u32,
-        /// As in `Send`.
+        /// The id of the payload, as in `Send`.
         id: u64,
         /// `loss`, `partition`, `nobody` and the like.
         why: String,
     },
     /// What the node believes of another changes.
     View {
-        /// Of whom.
+        /// The index of the member that the belief is about.
         peer: u32,
-        /// Now.
+        /// The member's new state.
         state: Belief,
-        /// Which run of the other.
+        /// The epoch of the member's run.
         epoch: u64,
-        /// Its incarnation.
+        /// The incarnation of the member.
         incarnation: u32,
         /// Of one that is dead: the cause, and who saw it.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,30 +127,30 @@ pub enum What {
     Begin {
         /// Numbers it within the run.
         fault: u32,
-        /// Of which family.
+        /// The name of the fault's family.
         family: String,
         /// Whom it touches: the node, the senders, one side of a partition.
         from: Vec<u32>,
         /// Receivers, or the other side.
         to: Vec<u32>,
-        /// In words.
+        /// A description of the fault.
         text: String,
     },
     /// The fault with this number ends.
     End {
-        /// As in `Begin`.
+        /// The number of the fault, as in `Begin`.
         fault: u32,
     },
     /// Something worth a line and a mark: a broadcast, a call, what a user's test notes.
     Note {
-        /// In words.
+        /// The text of the note.
         text: String,
     },
     /// An invariant is violated; the run ends.
     Fail {
-        /// Which oracle.
+        /// The name of the oracle.
         oracle: String,
-        /// What it saw.
+        /// A description of what the oracle found.
         detail: String,
     },
 }
@@ -159,7 +159,7 @@ fn as_seconds<S: Serializer>(at: &u64, serializer: S) -> Result<S::Ok, S::Error>
     serializer.serialize_f64(std::time::Duration::from_nanos(*at).as_secs_f64())
 }
 
-/// Keeps records, if it is told to.
+/// Keeps records, if it is asked to.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     is_on: bool,
@@ -179,7 +179,12 @@ impl Trace {
 
     /// Adds a record at true nanosecond `at`; `what` is only asked if records are kept.
     #[inline]
-    pub fn tell(&mut self, at: u64, node: impl Into<Option<u32>>, what: impl FnOnce() -> What) {
+    pub fn record(
+        &mut self,
+        at: u64,
+        node: impl Into<Option<u32>>,
+        what: impl FnOnce() -> RecordKind,
+    ) {
         if self.is_on {
             self.add(Record { at, node: node.into(), what: what() });
         }
@@ -218,12 +223,16 @@ mod tests {
     #[test]
     fn a_line_is_an_object_with_time_node_and_kind() {
         let records = [
-            Record { at: 1_500_000_250, node: Some(2), what: What::Arrive { peer: 0, id: 7 } },
-            Record { at: 2_000_000_000, node: None, what: What::End { fault: 3 } },
+            Record {
+                at: 1_500_000_250,
+                node: Some(2),
+                what: RecordKind::Arrive { peer: 0, id: 7 },
+            },
+            Record { at: 2_000_000_000, node: None, what: RecordKind::End { fault: 3 } },
             Record {
                 at: 3_000_000_000,
                 node: Some(1),
-                what: What::View {
+                what: RecordKind::View {
                     peer: 0,
                     state: Belief::Suspect,
                     epoch: 5,
@@ -249,10 +258,10 @@ mod tests {
     #[test]
     fn nothing_is_kept_nor_asked_for_when_off() {
         let mut trace = Trace::new(false);
-        trace.tell(1, 0, || unreachable!("not asked"));
+        trace.record(1, 0, || unreachable!("not asked"));
         assert!(trace.into_records().is_empty());
         let mut trace = Trace::new(true);
-        trace.tell(1, None, || What::Note { text: "kept".into() });
+        trace.record(1, None, || RecordKind::Note { text: "kept".into() });
         assert_eq!(trace.into_records().len(), 1);
     }
 }

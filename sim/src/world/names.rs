@@ -1,10 +1,10 @@
-//! What a machine is told when it asks for the addresses of its seeds.
+//! What a machine is given when it asks for the addresses of its seeds.
 
 use std::net::SocketAddr;
 
 use chinwag_core::time::Now;
 
-use super::{SEEDS, What, World};
+use super::{SEEDS, World, WorldEvent};
 use crate::checker::Check;
 use crate::clock::nanos;
 use crate::fault::Answers;
@@ -17,16 +17,16 @@ impl World {
         host.lookups += 1;
         let (answers, generation) = (host.answers.last().copied(), host.generation);
         if host.nameless > 0 {
-            self.strike("lookup");
+            self.count_fault("lookup");
             return self.answer(node, now, &[]);
         }
         if let Some(answers) = answers {
-            self.strike(answers.family());
+            self.count_fault(answers.family());
         }
         match answers {
             Some(Answers::Never) => {}
             Some(Answers::Slow(after)) => {
-                self.queue.push(self.now + nanos(after), What::Seeds(node, generation));
+                self.queue.push(self.now + nanos(after), WorldEvent::Seeds(node, generation));
             }
             _ => {
                 let seeds = self.answered(node, answers);
@@ -43,7 +43,7 @@ impl World {
         }
         if host.pauses > 0 {
             // It waits in the process.
-            self.queue.push(self.now + 100_000_000, What::Seeds(node, generation));
+            self.queue.push(self.now + 100_000_000, WorldEvent::Seeds(node, generation));
             return Ok(());
         }
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);

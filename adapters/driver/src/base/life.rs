@@ -38,7 +38,7 @@ struct Leave {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaveReport {
-    /// Members that acknowledged.
+    /// The number of members that acknowledged the leave.
     pub acked: u32,
     /// Acknowledgements that were wanted. Fewer came if time ran out.
     pub needed: u32,
@@ -105,7 +105,7 @@ impl Life {
         registration.register(cx.waker());
         let is_quiet = is_quiet();
         let mut leave = lock(&self.leave);
-        // Both at one moment: members may be told over a connection that is opened for it.
+        // Both at one moment: members may be notified over a connection that is opened for it.
         leave.is_complete |= is_quiet && leave.report.is_some() && !self.is_closed();
         if leave.is_complete {
             return Poll::Ready(leave.report);

@@ -189,7 +189,7 @@ impl Queue {
 
 impl QueueState {
     fn push(&mut self, event: &Event) {
-        // Room for the `Lost` before the event and for the event: what is shed is told of where it
+        // Room for the `Lost` before the event and for the event: what is shed is reported where it
         // is missing.
         let is_gap = self.lost > 0;
         if self.events.len() + usize::from(is_gap) >= WATCH_EVENTS_MAX {
@@ -304,7 +304,7 @@ impl fmt::Debug for Watch {
     }
 }
 
-/// Why [`Node::wait_for`](crate::Node::wait_for) gave up.
+/// The reason why [`Node::wait_for`](crate::Node::wait_for) gave up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitError {

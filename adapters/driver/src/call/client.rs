@@ -107,7 +107,7 @@ impl<S: Service> Client<S> {
     /// it is an `Overloaded` error.
     ///
     /// # Errors
-    /// A [`Status`] that tells why it was not queued.
+    /// A [`Status`] that says why it was not queued.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
@@ -231,7 +231,7 @@ pub struct Reply<M: Method> {
     pub headers: Headers,
     /// What the handler put beside the answer with [`Context::attach`](crate::Context::attach).
     pub attachments: Vec<Bytes>,
-    /// The answer.
+    /// The body of the answer.
     pub body: Received<M::Reply>,
 }
 

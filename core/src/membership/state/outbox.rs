@@ -14,16 +14,16 @@ use crate::membership::state::table::Table;
 use crate::membership::{Certified, EVENTS_MAX, Event, OUTBOX_MAX, Planes, Stats};
 use crate::wire::datagram::{Run, Vote};
 
-/// How a message travels.
+/// The transport of a message: a datagram or a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Plane {
-    /// As one UDP datagram.
+    /// The message travels as one UDP datagram.
     Datagram,
     /// As one gossip frame on a connection.
     Stream,
 }
 
-/// Where a message goes.
+/// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Destination {
     /// The address of its datagram socket and listener.
@@ -51,9 +51,9 @@ impl Destination {
 /// A message that `poll_transmit` has written into the caller's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// Where it goes.
+    /// The recipient of the payload.
     pub to: Destination,
-    /// How.
+    /// The transport that carries the payload.
     pub plane: Plane,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Intent {
     /// The member it goes to, when what we think of it is to be said if it is not good (Buddy).
     pub(crate) peer: Option<Slot>,
     /// Whether the local node's own record goes along.
-    pub(crate) tells_own: bool,
+    pub(crate) has_own_claim: bool,
     /// Whether waiting rumours may fill it up: only towards addresses that are known to be the
     /// member's.
     pub(crate) carries_rumors: bool,
@@ -80,7 +80,7 @@ impl Intent {
             plane,
             body,
             peer: Some(slot),
-            tells_own: false,
+            has_own_claim: false,
             carries_rumors: true,
         }
     }
@@ -205,7 +205,14 @@ impl Outbox {
 
     /// Queues a message with nothing beside it.
     pub(crate) fn answer(&mut self, to: Destination, plane: Plane, body: Body) {
-        self.send(Intent { to, plane, body, peer: None, tells_own: false, carries_rumors: false });
+        self.send(Intent {
+            to,
+            plane,
+            body,
+            peer: None,
+            has_own_claim: false,
+            carries_rumors: false,
+        });
     }
 
     /// Pings the member in `slot`.
@@ -246,7 +253,7 @@ impl Outbox {
 
     /// Queues an event for the user.
     #[inline]
-    pub(crate) fn tell(&mut self, event: Event) {
+    pub(crate) fn emit(&mut self, event: Event) {
         if self.events.len() >= EVENTS_MAX {
             // A gap in the middle would make what follows unreadable, so everything waiting is
             // given up.

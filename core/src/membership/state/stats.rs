@@ -1,6 +1,6 @@
 //! What a node has counted since it started.
 
-use crate::membership::claims::Outcome;
+use crate::membership::claims::ClaimOutcome;
 use crate::membership::state::outbox::Plane;
 
 /// Counters since the start; they only rise.
@@ -12,19 +12,19 @@ use crate::membership::state::outbox::Plane;
 pub struct Stats {
     /// Datagrams handed out by `poll_transmit`.
     pub datagrams_out: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes_out: u64,
     /// Datagrams taken in, whatever became of them.
     pub datagrams_in: u64,
-    /// Bytes of them.
+    /// The total length of the datagrams received, in bytes.
     pub datagram_bytes_in: u64,
     /// Stream-plane payloads handed out.
     pub streams_out: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes_out: u64,
     /// Stream-plane payloads taken in.
     pub streams_in: u64,
-    /// Bytes of them.
+    /// The total length of the stream payloads received, in bytes.
     pub stream_bytes_in: u64,
     /// Dropped: not a whole header, or a message that breaks the format.
     pub malformed: u64,
@@ -44,7 +44,7 @@ pub struct Stats {
     pub updates_refused: u64,
     /// Stamps refused because they were too far ahead.
     pub stamps_refused: u64,
-    /// Probe rounds begun.
+    /// The number of probe rounds started.
     pub probes: u64,
     /// Probe rounds that ended with no answer.
     pub probes_failed: u64,
@@ -58,7 +58,7 @@ pub struct Stats {
     pub refutations: u64,
     /// Times its own timers were so late that it passed no verdicts (see `Config::pause_guard`).
     pub pauses: u64,
-    /// Table exchanges begun.
+    /// The number of table exchanges started.
     pub syncs: u64,
     /// Table exchanges that found the tables equal.
     pub syncs_equal: u64,
@@ -74,7 +74,7 @@ pub struct Stats {
     pub broadcasts_shed: u64,
     /// User broadcasts dropped as already seen.
     pub broadcasts_seen: u64,
-    /// User broadcasts dropped as too old to tell, or of an unknown origin.
+    /// User broadcasts dropped as too old to check, or of an unknown origin.
     pub broadcasts_stale: u64,
     /// Requests to relay a probe that were answered with a nack at once.
     pub relays_refused: u64,
@@ -95,12 +95,12 @@ impl Stats {
 
     /// Counts a claim.
     #[inline]
-    pub(crate) fn count_claim(&mut self, outcome: Outcome) {
+    pub(crate) fn count_claim(&mut self, outcome: ClaimOutcome) {
         match outcome {
-            Outcome::Other => {}
-            Outcome::Applied => self.updates_applied += 1,
-            Outcome::Stale => self.updates_stale += 1,
-            Outcome::Refused => self.updates_refused += 1,
+            ClaimOutcome::Other => {}
+            ClaimOutcome::Applied => self.updates_applied += 1,
+            ClaimOutcome::Stale => self.updates_stale += 1,
+            ClaimOutcome::Refused => self.updates_refused += 1,
         }
     }
 }

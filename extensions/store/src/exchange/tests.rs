@@ -4,7 +4,7 @@ use chinwag_sim::{check, secs};
 
 use super::*;
 use crate::claims::later;
-use crate::wire::{Compared, Doc, Fetched, OriginClaim, RootsReply, Ticket, Turn};
+use crate::wire::{Compared, Doc, Fetched, OriginClaim, ReadTurn, RootsReply, Ticket};
 use crate::{Consistency, MemoryStorage, StoreExtension};
 
 /// How a peer answers wrongly.
@@ -52,7 +52,7 @@ impl Handler<Roots> for Liar {
             if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
         };
         Ok(RootsReply {
-            roster: crate::roster::Roster::default().told(WallTime::from_nanos(0)),
+            roster: crate::roster::Roster::default().to_claim(WallTime::from_nanos(0)),
             roots: (0..count).map(|at| (name(at), 7)).collect(),
         })
     }
@@ -91,7 +91,7 @@ impl Handler<Fetch> for Liar {
             _ => None,
         };
         let documents = vec![Doc { key: vec![1], stamp: stamp.into(), node: 1, value: None }];
-        let turn = Turn { epoch: 1, count: 1 }.into();
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
         let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         Ok(Fetched { origin, documents, more })
     }
@@ -155,7 +155,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
         };
         let (one, two) = (open(&nodes[0]).await, open(&nodes[1]).await);
         world.run_for(secs(20)).await;
-        let turn = Turn { epoch: nodes[2].epoch().get(), count: 1 };
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
             OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
@@ -179,7 +179,7 @@ fn a_document_of_tomorrow_waits_alone() {
         };
         let one = open(&nodes[0]).await;
         world.run_for(secs(5)).await;
-        let turn = Turn { epoch: nodes[2].epoch().get(), count: 1 };
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
         let origin =
             OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
         let tomorrow = later(nodes[0].now().wall, crate::limits::STAMP_AHEAD_MAX);
@@ -215,7 +215,7 @@ impl Service for Dripping {
 
 impl Handler<Roots> for Dripping {
     async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        let roster = crate::roster::Roster::default().told(self.0.now().wall);
+        let roster = crate::roster::Roster::default().to_claim(self.0.now().wall);
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
 }
@@ -228,7 +228,7 @@ impl Handler<Fetch> for Dripping {
             (0..1_000_u64).map(|key| place(key.into())).filter(|it| Some(it) > after.as_ref());
         let key = next.min().expect("there are enough").1.as_bytes().to_vec();
         self.0.sleep(chinwag_sim::millis(50)).await;
-        let turn = Turn { epoch: 1, count: 1 }.into();
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
         let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
         Ok(Fetched { origin, documents: vec![doc], more: Some((0, Some(key))) })

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::error::WriteError;
 use crate::limits::{CLOCK_LAST, GENERATION_MAX};
 use crate::peers;
-use crate::roster::{ArchivedTold, Heard, Roster};
+use crate::roster::{ArchivedRosterClaim, PeerRoster, Roster};
 use crate::wire::Ticket;
 
 /// The replicas that there are, live or not (docs/store.md §3.8).
@@ -45,18 +45,22 @@ impl Expected {
 impl Replica {
     /// Takes in what `peer` has said to this replica of itself, which makes it known here
     /// (docs/store.md §1.4).
-    pub(crate) async fn listen(&self, peer: NodeId, told: &ArchivedTold) -> Result<Heard, Status> {
+    pub(crate) async fn listen(
+        &self,
+        peer: NodeId,
+        claim: &ArchivedRosterClaim,
+    ) -> Result<PeerRoster, Status> {
         let now = self.node()?.now();
         // In any case: a replica with a wrong clock may refuse all else, and learns why.
-        lock(&self.votes).hear_clock(peer, now.mono, told.wall.for_vote());
-        let heard = self.checked(told.check(&Bounds::at(now.wall)))?;
+        lock(&self.votes).hear_clock(peer, now.mono, claim.wall.for_vote());
+        let heard = self.checked(claim.check(&Bounds::at(now.wall)))?;
         self.must_meet(peer).await?;
         self.hear(peer, heard.clone()).await?;
         Ok(heard)
     }
 
     /// What `peer` says about others is its vote, and no more.
-    async fn hear(&self, peer: NodeId, heard: Heard) -> Result<(), Failure> {
+    async fn hear(&self, peer: NodeId, heard: PeerRoster) -> Result<(), Failure> {
         let now = self.node()?.now().mono;
         let peers = self.peers();
         self.update_away(now)?;
@@ -235,7 +239,7 @@ impl Replica {
                 [only] => self.is_live(only),
                 _ => true,
             };
-        if is_wrong != self.is_clock_told.swap(is_wrong, Relaxed) && is_wrong {
+        if is_wrong != self.is_clock_claim.swap(is_wrong, Relaxed) && is_wrong {
             let local = self.me;
             tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
         }
@@ -284,10 +288,10 @@ mod tests {
             let (store, nodes) = store_and_others(&world, 3).await;
             let (replica, dead) = (&store.shared.replica, nodes[4].id());
             assert!(replica.meet(dead).await.expect("it works"));
-            let heard = |left: &[NodeId]| Heard {
+            let heard = |left: &[NodeId]| PeerRoster {
                 members: BTreeMap::from([(dead, crate::roster::Absence::default())]),
                 left: left.iter().copied().collect(),
-                ..Heard::default()
+                ..PeerRoster::default()
             };
             for node in &nodes[1..3] {
                 replica.hear(node.id(), heard(&[dead])).await.expect("it works");
@@ -310,9 +314,9 @@ mod tests {
         check(0..1, |world| async move {
             let (store, nodes) = store_and_others(&world, 4).await;
             let (replica, third) = (&store.shared.replica, nodes[4].id());
-            let heard = || Heard {
+            let heard = || PeerRoster {
                 members: BTreeMap::from([(third, crate::roster::Absence::default())]),
-                ..Heard::default()
+                ..PeerRoster::default()
             };
             replica.hear(nodes[1].id(), heard()).await.expect("it works");
             world.run_for(secs(2)).await;
@@ -339,11 +343,14 @@ mod tests {
             let noted = replica.amend(|roster| roster.accept(&purge, horizon, |_| true));
             assert!(noted.await.expect("it works"));
             for (of_witness, generation) in [(purge, 1), (Vec::new(), 0)] {
-                let heard = Heard { members: of_witness.into_iter().collect(), ..Heard::default() };
+                let heard = PeerRoster {
+                    members: of_witness.into_iter().collect(),
+                    ..PeerRoster::default()
+                };
                 replica.hear(witness, heard).await.expect("it works");
                 world.run_for(secs(2)).await;
                 for node in away {
-                    replica.hear(node, Heard::default()).await.expect("it works");
+                    replica.hear(node, PeerRoster::default()).await.expect("it works");
                 }
                 assert_eq!(replica.roster().absence(away[0]).generation, generation);
             }
@@ -359,7 +366,10 @@ mod tests {
             let (replica, peer) = (&store.shared.replica, nodes[1].id());
             assert!(replica.meet(peer).await.expect("it works"));
             for (cleansed, noted) in [(0, 0), (7, 7), (GENERATION_MAX, GENERATION_MAX / 2)] {
-                replica.hear(peer, Heard { cleansed, ..Heard::default() }).await.expect("it works");
+                replica
+                    .hear(peer, PeerRoster { cleansed, ..PeerRoster::default() })
+                    .await
+                    .expect("it works");
                 assert_eq!(replica.roster().absence(peer).generation, noted);
                 world.run_for(secs(2)).await;
             }

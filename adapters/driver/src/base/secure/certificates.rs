@@ -45,24 +45,24 @@ pub struct Certificates {
     pub(super) is_transitional: bool,
 }
 
-/// Why certificates are not used.
+/// The reason why certificates cannot be used.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum CertificateFault {
     /// A file could not be read.
     File {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
     /// A file has nothing of what it should have.
     Empty(PathBuf),
     /// A file has something else, or what it has is damaged.
     Malformed {
-        /// Which one.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of what is wrong with the file.
         why: String,
     },
     /// The key belongs to another certificate: a half-written pair, perhaps.
@@ -335,7 +335,7 @@ pub(super) fn no_tls12<T>() -> Result<T, Error> {
     Err(Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered))
 }
 
-/// Why a certificate is not accepted, as TLS tells the peer where it has a word for it.
+/// Why a certificate is not accepted, as the TLS alert for the peer, if one fits.
 fn refused(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::CertRevoked => CertificateError::Revoked,

@@ -29,7 +29,7 @@ pub(crate) struct TlsStream {
     peer: Option<SocketAddr>,
     tls: Connection,
     refusals: Arc<Refusals>,
-    /// What tells which node a certificate names, where there are certificates.
+    /// The verifier that finds which node a certificate names, where there are certificates.
     checks: Option<Arc<Checks>>,
     /// When the peer's certificate was last checked, in seconds of the wall clock.
     checked_at: u64,

@@ -1,19 +1,19 @@
-//! [`Struck`]: how often the network did something to a payload.
+//! [`FaultCounts`]: how often the network did something to a payload.
 
-/// How often each family has struck a payload.
+/// How often each family has affected a payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Struck {
+pub struct FaultCounts {
     /// Lost, each by itself or in a burst.
     pub lost: u64,
     /// Lost in a burst.
     pub burst: u64,
-    /// Came twice.
+    /// The number of payloads that arrived twice.
     pub duplicated: u64,
-    /// Came late.
+    /// The number of payloads that arrived late.
     pub reordered: u64,
     /// Came with a bit flipped.
     pub corrupted: u64,
-    /// Came short.
+    /// The number of payloads that were truncated.
     pub truncated: u64,
     /// Too long for the link.
     pub too_long: u64,
@@ -29,21 +29,21 @@ pub struct Struck {
     pub retransmitted: u64,
     /// Vanished on a half-open stream.
     pub half_open: u64,
-    /// Streams reset.
+    /// The number of streams that were reset.
     pub reset: u64,
     /// Stopped where only one plane is open, by kind: streams, openings that vanish, openings
     /// refused, and openings that a proxy accepts.
     pub planes: [u64; 4],
 }
 
-impl Struck {
-    /// The family that has struck since, if one has: why a payload was lost.
+impl FaultCounts {
+    /// The family that has taken effect since, if one has: why a payload was lost.
     pub(crate) fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());
         pairs.filter(|(now, was)| now.1 > was.1).map(|(now, _)| now.0).next_back().unwrap_or("lost")
     }
 
-    /// How often each family has struck, by its name in [`FAMILIES`](crate::fault::FAMILIES).
+    /// How often each family has taken effect, by its name in [`FAMILIES`](crate::fault::FAMILIES).
     pub fn by_family(&self) -> [(&'static str, u64); 19] {
         [
             ("loss", self.lost - self.burst + self.retransmitted),
