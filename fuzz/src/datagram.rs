@@ -271,7 +271,7 @@ impl Story {
                 let name = input.below(100).to_string();
                 let from = forge::addr(input);
                 // An event and a counter, which the twin does without.
-                self.node.handle_foreign_hello(self.now, from, &name);
+                self.node.handle_foreign_hello(self.now(), from, &name);
                 self.settle();
             }
         }

@@ -110,6 +110,8 @@ fn when_of(text: &str) -> Result<(u64, u64), String> {
 /// milliseconds, and which faults are kept.
 pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
     let kept = match &scenario.faults {
+        // Only a tape has room for this setting.
+        _ if scenario.config.quarantine => return None,
         Faults::Swarm(None) | Faults::Odd(None) => "all".to_owned(),
         Faults::Swarm(Some(kept)) | Faults::Odd(Some(kept)) if kept.is_empty() => "none".to_owned(),
         Faults::Swarm(Some(kept)) | Faults::Odd(Some(kept)) => {

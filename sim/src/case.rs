@@ -349,6 +349,8 @@ struct CaseText {
     /// The nodes have a secret.
     #[serde(default, skip_serializing_if = "text::is_default")]
     encrypted: bool,
+    #[serde(default, skip_serializing_if = "text::is_default")]
+    quarantine: bool,
     nodes: usize,
     #[serde(default, skip_serializing_if = "text::is_default")]
     absent: Vec<u32>,
@@ -373,6 +375,7 @@ impl Case {
             preset: preset.to_owned(),
             swim: config.awareness_max == 0,
             encrypted: *is_encrypted,
+            quarantine: config.quarantine,
             nodes: *nodes,
             absent: absent.clone(),
             seed: *seed,
@@ -407,7 +410,8 @@ impl Case {
             .choices
             .map(|lines| lines.join("\n").parse().map_err(|error| format!("{error}")))
             .transpose()?;
-        let config = preset(name).ok_or("no such preset")?;
+        let mut config = preset(name).ok_or("no such preset")?;
+        config.quarantine = file.quarantine;
         let scenario = Scenario {
             level: file.level,
             nodes: file.nodes,

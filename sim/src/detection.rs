@@ -139,11 +139,16 @@ pub fn stand_still(
 /// Bytes that a node sends a second, on both planes, when nothing has happened for ten minutes.
 pub fn at_rest(config: &Config, members: usize) -> u64 {
     let mut world = world(config, members, Plan::default(), 1, true);
-    let sent = |world: &World| world.tally().datagram_bytes + world.tally().stream_bytes;
-    world.run_until(nanos(Duration::from_secs(600))).expect("nothing is checked");
-    let before = sent(&world);
-    world.run_until(nanos(Duration::from_secs(900))).expect("nothing is checked");
-    (sent(&world) - before) / 300 / members as u64
+    bytes_a_second(&mut world, Duration::from_secs(600), Duration::from_secs(300)) / members as u64
+}
+
+/// Runs the world, and returns what all nodes send a second during `span`, which begins at `from`.
+fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
+    let [before, after] = [from, from + span].map(|until| {
+        world.run_until(nanos(until)).expect("nothing is checked");
+        world.tally().datagram_bytes + world.tally().stream_bytes
+    });
+    (after - before) / span.as_secs()
 }
 
 fn world(config: &Config, members: usize, plan: Plan, seed: u64, vanish: bool) -> World {

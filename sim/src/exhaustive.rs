@@ -18,6 +18,7 @@
 mod cluster;
 #[cfg(feature = "cli")]
 pub mod connections;
+mod digest;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,6 +47,8 @@ pub struct Search {
     pub depth: usize,
     /// Processes that crash at most.
     pub crashes: u32,
+    /// Whether their hosts go on, close their connections and refuse new ones.
+    pub kills: bool,
     /// Of those, how many start again at most.
     pub restarts: u32,
     /// Lives that are suspected at most, by whomever.
@@ -77,6 +80,7 @@ impl Default for Search {
             nodes: 3,
             depth: 6,
             crashes: 1,
+            kills: false,
             restarts: 1,
             suspicions: 1,
             states_max: 5_000_000,
@@ -265,7 +269,10 @@ fn step(cluster: &mut Cluster, nth: usize, choices: &mut dyn Choices) -> Check {
 fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
-        if cluster.is_converged() {
+        // §4.15.2: a member is examined only if a datagram has come from it.
+        let has_probed = Duration::from_nanos(cluster.latest()) > 4 * search.config.probe_interval;
+        if cluster.is_converged() && (has_probed || !search.kills) {
+            cluster.kills = search.kills;
             cluster.release(search.crashes, search.restarts, is_tracing);
             return Ok(cluster);
         }

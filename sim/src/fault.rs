@@ -129,6 +129,9 @@ pub enum Fault {
     },
     /// The names of the seeds cannot be looked up.
     LookupFails(u32),
+    /// The process has no file descriptor left: it can neither open nor accept a connection. Its
+    /// kernel still completes the handshakes of others.
+    NoDescriptors(u32),
     /// The names of the seeds are answered oddly.
     Names {
         /// The index of the node whose lookups are affected.
@@ -236,6 +239,7 @@ impl Fault {
             Self::Clock { .. } => "clock",
             Self::Offset { .. } => "offset",
             Self::LookupFails(_) => "lookup",
+            Self::NoDescriptors(_) => "descriptors",
             Self::Names { answers, .. } => answers.family(),
             Self::Addresses { odd, .. } => odd.family(),
             Self::TakeOver { .. } => "take_over",
@@ -285,7 +289,7 @@ impl Fault {
             Self::TakeOver { .. } | Self::Suspend { .. } => true,
             // Whoever is heard from elsewhere than where it says it is can be reached all the same.
             Self::Addresses { odd, .. } => matches!(odd, Addresses::Moves),
-            Self::Ipv6(_) => false,
+            Self::Ipv6(_) | Self::NoDescriptors(_) => false,
         }
     }
 
@@ -313,6 +317,7 @@ impl Fault {
             | &Self::SlowReader { node, .. }
             | &Self::Offset { node, .. }
             | &Self::LookupFails(node)
+            | &Self::NoDescriptors(node)
             | &Self::Names { node, .. }
             | &Self::Addresses { node, .. }
             | &Self::TakeOver { node, .. }

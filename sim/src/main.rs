@@ -186,9 +186,12 @@ struct ExploreArgs {
     /// protocol: machines and nothing else; node: the driver that ships, under a workload of calls
     #[arg(long, value_enum, default_value = "protocol")]
     level: Depth,
-    /// The nodes have a secret, and encrypt; at node level
+    /// At node level: the nodes have no secret, so that damaged datagrams are read
     #[arg(long)]
-    encrypted: bool,
+    plain: bool,
+    /// Members with bad links go into quarantine
+    #[arg(long)]
+    quarantine: bool,
     /// Threads; one world each
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -314,9 +317,8 @@ fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {
 
 fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     let nodes = args.nodes as usize;
-    if args.encrypted && Level::from(args.level) == Level::Protocol {
-        return Err("--encrypted is for --level node: the protocol level has no bytes".into());
-    }
+    let mut config = args::preset(&args.preset).ok_or("no such preset")?;
+    config.quarantine = args.quarantine;
     let faults = match args.faults.as_str() {
         "swarm" => Faults::Swarm(None),
         "odd" => Faults::Odd(None),
@@ -329,9 +331,9 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
         nodes,
         seed: args.seeds.start,
         span: chinwag_sim::clock::nanos(args.span),
-        config: args::preset(&args.preset).ok_or("no such preset")?,
+        config,
         faults,
-        is_encrypted: args.encrypted,
+        is_encrypted: Level::from(args.level) == Level::Node && !args.plain,
         ..Scenario::default()
     };
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };

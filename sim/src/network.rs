@@ -104,6 +104,8 @@ pub struct Network {
     links: Links,
     ills: Vec<Ill>,
     cuts: Vec<Cut>,
+    /// Nodes without descriptors, by the number of the fault.
+    exhausted: BTreeMap<usize, u32>,
     troubles: BTreeMap<(u32, u32), Trouble>,
     /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
@@ -124,6 +126,7 @@ impl Network {
             },
             ills: Vec::new(),
             cuts: Vec::new(),
+            exhausted: BTreeMap::new(),
             troubles: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
             applied: FaultCounts::default(),
@@ -154,6 +157,7 @@ impl Network {
                     is_on: true,
                 });
             }
+            Fault::NoDescriptors(node) => _ = self.exhausted.insert(number, *node),
             _ => self.addresses.begin(number, fault),
         }
     }
@@ -170,7 +174,17 @@ impl Network {
     pub fn end(&mut self, number: usize) {
         self.ills.retain(|ill| ill.fault != number);
         self.cuts.retain(|cut| cut.fault != number);
+        self.exhausted.remove(&number);
         self.addresses.end(number);
+    }
+
+    /// Takes a descriptor for a connection of `node`.
+    ///
+    /// # Errors
+    /// The node has none left.
+    pub fn descriptor(&self, node: u32) -> std::io::Result<()> {
+        let is_exhausted = self.exhausted.values().any(|&other| other == node);
+        if is_exhausted { Err(std::io::Error::other("too many open files")) } else { Ok(()) }
     }
 
     /// Whether nothing crosses from one node to the other at present.

@@ -31,7 +31,7 @@ use crate::membership::{
 };
 use crate::rng::Rng;
 use crate::rpc::{self, Connection, Hello, Receiver, Side};
-use crate::time::Now;
+use crate::time::{Instant, Now};
 use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
 
 /// The membership machine of one node. See the [module](crate::membership) for the loop that drives

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::body::Body;
 use super::calls::{CallLimits, Class};
 use super::connection::{Connection, Phase};
-use super::content::content_len;
 use super::event::{CallId, Event, Request, RequestError};
 use super::flows::{Outgoing, Owner};
 use super::frame::{FLAG_NEVER_RAN, FrameHeader, Kind};

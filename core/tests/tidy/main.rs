@@ -353,3 +353,16 @@ fn assert_executable(path: &Path) {
 
 #[cfg(not(unix))]
 fn assert_executable(_: &Path) {}
+
+#[test]
+fn nothing_cites_notes_that_are_not_in_the_repository() {
+    let mut files = Vec::new();
+    walk(root(), &mut files, &[".rs", ".md"]);
+    files.retain(|path| !path.ends_with("tidy/main.rs"));
+    let notes = ["DESIGN", "STYLE", "`reference/", "../shared/"];
+    files.retain(|path| {
+        let text = read(path);
+        notes.iter().any(|note| text.contains(note))
+    });
+    assert!(files.is_empty(), "these cite one of {notes:?}: {files:?}");
+}

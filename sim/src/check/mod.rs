@@ -18,6 +18,7 @@
 //! `SIM_JOBS=N` the number of threads, `SIM_TWICE=all` runs every seed twice to see that its runs
 //! are the same, and `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
 
+mod attacker;
 mod handles;
 mod panics;
 mod report;
@@ -27,6 +28,7 @@ mod story;
 mod token;
 mod world;
 
+pub use crate::node::Captured;
 pub use handles::Handles;
 pub use seeds::{check, check_bytes};
 pub use world::{At, Calm, ClockChange, World, millis, secs, step, step_back};

@@ -319,7 +319,7 @@ impl World {
         state.trace.record(at, None, || RecordKind::Note { text: text.to_owned() });
     }
 
-    fn engine(&self) -> &Arc<Inner> {
+    pub(super) fn engine(&self) -> &Arc<Inner> {
         self.shared.engine.get().expect("`World::cluster` comes first")
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::checker::deaths::seconds;
+use crate::fault::Quality;
 
 /// Median and 99th percentile of a preset among 16 members, as the document has them.
 fn promised(name: &str) -> (f64, f64) {
@@ -48,5 +49,38 @@ fn killed_processes_are_known_to_all_at_once_also_if_there_are_several() {
         assert_eq!(times.len(), 4);
         let longest = seconds(*times.last().expect("4"));
         assert!(longest < 0.1, "{at_once} at once: {longest} s");
+    }
+}
+
+#[test]
+fn a_node_at_rest_sends_what_the_table_says_at_most() {
+    for (name, bytes_max) in [("lan", 100), ("fast", 120)] {
+        let bytes = at_rest(&preset(name), 256);
+        assert!(bytes <= bytes_max, "{name}: {bytes} B/s");
+    }
+}
+
+#[test]
+fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
+    let [one, many] = [1, 10].map(|at_once| {
+        let ends = Ends { members: 10, at_once, ..Ends::default() };
+        seconds(*known_after(&preset("lan"), 200, ends, 7).last().expect("10"))
+    });
+    assert!(many <= 1.2 * one, "{many} s, and {one} s for one");
+}
+
+#[test]
+fn heavy_loss_kills_nobody_also_without_streams() {
+    let (members, span) = (128, Duration::from_secs(120));
+    for no_streams in [false, true] {
+        let quality = Quality { loss: 200_000, no_streams, ..Quality::default() };
+        let fault = Fault::Link { from: Vec::new(), to: Vec::new(), quality };
+        let plan = Plan::default().with(SETTLES_FOR, span, fault);
+        let mut world = world(&preset("lan"), members, plan, 7, true);
+        world.record_deaths();
+        let bytes = bytes_a_second(&mut world, SETTLES_FOR, span) / members as u64;
+        println!("streams blocked: {no_streams}; {bytes} B/s a node");
+        assert!(world.take_deaths().is_empty());
+        assert!((120..=500).contains(&bytes), "{bytes} B/s");
     }
 }

@@ -1,8 +1,9 @@
 //! A small cluster without a common time: its state is what its machines hold and what is under
 //! way, and each step is one delivery, one timer, one crash or one restart.
 
+mod kernel;
+
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
@@ -13,6 +14,8 @@ use chinwag_core::membership::{
 use chinwag_core::rng::mix;
 use chinwag_core::time::{Instant, Now};
 
+use self::kernel::Notice;
+use super::digest::Digest;
 use crate::checker::machine::{Machines, POLLS_MAX};
 use crate::checker::suspicions::Suspicions;
 use crate::checker::views::{Views, Word, id, index, rank};
@@ -30,6 +33,8 @@ const RESTART_TAKES: u64 = 1_000_000_000;
 pub(super) enum Act {
     /// The payload at this place of those under way arrives.
     Deliver(usize),
+    /// The notice of a kernel at this place arrives.
+    Notify(usize),
     /// The next timer of a node fires.
     Fire(u32),
     Crash(u32),
@@ -59,6 +64,10 @@ pub(super) struct Cluster {
     processes: Vec<Process>,
     /// In the order of sending.
     flight: Vec<(Payload, u32)>,
+    /// What kernels have to say, and to which node.
+    notices: Vec<(u32, Notice)>,
+    /// Whether the host of a process that crashes closes its connections.
+    pub(super) kills: bool,
     crashes_left: u32,
     restarts_left: u32,
     /// Every life that anybody has suspected, by node, epoch and incarnation.
@@ -86,6 +95,8 @@ impl Cluster {
             config: config.clone(),
             processes: (0..nodes).map(|_| process()).collect(),
             flight: Vec::new(),
+            notices: Vec::new(),
+            kills: false,
             crashes_left: 0,
             restarts_left: 0,
             suspected: BTreeSet::new(),
@@ -132,6 +143,7 @@ impl Cluster {
                 acts.push(Act::Deliver(at));
             }
         }
+        acts.extend((0..self.notices.len()).map(Act::Notify));
         let mut due: Vec<(Instant, u32)> =
             (0..self.count()).filter_map(|node| Some((self.due(node)?, node))).collect();
         due.sort_unstable();
@@ -162,10 +174,12 @@ impl Cluster {
                 });
                 self.deliver(&payload, to_start)
             }
+            Act::Notify(at) => self.notify(at),
             Act::Fire(node) => self.fire(node),
             Act::Crash(node) => {
                 self.crashes_left -= 1;
                 self.record(|| format!("{node} crashes"));
+                self.close_connections(node);
                 self.processes[node as usize].machine = None;
                 self.processes[node as usize].digest = None;
                 Ok(())
@@ -287,6 +301,8 @@ impl Cluster {
                 self.flight.push((payload, to_start));
             } else if let Some(event) = machine.poll_event() {
                 self.hear(node, now, &event, &mut touched)?;
+            } else if let Some(addr) = machine.poll_dial() {
+                self.dial(node, addr);
             } else if machine.poll_lookup() {
                 let seeds: Vec<_> = (0..self.count()).map(first_addr).collect();
                 if let Some(machine) = &mut self.processes[node as usize].machine {
@@ -329,6 +345,7 @@ impl Cluster {
             let Some(member) = event.member() else { continue };
             let Some(subject) = index(member.id, self.processes.len()) else { continue };
             touched.push(subject);
+            self.check_refusal(subject, member)?;
             if member.state == State::Suspect {
                 self.suspected.insert((subject, member.epoch.get(), member.incarnation.get()));
             }
@@ -423,6 +440,7 @@ impl Cluster {
             "{flight:?} {crashes_left} {restarts_left} {suspected:?} {mutation:?}"
         ));
         all.add(&format_args!("{views:?} {suspicions:?} {machines:?}"));
+        all.add(&format_args!("{:?}", self.notices));
         all.value()
     }
 
@@ -448,31 +466,4 @@ fn is_same_stream(one: &Payload, other: &Payload) -> bool {
     let of = |payload: &Payload| (payload.from, payload.transmit.to.addr);
     let is_stream = |payload: &Payload| payload.transmit.plane == Plane::Stream;
     is_stream(one) && is_stream(other) && of(one) == of(other)
-}
-
-/// 128 bits over text, without the text being built.
-#[derive(Default)]
-pub(super) struct Digest([u64; 2]);
-
-impl Digest {
-    pub(super) fn add(&mut self, text: &std::fmt::Arguments<'_>) {
-        self.write_fmt(*text).expect("digests take all");
-    }
-
-    pub(super) fn value(&self) -> u128 {
-        u128::from(self.0[0]) << 64 | u128::from(self.0[1])
-    }
-}
-
-impl std::fmt::Write for Digest {
-    fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        let (words, rest) = text.as_bytes().as_chunks::<8>();
-        let mut last = [0; 8];
-        last[..rest.len()].copy_from_slice(rest);
-        for word in words.iter().chain([&last]).copied().map(u64::from_le_bytes) {
-            self.0[0] = (self.0[0] ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-            self.0[1] = (self.0[1].rotate_left(23) ^ word).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        }
-        Ok(())
-    }
 }

@@ -62,3 +62,20 @@ fn one_that_hears_nothing_does_not_heal() {
     let failure = search(&broken).failure.expect("found");
     assert_eq!(failure.violation.oracle, "convergence", "{failure:?}");
 }
+
+/// `docs/protocol.md` §4.15.
+#[test]
+fn refusals_in_any_order_end_only_runs_that_have_ended() {
+    for nodes in [2, 3] {
+        let killing = Search { nodes, depth: 4, kills: true, ..Search::default() };
+        assert_eq!(search(&killing).failure, None);
+        let mut verdicts = 0;
+        for seed in 0..200 {
+            let long = Search { depth: 60, restarts: seed % 2, ..killing.clone() };
+            let (lines, walked) = walk(&long, &mut Seeded::new(seed.into()));
+            assert_eq!(walked, Ok(()), "seed {seed}");
+            verdicts += lines.iter().filter(|line| line.contains("cause: Refused")).count();
+        }
+        assert!(verdicts > 10, "{verdicts} among {nodes} nodes");
+    }
+}

@@ -45,7 +45,7 @@ pub enum Addresses {
 
 /// The families that only the odd swarm draws ([`swarm::odd`](crate::swarm::odd)), as reports name
 /// them.
-pub const ODD_FAMILIES: [&str; 20] = [
+pub const ODD_FAMILIES: [&str; 21] = [
     "no_streams",
     "opens_lost",
     "opens_refused",
@@ -66,6 +66,7 @@ pub const ODD_FAMILIES: [&str; 20] = [
     "restart_behind",
     "twin",
     "foreign_cluster",
+    "descriptors",
 ];
 
 impl Answers {
@@ -139,7 +140,9 @@ impl Fault {
     /// Whether it counts as having taken effect as soon as it begins, if a process runs there.
     pub(crate) fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
-        stops || self.comes_back().is_some() || matches!(self, Self::Clock { .. })
+        stops
+            || self.comes_back().is_some()
+            || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
     }
 
     /// How the process that dies of it comes back at its end, if one does.
@@ -169,6 +172,7 @@ impl Fault {
             Self::Link { quality, .. } => {
                 quality.no_streams || quality.opens_lost || quality.opens_refused
             }
+            Self::NoDescriptors(_) => true,
             _ => false,
         }
     }

@@ -33,7 +33,7 @@ pub struct Quality {
     /// Datagrams that come up to 200 ms late, after later ones.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub reorder: u32,
-    /// Datagrams with one bit flipped, past UDP's checksum. Only a key (`docs/protocol.md` §6)
+    /// Datagrams with one bit flipped, past UDP's checksum. Only a key (§2.6)
     /// distinguishes them from true ones.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub corrupt: u32,

@@ -44,6 +44,7 @@ pub fn watched_by(family: &str) -> &'static [&'static str] {
         "restart_behind" => &["one_cluster", "no_resurrection", "who_is_reached"],
         "twin" => &["accuracy", "who_is_reached", "one_cluster"],
         "foreign_cluster" => &["no_forged_incarnation", "one_cluster"],
+        "descriptors" => &["accuracy", "rpc_never_ran", "rpc_heals"],
         _ => &[],
     }
 }

@@ -70,6 +70,7 @@ impl fmt::Display for Fault {
             }
             Self::Offset { node, ms } => write!(f, "clock of node {node} off by {ms:+} ms"),
             Self::LookupFails(node) => write!(f, "node {node} finds no names"),
+            Self::NoDescriptors(node) => write!(f, "node {node} has no descriptors left"),
             Self::Names { node, answers } => write!(f, "node {node} {answers}"),
             Self::Addresses { node, odd } => write!(f, "node {node} {odd}"),
             Self::TakeOver { node, by } => {

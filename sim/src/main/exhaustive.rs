@@ -20,6 +20,9 @@ pub(super) struct ExhaustiveArgs {
     /// Processes that crash, at most
     #[arg(long, default_value_t = 1)]
     crashes: u32,
+    /// Their hosts go on, close their connections and refuse new ones
+    #[arg(long)]
+    kills: bool,
     /// Of those, how many start again, at most
     #[arg(long, default_value_t = 1)]
     restarts: u32,
@@ -65,6 +68,7 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
         nodes: args.nodes.into(),
         depth: args.depth.into(),
         crashes: args.crashes,
+        kills: args.kills,
         restarts: args.restarts,
         suspicions: args.suspicions,
         states_max: args.states_max,

@@ -70,7 +70,7 @@ impl Fault {
             Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. } => true,
             Self::FullPause(_) | Self::IoBlock(_) | Self::SlowReader { .. } => true,
             Self::Crash { .. } | Self::RestartBehind { .. } | Self::Suspend { .. } => true,
-            Self::Twin { .. } | Self::Foreign(_) => true,
+            Self::Twin { .. } | Self::Foreign(_) | Self::NoDescriptors(_) => true,
             Self::Addresses { .. } | Self::TakeOver { .. } => true,
             Self::Clock { .. } | Self::Offset { .. } | Self::EarlyTimers(_) => false,
             Self::LookupFails(_) | Self::Names { .. } | Self::Ipv6(_) => false,

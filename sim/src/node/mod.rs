@@ -45,6 +45,7 @@ pub use ledger::Calls;
 pub use run::{run, run_with};
 pub(crate) use runtime::{Virtual, VirtualTimer};
 pub(crate) use tasks::{Unended, lock};
+pub use udp::Captured;
 
 #[cfg(test)]
 mod tests;

@@ -120,7 +120,9 @@ impl Runtime for Virtual {
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
         let world = self.world.clone();
-        let dials = self.in_process(move |state, host| Ok(state.dial(host, addr)));
+        let dials = self.in_process(move |state, host| {
+            state.network.descriptor(host).map(|()| state.dial(host, addr))
+        });
         Box::pin(async move {
             let id = dials.await?;
             let stream = VirtualStream { world, id, end: 0 };

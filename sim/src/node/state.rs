@@ -163,6 +163,8 @@ pub(crate) struct State {
     pub(crate) polls: u64,
     pub(crate) datagrams: u64,
     pub(crate) datagram_bytes: u64,
+    /// The datagrams that were sent, while somebody listens.
+    pub(crate) wiretap: Option<Vec<super::Captured>>,
     pub(crate) stream_bytes: u64,
     polls_at_once: u32,
 }
@@ -203,6 +205,7 @@ impl State {
             polls: 0,
             datagrams: 0,
             datagram_bytes: 0,
+            wiretap: None,
             stream_bytes: 0,
             polls_at_once: 0,
         }

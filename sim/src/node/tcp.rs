@@ -130,6 +130,11 @@ impl State {
         let Some(listening) = self.listeners.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
+        if let Err(error) = self.network.descriptor(host)
+            && !listening.backlog.is_empty()
+        {
+            return Some(Err(error));
+        }
         let waiting = if is_blocked { None } else { listening.backlog.pop_front() };
         let Some(id) = waiting else {
             listening.waker = Some(waker.clone());

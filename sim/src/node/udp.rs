@@ -27,6 +27,17 @@ pub(crate) struct Datagram {
     bytes: Vec<u8>,
 }
 
+/// A datagram as an attacker on the network sees it, or makes it up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Captured {
+    /// The source address.
+    pub from: SocketAddr,
+    /// The destination address.
+    pub to: SocketAddr,
+    /// The UDP payload.
+    pub bytes: Vec<u8>,
+}
+
 /// A bound socket.
 #[derive(Debug)]
 pub(crate) struct Udp {
@@ -113,6 +124,9 @@ impl State {
         }
         let bound = udp.bound;
         let from = self.source(host, bound, to);
+        if let Some(wiretap) = &mut self.wiretap {
+            wiretap.push(Captured { from, to, bytes: bytes.to_vec() });
+        }
         self.datagrams += 1;
         self.datagram_bytes += bytes.len() as u64;
         self.hash.add(self.now, 0x17 << 32 | u64::from(host), digest(bytes));
@@ -172,6 +186,13 @@ impl State {
             let datagram = Datagram { id, from_host: host, from, to_host, to, bytes: copy };
             self.queue.push(self.now + fate.takes, HostEvent::Datagram(Box::new(datagram)));
         }
+    }
+
+    /// Delivers a datagram that no process has sent. No fault of the network applies to it.
+    pub(crate) fn inject(&mut self, Captured { from, to, bytes }: Captured) {
+        let Some(to_host) = self.network.addresses.host_at(self.now, to) else { return };
+        let datagram = Datagram { id: 0, from_host: to_host, from, to_host, to, bytes };
+        self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
     }
 
     /// A slow reader looks again.

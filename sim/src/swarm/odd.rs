@@ -34,6 +34,7 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     draw.users();
     draw.restarts_behind();
     draw.impostors();
+    draw.descriptors();
     draw.faults.retain(|timed| !NOT_DRAWN.contains(&timed.fault.family()));
     Plan { faults: draw.faults }
 }
@@ -131,6 +132,13 @@ impl Draw<'_> {
         for _ in 0..self.family(250_000, 1) {
             let node = self.node();
             self.push(SECOND, self.span / 2, Fault::Foreign(node));
+        }
+    }
+
+    fn descriptors(&mut self) {
+        for _ in 0..self.family(250_000, 2) {
+            let node = self.node();
+            self.push(SECOND, self.span, Fault::NoDescriptors(node));
         }
     }
 

@@ -112,7 +112,7 @@ impl World {
                 }
             }
             Fault::Crash { .. } | Fault::RestartBehind { .. } => {}
-            Fault::Twin { .. } | Fault::Foreign(_) => {}
+            Fault::Twin { .. } | Fault::Foreign(_) | Fault::NoDescriptors(_) => {}
             Fault::Offset { .. } | Fault::Ipv6(_) | Fault::Addresses { .. } => {}
             Fault::TakeOver { .. } => self.count_fault("take_over"),
             Fault::Link { .. } | Fault::Cut { .. } | Fault::Flap { .. } => {}

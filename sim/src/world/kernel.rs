@@ -52,6 +52,9 @@ impl World {
         let Some(there) = self.network.addresses.host_at(self.now, to) else {
             return Dialed::Failed;
         };
+        if self.network.descriptor(node).is_err() {
+            return Dialed::Failed;
+        }
         if self.network.refuses(node, there) {
             return Dialed::Refused;
         }

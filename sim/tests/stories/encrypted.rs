@@ -14,7 +14,7 @@ use chinwag_sim::run::{Faults, Level, Scenario};
 use chinwag_sim::{World, check, secs, step_back};
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
-struct Add(u64);
+pub(crate) struct Add(pub(crate) u64);
 
 impl Message for Add {
     type Reply = u64;
@@ -22,7 +22,7 @@ impl Message for Add {
 }
 
 #[derive(Clone)]
-struct Adder;
+pub(crate) struct Adder;
 
 impl Service for Adder {
     const NAME: &'static str = "adder";
@@ -37,17 +37,17 @@ impl Handler<Add> for Adder {
     }
 }
 
-fn secret(seed: u8) -> Secret {
+pub(crate) fn secret(seed: u8) -> Secret {
     Secret::from_bytes([seed; 32])
 }
 
-async fn cluster(world: &World, count: usize) -> Vec<Node> {
+pub(crate) async fn cluster(world: &World, count: usize) -> Vec<Node> {
     let boot = |node: &Node| node.add_service(Adder);
     world.cluster_with(count, Config::lan(), |builder, _| builder.secret(secret(0)), boot).await
 }
 
 /// Every node calls every other one.
-async fn all_call_all(nodes: &[Node]) {
+pub(crate) async fn all_call_all(nodes: &[Node]) {
     for from in nodes {
         for to in nodes.iter().filter(|to| to.id() != from.id()) {
             let answered = from.client::<Adder>(to.id()).call(&Add(1)).await;
@@ -56,11 +56,11 @@ async fn all_call_all(nodes: &[Node]) {
     }
 }
 
-fn total(nodes: &[Node], count: impl Fn(&chinwag::Stats) -> u64) -> u64 {
+pub(crate) fn total(nodes: &[Node], count: impl Fn(&chinwag::Stats) -> u64) -> u64 {
     nodes.iter().map(|node| count(&node.stats())).sum()
 }
 
-fn assert_no_trouble(watches: &mut [Watch]) {
+pub(crate) fn assert_no_trouble(watches: &mut [Watch]) {
     for watch in watches {
         while let Some(event) = watch.try_next() {
             assert!(!matches!(event, Event::Died(_) | Event::Left(_)), "{event:?}");
@@ -186,7 +186,7 @@ fn s2_7_keys_change_while_anything_goes_wrong() {
     });
 }
 
-/// The swarm of `explore --level node --encrypted`, with all oracles: a run follows from its seed
+/// The swarm of `explore --level node`, with all oracles: a run follows from its seed
 /// with encryption too.
 #[test]
 fn whatever_goes_wrong_for_encrypted_clusters_breaks_no_rule() {

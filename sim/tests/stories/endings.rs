@@ -51,6 +51,7 @@ fn every_fault() -> Vec<Fault> {
         Fault::Crash { node: 2, moves: true, keeps_clock: true },
         Fault::Clock { node: 2, step_ms: -3_000, drift_ppm: 400 },
         Fault::LookupFails(2),
+        Fault::NoDescriptors(2),
         Fault::EarlyTimers(2),
     ]
 }

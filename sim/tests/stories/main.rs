@@ -1,6 +1,7 @@
 //! Stories of whole clusters in the simulator. They are one program, because each program is
 //! optimised and linked with the whole driver. Tests that start processes stand apart.
 
+mod attacks;
 mod calls;
 mod encrypted;
 mod endings;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::{Cause, Event, Node, Watch};
 use chinwag_sim::check::{World, check};
-use chinwag_sim::fault::Quality;
+use chinwag_sim::fault::{Fault, Quality};
 
 /// Long enough for lifelines, and for datagrams from whom a node observes.
 const SETTLED: Duration = Duration::from_secs(3);
@@ -104,5 +104,26 @@ fn the_stopped_are_not_dead() {
         world.now_goes_wrong().links(Quality { reset: 200_000, ..Quality::default() });
         world.run_for(Duration::from_secs(20)).await;
         assert_eq!(causes(&mut watches[..4]), []);
+    });
+}
+
+/// §4.15.2: neither an observer's own error nor a connection that nobody accepts is evidence.
+#[test]
+fn exhausted_descriptors_kill_nobody() {
+    check(0..6, |world| async move {
+        let mut watches = cluster(&world, 5).await;
+        let minute = Duration::from_secs(60);
+        world.now_goes_wrong().lasting(minute).fault(Fault::NoDescriptors(4));
+        world
+            .now_goes_wrong()
+            .lasting(minute)
+            .links(Quality { reset: 500_000, ..Quality::default() });
+        world.run_for(minute).await;
+        let stats = world.node(4).expect("it runs").stats();
+        let tries_max = minute.as_millis() / chinwag::limits::ACCEPT_PAUSE.as_millis();
+        assert!((1..=tries_max).contains(&stats.accepts_failed.into()), "{stats:?}");
+        assert!(stats.dials_failed > 0);
+        world.calm().converges_within(minute).await;
+        assert_eq!(causes(&mut watches), []);
     });
 }

@@ -5,10 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use chinwag::{
-    Builder, Certificates, Config, Context, Event, Handler, Message, Methods, Node, OnRuntime,
-    Secret, SecurityMode, Service, Status, View, Watch,
-};
+use chinwag::{Builder, Certificates, Config, Event, Node, OnRuntime, SecurityMode, Watch};
 use chinwag_sim::{World, check, secs};
 use rcgen::{
     CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, PKCS_ED25519, SanType,
@@ -16,35 +13,9 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
+use crate::encrypted::{Add, Adder, secret};
+
 const NODES: u32 = 5;
-
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Add(u64);
-
-impl Message for Add {
-    type Reply = u64;
-    const NAME: &'static str = "add";
-}
-
-#[derive(Clone)]
-struct Adder;
-
-impl Service for Adder {
-    const NAME: &'static str = "adder";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Add>();
-    }
-}
-
-impl Handler<Add> for Adder {
-    async fn handle(&self, _: &Context, add: View<Add>) -> Result<u64, Status> {
-        Ok(add.0.to_native() + 1)
-    }
-}
-
-fn secret(seed: u8) -> Secret {
-    Secret::from_bytes([seed; 32])
-}
 
 /// What each host's node is started with.
 #[derive(Clone, Copy, PartialEq)]
@@ -74,7 +45,7 @@ static FILES: LazyLock<TempDir> = LazyLock::new(|| {
     let issuer = Issuer::new(root, root_key);
     for host in 0..NODES {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/chinwag/{}", host + 1);
+        let uri = format!("spiffe://example.org/demo/{}", host + 1);
         params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
         params.serial_number = Some(SerialNumber::from(u64::from(host) + 1));
         params.extended_key_usages =
@@ -87,7 +58,12 @@ static FILES: LazyLock<TempDir> = LazyLock::new(|| {
     folder
 });
 
-fn certificates(host: u32) -> Certificates {
+/// The configuration of the cluster that the certificates are for.
+pub(crate) fn config() -> Config {
+    Config { cluster: "demo".into(), ..Config::lan() }
+}
+
+pub(crate) fn certificates(host: u32) -> Certificates {
     let file = |name: String| FILES.path().join(name);
     let (chain, key) = (file(format!("{host}.pem")), file(format!("{host}.key")));
     Certificates::new("example.org", chain, key, file("roots.pem".into()))
@@ -150,7 +126,7 @@ async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
         node.spawn(async move { plan.call_on(world, own, host).await });
         node.add_service(Adder)
     };
-    let nodes = world.cluster_with(NODES as usize, Config::lan(), configure, boot).await;
+    let nodes = world.cluster_with(NODES as usize, config(), configure, boot).await;
     (plan, nodes)
 }
 

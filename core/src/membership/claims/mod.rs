@@ -34,7 +34,7 @@ use smallvec::SmallVec;
 use crate::id::NodeId;
 use crate::membership::state::metadata::Recent;
 use crate::membership::state::ring::Slot;
-use crate::membership::state::rumors::Rumors;
+use crate::membership::state::rumors::{Broadcast, Rumors};
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::{Via, rank};
 use crate::membership::state::suspicion::Suspicions;

@@ -1,5 +1,5 @@
 //! The defects D1 to D13 that reading other implementations has shown
-//! (`reference/failure-detection.md` §5), each absent here, each test named after one. D3 stands
+//! (`docs/protocol.md` §4), each absent here, each test named after one. D3 stands
 //! beside the awareness score, D13 in `config/tests.rs`.
 
 use alloc::vec::Vec;

@@ -528,7 +528,7 @@ fn untaken_events_are_shed_and_counted() {
     assert_eq!(machine.snapshot().members().len(), newcomers + 1);
 }
 
-/// DESIGN §2: the same seed and inputs give the same bytes.
+/// The same seed and inputs give the same bytes.
 #[test]
 fn a_seed_is_a_run() {
     let trace = |seed| {

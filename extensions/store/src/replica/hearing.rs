@@ -239,7 +239,7 @@ impl Replica {
                 [only] => self.is_live(only),
                 _ => true,
             };
-        if is_wrong != self.is_clock_claim.swap(is_wrong, Relaxed) && is_wrong {
+        if is_wrong != self.is_clock_reported.swap(is_wrong, Relaxed) && is_wrong {
             let local = self.me;
             tracing::warn!(target: "chinwag::store", %local, "{}", WriteError::Clock);
         }

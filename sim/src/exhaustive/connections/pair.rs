@@ -13,7 +13,7 @@ use chinwag_core::rpc::{
 };
 use chinwag_core::time::{Instant, Now};
 
-use super::super::cluster::Digest;
+use super::super::digest::Digest;
 use super::Search;
 use super::stories::{Ask, Story};
 use crate::clock::HostClock;

@@ -147,5 +147,11 @@ fn of_streams() -> Vec<Story> {
             ],
             needs: None,
         },
+        Story {
+            name: "one chunk from each end, and no pool",
+            config: tiny(),
+            asks: [&[Echo { chunks: 1, len: LARGE, declared: 9_000 }]; 2],
+            needs: Some(Defect::NoReserve),
+        },
     ]
 }

@@ -27,6 +27,8 @@ pub(crate) struct FakeRuntime {
     pub(crate) udp: Arc<Datagrams>,
     /// What the next attempts to bind the UDP socket fail with, the first one last.
     pub(crate) refusals: Mutex<Vec<io::ErrorKind>>,
+    /// Addresses of other hosts, to which no socket can be bound.
+    pub(crate) foreign: Mutex<Vec<std::net::IpAddr>>,
     /// The addresses of names. A name that is not here is never answered.
     pub(crate) names: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
     /// The names that were looked up.
@@ -122,7 +124,9 @@ impl Runtime for FakeRuntime {
     }
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
-        if let Some(kind) = lock(&self.refusals).pop() {
+        let foreign =
+            lock(&self.foreign).contains(&addr.ip()).then_some(io::ErrorKind::AddrNotAvailable);
+        if let Some(kind) = lock(&self.refusals).pop().or(foreign) {
             return Box::pin(async move { Err(kind.into()) });
         }
         let socket = FakeUdp { datagrams: self.udp.clone(), addr };

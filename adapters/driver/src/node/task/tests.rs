@@ -362,3 +362,16 @@ fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
     let steps = (0..1_000).take_while(|_| is_pending()).count();
     assert_eq!(steps, 50, "5 s");
 }
+
+/// docs/protocol.md §4.15.7: who refuses at an address of another host is not this node's kernel.
+#[test]
+fn refusals_count_only_at_an_address_of_the_own_host() {
+    for is_own in [true, false] {
+        let runtime = Arc::<FakeRuntime>::default();
+        lock(&runtime.foreign).extend((!is_own).then_some(std::net::IpAddr::from([10, 0, 0, 9])));
+        let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test");
+        let start = start.advertise(([10, 0, 0, 9], 1).into()).start_on(runtime.clone());
+        let node = runtime.block_on(start).expect("it starts");
+        assert_eq!(lock(&node.shared().machine).config().refusals, is_own);
+    }
+}
