@@ -43,9 +43,27 @@ impl Membership {
         let origin = self.claims.table().run(LOCAL);
         let (seq, stamp) = (self.broadcasts.sent, self.clock.tick(now.wall));
         let payload = Bytes::copy_from_slice(payload);
-        self.claims.queue_broadcast(Broadcast { origin, seq, stamp, payload });
-        self.arm_gossip(now);
+        self.spread(now, Broadcast { origin, seq, stamp, payload });
         Ok(())
+    }
+
+    fn spread(&mut self, now: Now, broadcast: Broadcast) {
+        self.broadcasts.forward(broadcast.clone());
+        self.claims.queue_broadcast(broadcast);
+        self.arm_gossip(now);
+    }
+
+    /// Sends one datagram of broadcasts to the next member in the circle, so that none is left out
+    /// by chance (§4.10). Returns whether any waited.
+    pub(super) fn forward_broadcasts(&mut self) -> bool {
+        let some = self.broadcasts.take_forwarded(self.config.datagram_len_max - HEADER_LEN);
+        let has_any = !some.is_empty();
+        // In turn 0 a node probes its successor.
+        if has_any && let Some(successor) = self.claims.probed(0) {
+            let to = self.claims.table().destination(successor);
+            self.out.answer(to, Plane::Datagram, Body::Broadcasts(some));
+        }
+        has_any
     }
 
     /// Sends `payload` to one member, once, with no acknowledgement: by datagram if it fits one,
@@ -118,8 +136,7 @@ impl Membership {
                 let [_, relayed] = self.claims.broadcasts();
                 if relayed < RELAYED_BROADCASTS_MAX {
                     let payload = payload.clone();
-                    self.claims.queue_broadcast(Broadcast { origin, seq: number, stamp, payload });
-                    self.arm_gossip(now);
+                    self.spread(now, Broadcast { origin, seq: number, stamp, payload });
                 } else {
                     self.out.stats.broadcasts_shed += 1;
                 }

@@ -120,7 +120,7 @@ impl Membership {
     }
 
     fn on_gossip_due(&mut self, now: Now) {
-        if !self.claims.has_news() {
+        if !self.forward_broadcasts() && !self.claims.has_news() {
             return self.gossip.rest();
         }
         let (table, fanout) = (self.claims.table(), self.gossip.tick(now.mono, &self.config));

@@ -1,11 +1,15 @@
 //! Which broadcasts have been sent and seen (`docs/protocol.md` §4.10).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
 use core::fmt;
 
 use crate::id::{Epoch, NodeId};
-use crate::membership::{BROADCAST_LEN_MAX, BROADCAST_WINDOW, BROADCASTS_MAX, MESSAGE_LEN_MAX};
-use crate::wire::datagram::Run;
+use crate::membership::state::rumors::Broadcast;
+use crate::membership::{
+    BROADCAST_LEN_MAX, BROADCAST_WINDOW, BROADCASTS_MAX, MESSAGE_LEN_MAX, RELAYED_BROADCASTS_MAX,
+};
+use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
 
 /// Why a broadcast was not taken; nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,9 +150,32 @@ impl Window {
 pub(crate) struct Broadcasts {
     pub(crate) sent: u32,
     pub(crate) windows: BTreeMap<NodeId, Window>,
+    /// Broadcasts that this node's successor has not been sent yet, the oldest first.
+    for_successor: VecDeque<Broadcast>,
 }
 
+/// Bytes of a broadcast's message beside its payload: origin, number, stamp and length.
+const OVERHEAD_MAX: usize = MESSAGE_HEADER_LEN_MAX + RUN_LEN + 4 + 8 + 2;
+
 impl Broadcasts {
+    /// Keeps a broadcast for the successor, if there is room.
+    pub(crate) fn forward(&mut self, broadcast: Broadcast) {
+        if self.for_successor.len() < BROADCASTS_MAX + RELAYED_BROADCASTS_MAX {
+            self.for_successor.push_back(broadcast);
+        }
+    }
+
+    /// Takes the next broadcasts for the successor that fit into `room` bytes.
+    pub(crate) fn take_forwarded(&mut self, room: usize) -> Vec<Broadcast> {
+        let mut len = 0;
+        let fitting = self.for_successor.iter().take_while(|broadcast| {
+            len += OVERHEAD_MAX + broadcast.payload.len();
+            len <= room
+        });
+        let count = fitting.count();
+        self.for_successor.drain(..count).collect()
+    }
+
     /// Origins whose numbers are remembered.
     pub(crate) fn origins_len(&self) -> usize {
         self.windows.len()

@@ -116,7 +116,7 @@ pub(crate) enum Body {
         subject: Run,
     },
     Gossip,
-    /// Broadcasts that a leaving node hands over (`docs/protocol.md` §4.11.4).
+    /// Broadcasts for the successor, or of a leaving node (`docs/protocol.md` §4.10, §4.11.4).
     Broadcasts(Vec<Broadcast>),
     /// What is known of this member.
     Claim(NodeId),

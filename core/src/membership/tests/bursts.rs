@@ -79,3 +79,19 @@ fn a_burst_just_before_a_leave_reaches_everybody() {
         }
     }
 }
+
+/// §4.10: that does not rest on luck. Here each node gossips a broadcast only once or twice.
+#[test]
+fn no_member_is_left_out_by_chance() {
+    for members in [3, 9, 30] {
+        let mut net = Net::converged(7, Config { retransmit_mult: 1, ..Config::lan() }, members);
+        net.with(0, |machine, now| {
+            (0..100).for_each(|_| machine.broadcast(now, &[7; 600]).unwrap());
+        });
+        net.run_for(secs(120));
+        for host in &net.hosts[1..] {
+            let heard = host.events.iter().filter(|(_, event)| event.name() == "broadcast");
+            assert_eq!(heard.count(), 100, "{} of {members}", host.addr);
+        }
+    }
+}
