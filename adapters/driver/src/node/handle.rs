@@ -87,7 +87,7 @@ impl Node {
 
     /// The node, for those who must not keep it alive.
     pub fn downgrade(&self) -> WeakNode {
-        WeakNode::new(self.shared().clone())
+        WeakNode::new(self.shared())
     }
 
     // ---- services and calls ----

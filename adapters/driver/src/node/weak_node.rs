@@ -1,7 +1,9 @@
 //! [`WeakNode`]: a node for those who must not keep it alive.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+
+use chinwag_core::id::NodeId;
 
 use crate::node::handle::Node;
 use crate::serve::shared::Shared;
@@ -13,25 +15,25 @@ use crate::serve::shared::Shared;
 /// bound.
 #[derive(Clone)]
 pub struct WeakNode {
-    shared: Arc<Shared>,
+    id: NodeId,
+    /// Weak, because interceptors, selectors and providers of the node may hold a `WeakNode`.
+    shared: Weak<Shared>,
 }
 
 impl WeakNode {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+        Self { id: shared.node.id, shared: Arc::downgrade(shared) }
     }
 
     /// The node; `None` once it has ended, by the drop of its last handle or by [`Node::shutdown`].
     pub fn upgrade(&self) -> Option<Node> {
-        if self.shared.node.life.is_closed() {
-            return None;
-        }
-        self.shared.handle().map(Node::from_handle)
+        let shared = self.shared.upgrade().filter(|shared| !shared.node.life.is_closed())?;
+        shared.handle().map(Node::from_handle)
     }
 }
 
 impl fmt::Debug for WeakNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WeakNode").field("id", &self.shared.node.id).finish_non_exhaustive()
+        f.debug_struct("WeakNode").field("id", &self.id).finish_non_exhaustive()
     }
 }
