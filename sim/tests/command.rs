@@ -89,9 +89,9 @@ fn the_node_level_is_explored_and_replayed_alike() {
         (&once["trace_hash"], &once["failures"]),
         (&again["trace_hash"], &serde_json::json!([]))
     );
-    let replayed = json(&sim(&["replay", "n1.lan.5.3.10000.all", "--json"]));
+    let replayed = json(&sim(&["replay", "n1e.lan.5.3.10000.all", "--json"]));
     assert_eq!(replayed["events"], once["events"]);
-    for token in ["n1e.lan.2.3.1000.none", "n1oe.lan.2.3.1000.none"] {
+    for token in ["n1.lan.2.3.1000.none", "n1oe.lan.2.3.1000.none"] {
         assert!(sim(&["replay", token, "--json"]).status.success(), "{token}");
     }
 }

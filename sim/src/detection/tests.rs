@@ -72,7 +72,8 @@ fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
 #[test]
 fn heavy_loss_kills_nobody_also_without_streams() {
     let (members, span) = (128, Duration::from_secs(120));
-    for no_streams in [false, true] {
+    // What a node tries to send over a blocked stream counts, too.
+    for (no_streams, bytes_max) in [(false, 300), (true, 550)] {
         let quality = Quality { loss: 200_000, no_streams, ..Quality::default() };
         let fault = Fault::Link { from: Vec::new(), to: Vec::new(), quality };
         let plan = Plan::default().with(SETTLES_FOR, span, fault);
@@ -81,6 +82,6 @@ fn heavy_loss_kills_nobody_also_without_streams() {
         let bytes = bytes_a_second(&mut world, SETTLES_FOR, span) / members as u64;
         println!("streams blocked: {no_streams}; {bytes} B/s a node");
         assert!(world.take_deaths().is_empty());
-        assert!((120..=500).contains(&bytes), "{bytes} B/s");
+        assert!((120..=bytes_max).contains(&bytes), "{bytes} B/s");
     }
 }

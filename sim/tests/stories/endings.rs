@@ -51,7 +51,6 @@ fn every_fault() -> Vec<Fault> {
         Fault::Crash { node: 2, moves: true, keeps_clock: true },
         Fault::Clock { node: 2, step_ms: -3_000, drift_ppm: 400 },
         Fault::LookupFails(2),
-        Fault::NoDescriptors(2),
         Fault::EarlyTimers(2),
     ]
 }
@@ -83,6 +82,7 @@ fn every_odd_fault() -> Vec<Fault> {
         Fault::RestartBehind { node: 2, behind: 20 * second },
         Fault::Twin { node: 2, of: 3 },
         Fault::Foreign(2),
+        Fault::NoDescriptors(2),
     ];
     let families: Vec<&str> = faults.iter().map(Fault::family).collect();
     assert_eq!(families, ODD_FAMILIES);

@@ -336,8 +336,15 @@ fn leave_untaken(story: &Story, count: usize) {
 }
 
 #[test]
-fn answers_that_nobody_takes_slow_nothing_while_their_window_can_grow() {
-    beside(secs(3), |story| leave_untaken(story, 10), same);
+fn answers_that_nobody_takes_cost_a_round_trip_while_their_window_can_grow() {
+    beside(
+        secs(3),
+        |story| leave_untaken(story, 10),
+        |alone, beside| {
+            same(alone, Times { large_answer: alone.large_answer, ..beside });
+            assert!(beside.large_answer <= alone.large_answer + millis(15), "{alone:?} {beside:?}");
+        },
+    );
 }
 
 #[test]

@@ -3,10 +3,12 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Mutex;
 
 use chinwag_core::rpc::{CloseReason, Code, Status};
 
 use super::handle::{Link, State};
+use crate::base::sync::lock;
 use crate::base::warned::Warned;
 
 /// Logs the end of a connection. `ended` is `None` if the connection was dropped while open.
@@ -14,12 +16,12 @@ pub(super) fn log_end(
     link: &Link,
     remote: Option<SocketAddr>,
     ended: Option<&CloseReason>,
-    warned: &Warned,
+    warned: &Mutex<Warned>,
 ) {
     let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
     match ended {
         Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. }))
-            if warned.is_news(remote, &reason.to_string()) =>
+            if lock(warned).is_news(remote, &reason.to_string()) =>
         {
             let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
             tracing::warn!(

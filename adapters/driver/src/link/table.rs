@@ -33,7 +33,7 @@ pub(crate) struct Links {
     pub(crate) counters: Counters,
     pub(super) lifelines: Lifelines,
     /// Peers with another protocol version or archive format, of which the log has warned.
-    pub(super) warned: Warned,
+    pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
     serve: Weak<dyn Serve>,
     table: Mutex<Table>,
@@ -110,7 +110,7 @@ impl Links {
             node,
             counters: Counters::default(),
             lifelines: Lifelines::default(),
-            warned: Warned::default(),
+            warned: Mutex::default(),
             serve,
             table: Mutex::new(table),
             routes: ArcSwap::default(),

@@ -15,6 +15,7 @@ use rustls::pki_types::{
 };
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     PeerIncompatible, SignatureScheme,
@@ -23,8 +24,6 @@ use webpki::{
     CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList,
     RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
 };
-
-use crate::base::runtime::Runtime;
 
 /// Certificates between a member's own and a root, at most.
 const INTERMEDIATES_MAX: usize = 4;
@@ -111,7 +110,7 @@ impl Certificates {
         &self,
         cluster: &str,
         id: NodeId,
-        runtime: &Arc<dyn Runtime>,
+        time: &Arc<dyn TimeProvider>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Credentials, CertificateFault> {
         let chain: Vec<CertificateDer<'static>> = read_all(&self.chain)?;
@@ -138,7 +137,7 @@ impl Certificates {
         })?;
         let prefix = format!("spiffe://{}/{cluster}/", self.domain);
         let checks =
-            Checks { roots, lists, prefix, provider: provider.clone(), runtime: runtime.clone() };
+            Checks { roots, lists, prefix, provider: provider.clone(), time: time.clone() };
         let now = checks.now();
         let own = &certified.cert[0];
         if checks.node_of(own) != Some(id) {
@@ -178,13 +177,13 @@ pub(super) struct Checks {
     lists: Vec<CertRevocationList<'static>>,
     prefix: String,
     provider: Arc<CryptoProvider>,
-    runtime: Arc<dyn Runtime>,
+    time: Arc<dyn TimeProvider>,
 }
 
 impl Checks {
     /// Returns the time that certificates are held against.
     pub(super) fn now(&self) -> UnixTime {
-        unix_time(self.runtime.now().wall.as_nanos())
+        self.time.current_time().expect("a runtime always has a wall clock")
     }
 
     /// The node that the certificate names: the id of its only URI, in the one spelling that a

@@ -157,7 +157,7 @@ impl Security {
                 SetUp { configs: configs.map_err(lacks)?, of_secret: None, trust: None }
             }
             Some(certificates) => {
-                let credentials = certificates.load(&cluster, id, &runtime, &provider);
+                let credentials = certificates.load(&cluster, id, &time, &provider);
                 let credentials = credentials.map_err(Fault::Certificates)?;
                 let configs = Configs::of_certificates(&credentials, &provider, &time);
                 let of_secret = certificates.is_transitional.then(|| {
@@ -320,8 +320,7 @@ impl Security {
     /// something is not good, what was there stays.
     pub(crate) fn reload_certificates(&self) -> Result<bool, CertificateFault> {
         let Some(certificates) = &self.certificates else { return Ok(false) };
-        let credentials =
-            certificates.load(&self.cluster, self.id, &self.runtime, &self.provider)?;
+        let credentials = certificates.load(&self.cluster, self.id, &self.time, &self.provider)?;
         let configs = Configs::of_certificates(&credentials, &self.provider, &self.time);
         let configs = configs.map_err(|error| CertificateFault::Refused(error.to_string()))?;
         let before = self.set_up.load();
@@ -389,12 +388,12 @@ pub(crate) fn key_of(member: &Member) -> Option<KeyId> {
 pub(crate) struct Refusals {
     local: NodeId,
     by_reason: Mutex<BTreeMap<String, u64>>,
-    warned: Warned,
+    warned: Mutex<Warned>,
 }
 
 impl Refusals {
     fn new(local: NodeId) -> Self {
-        Self { local, by_reason: Mutex::default(), warned: Warned::default() }
+        Self { local, by_reason: Mutex::default(), warned: Mutex::default() }
     }
 
     /// Counts one, and says so: once for each host and reason as a warning.
@@ -402,7 +401,7 @@ impl Refusals {
         // Only the details after the colon depend on what a peer sends, so there are few reasons.
         let reason = why.split_once(':').map_or(why, |(reason, _)| reason);
         *lock(&self.by_reason).entry(reason.to_owned()).or_default() += 1;
-        let is_news = self.warned.is_news(from, why);
+        let is_news = lock(&self.warned).is_news(from, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;
         if is_news {

@@ -388,7 +388,7 @@ fn s5_14_8_a_connection_ends_when_its_certificate_expires() {
     authority.issue_to(1);
     let uris = &["spiffe://example.org/demo/2"];
     authority.issue("2", &Said { uris, serial: 2, last_year: 2_010 });
-    for is_dialled in [true, false] {
+    for (is_dialled, years) in [(true, 1), (true, 5), (false, 1), (false, 5)] {
         // Its time begins in the year 2006.
         let runtime = Arc::<FakeRuntime>::default();
         let [one, two] = [1, 2].map(|id| {
@@ -398,10 +398,14 @@ fn s5_14_8_a_connection_ends_when_its_certificate_expires() {
         if is_dialled {
             ends = (ends.1, ends.0);
         }
-        for (time, said) in [(0, "let in"), (1, "let in"), (5, "the certificate has expired")] {
-            runtime.advance(time * year);
-            let sent = says(&send(&mut ends, b"hello"));
-            assert!(sent.contains(said), "{sent}");
+        let cx = &mut Context::from_waker(Waker::noop());
+        for _ in 0..1_000 {
+            assert!(ends.0.poll_read(cx, &mut [0]).is_pending(), "they shake hands");
+            assert!(ends.1.poll_read(cx, &mut [0]).is_pending());
         }
+        assert!(ends.1.may_be(NodeId::new(2)), "the handshake is over");
+        runtime.advance(years * year);
+        let sent = says(&send(&mut ends, b"hello"));
+        assert!(sent.contains(if years == 1 { "let in" } else { "has expired" }), "{sent}");
     }
 }
