@@ -28,6 +28,7 @@ mod tables;
 
 pub use contender::{Contender, Kind};
 pub use measure::{Throughput, peak_memory};
+pub use node::local_calls;
 pub use plan::{Only, Plan};
 pub use report::Report;
 

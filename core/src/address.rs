@@ -24,6 +24,7 @@ impl Address {
 }
 
 impl From<SocketAddr> for Address {
+    #[inline]
     fn from(addr: SocketAddr) -> Self {
         Self(SocketAddr::new(addr.ip().to_canonical(), addr.port()))
     }

@@ -87,6 +87,24 @@ async fn start(
         .expect("free ports")
 }
 
+/// Has a node call itself `count` times, with 32 raw bytes.
+///
+/// # Panics
+/// The node does not start.
+pub fn local_calls(count: u64) {
+    let tokio =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime: Arc<dyn Runtime> = Arc::new(chinwag_tokio::Tokio::new(tokio.handle().clone()));
+    tokio.block_on(async {
+        let node = start(&runtime, CLIENT, &[], None).await;
+        node.add_service(Echo).expect("the first");
+        let client = node.client::<Echo>(CLIENT);
+        for _ in 0..count {
+            client.call_raw::<EchoRaw>(Bytes::from_static(&[7; 32])).await.expect("answered");
+        }
+    });
+}
+
 /// Answers with what it is sent.
 struct Echo;
 

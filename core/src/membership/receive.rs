@@ -127,6 +127,7 @@ impl Membership {
         }
     }
 
+    #[inline]
     fn speaker(&self, header: &Header, reply: Destination, plane: Plane) -> Speaker {
         // On a quiet network every other datagram is the ack of whom the node has just pinged.
         let (table, tried) = (self.claims.table(), self.prober.probe.round());

@@ -167,6 +167,7 @@ impl Calls {
         }
     }
 
+    #[inline]
     fn take_slot(&mut self, limits: CallLimits, class: Class) -> Option<u32> {
         let slot = self.free_slot(limits.in_flight_max.min(SLOTS_MAX))?;
         let entry = &mut self.wire[slot as usize];
@@ -233,6 +234,7 @@ impl Calls {
     }
 
     /// Ends the open call with this id; `None` if it is not open, for whatever reason.
+    #[inline]
     pub(super) fn end(&mut self, call: CallId) -> Option<Open> {
         let entry = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial)?;
         if let Progress::Begun { number, .. } = entry.open.progress {

@@ -17,6 +17,7 @@ use crate::time::{Instant, Now};
 impl Connection {
     /// Takes a call of the peer out of the table, with what ends with it. Returns whether it was
     /// open.
+    #[inline]
     pub(super) fn close_inbound(&mut self, id: InboundId) -> bool {
         let Some(ends) = self.inbound.end(id) else {
             return false;
@@ -32,6 +33,7 @@ impl Connection {
 
     /// The same for a call of ours, which has been taken out of the table. Returns whether its
     /// request had not wholly left.
+    #[inline]
     pub(super) fn close_call(&mut self, call: CallId, open: &Open) -> bool {
         if open.has_deadline {
             self.deadlines.remove(|due| due.is_open(&self.calls, &self.inbound));

@@ -141,8 +141,9 @@ impl Flows {
     }
 
     /// Whether messages of this call wait.
+    #[inline]
     pub(super) fn has(&self, owner: Owner) -> bool {
-        self.find(owner).is_some()
+        !self.index.is_empty() && self.find(owner).is_some()
     }
 
     /// Whether this call's request waits, or is not wholly sent.

@@ -42,6 +42,7 @@ impl Inbound {
     }
 
     /// Opens a call; [`Inbound::has_room`] was asked.
+    #[inline]
     pub(super) fn open(&mut self, call: u32, ends: Ends) -> InboundId {
         debug_assert!(self.has_room(call), "the slot is free");
         self.serial = self.serial.wrapping_add(1);

@@ -83,6 +83,7 @@ impl Connection {
     }
 
     /// Notifies the streams that were refused and may try again.
+    #[inline]
     pub(super) fn unblock(&mut self) {
         for _ in 0..self.streams.blocked_count() {
             if let Some(of) = self.streams.next_blocked() {

@@ -238,6 +238,7 @@ impl Receiver {
     }
 
     /// The frame at the front, if it is plain and whole.
+    #[inline]
     pub(super) fn plain(&self) -> Option<Plain> {
         if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
             return None;

@@ -41,6 +41,7 @@ impl<T> Slots<T> {
     }
 
     /// Puts a value into a slot that is free. A table whose slots are given out so has no others.
+    #[inline]
     pub(super) fn insert(&mut self, value: T) -> u32 {
         let slot = self.free.pop().unwrap_or_else(|| {
             u32::try_from(self.slots.len()).expect("far fewer values than 2^32 fit in memory")

@@ -137,15 +137,16 @@ impl Transmit {
     }
 
     /// Adds a frame, whose head is these words, and zeros up to a multiple of 16.
+    #[inline]
     pub(super) fn frame(&mut self, head: [u64; 4], body: &[u8]) {
         let padding = super::frame::padded(body.len()) - body.len();
         let len = size_of_val(&head) + body.len() + padding;
         self.encoded.reserve(len);
-        for word in head {
-            self.encoded.extend_from_slice(&word.to_le_bytes());
-        }
+        self.encoded.extend_from_slice(head.map(u64::to_le_bytes).as_flattened());
         self.encoded.extend_from_slice(body);
-        self.encoded.extend_from_slice(&[0; 16][..padding]);
+        if padding > 0 {
+            self.encoded.extend_from_slice(&[0; 16][..padding]);
+        }
         self.len += len;
     }
 

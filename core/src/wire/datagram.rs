@@ -310,15 +310,20 @@ fn put_run(out: &mut Vec<u8>, run: Run) {
 
 /// Appends one message of `kind` whose body `fill` writes.
 fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
-    out.push(kind);
+    out.extend_from_slice(&[kind, 0]);
     let at = out.len();
     fill(out);
+    // The length is known last and stands first. Nearly always it has one byte.
+    if let Ok(len @ 0..0x80) = u8::try_from(out.len() - at) {
+        out[at - 1] = len;
+        return;
+    }
     let body_end = out.len();
     let len = u32::try_from(body_end - at).expect("every message's limit is below 64 KiB");
-    // The length is known last and stands first.
     put::varint(out, len);
     let len_len = out.len() - body_end;
     out[at..].rotate_right(len_len);
+    out.remove(at - 1);
 }
 
 /// Encoders, one a message kind.

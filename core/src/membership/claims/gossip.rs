@@ -113,9 +113,12 @@ impl Claims {
         limit: usize,
         buf: &mut Vec<u8>,
     ) {
-        let sent_max = self.transmissions_max(config);
         let first = (self.first_queue + 1) % self.queues.len();
         self.first_queue = first;
+        if !self.has_news() {
+            return;
+        }
+        let sent_max = self.transmissions_max(config);
         for at in (first..self.queues.len()).chain(0..first) {
             self.write_queue(at, now, sent_max, limit, buf);
         }

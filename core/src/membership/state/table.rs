@@ -181,7 +181,7 @@ impl Table {
         let short_before = core::mem::replace(&mut self.get_mut(slot).addr, short);
         let long_before = match long {
             Some(long) => self.long_addrs.insert(slot, long),
-            None => self.long_addrs.remove(&slot),
+            None => short_before.map_or_else(|| self.long_addrs.remove(&slot), |_| None),
         };
         if (short_before, long_before) != (short, long) {
             self.round_trips.forget(slot);
