@@ -24,6 +24,10 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
         run: cargo test --locked --release -p chinwag-store --lib lying
+      - name: The store under the swarm, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+        run: cargo test --locked --release -p chinwag-store --test store swarm
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v4

@@ -159,7 +159,7 @@ fn cases() -> Vec<Case> {
         let (mut pair, body) = (Pair::open(), body(32));
         (0..count).for_each(|_| pair.calls(64, &body));
     }));
-    cases.push(alone("call of a node to itself", 1, chinwag_benches::rpc::local_calls));
+    cases.push(alone("call to itself", 1, chinwag_benches::rpc::local_calls));
     cases.push(alone("select one", 1, |count| select(Consistency::One, count)));
     cases.push(alone("select three", 1, |count| select(Consistency::Three, count)));
     cases

@@ -40,6 +40,8 @@ pub struct Deaths {
     epochs: Vec<u64>,
     touched: Vec<Option<&'static str>>,
     touched_count: usize,
+    /// Nodes to which a firewall has rejected connections.
+    is_rejected: Vec<bool>,
     /// Both ends of each single link that was blocked while others were there to ask.
     links: Vec<([u32; 2], &'static str)>,
     /// Something has gone wrong, however little.
@@ -64,6 +66,7 @@ impl Deaths {
             epochs: vec![0; nodes],
             touched: vec![None; nodes],
             touched_count: 0,
+            is_rejected: vec![false; nodes],
             links: Vec::new(),
             has_faulted: false,
             detections: Vec::new(),
@@ -94,6 +97,13 @@ impl Deaths {
     /// A fault of a mild plan ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses nobody.
     pub fn fault(&mut self, fault: &Fault, is_of_mild_plan: bool) {
         self.has_faulted |= !fault.is_operation();
+        if let Fault::Link { to, quality, .. } = fault
+            && quality.opens_refused
+        {
+            for (node, is_rejected) in (0..).zip(&mut self.is_rejected) {
+                *is_rejected |= to.is_empty() || to.contains(&node);
+            }
+        }
         if is_of_mild_plan || !fault.excuses_deaths() {
             return;
         }
@@ -234,14 +244,17 @@ impl Deaths {
     /// # Errors
     /// `refusal` if that run is up or has left. No fault excuses that, but for one that gives the
     /// member's address to another host, and one between the only two nodes there are: no third one
-    /// could tell them that they live (`docs/protocol.md` §4.15.4).
+    /// could tell them that they live (`docs/protocol.md` §4.15.4). Two faults together do: a
+    /// firewall rejects connections to the member, and something else makes it silent.
     fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
         let truth = self.truth[subject as usize];
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
             || self.epochs[subject as usize] != epoch
             || matches!(self.touched[subject as usize], Some("take_over" | "host_moves"));
         let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
-        ensure(is_gone || up <= 2, "refusal", || {
+        let looks_gone =
+            self.is_rejected[subject as usize] && self.touched[subject as usize].is_some();
+        ensure(is_gone || looks_gone || up <= 2, "refusal", || {
             format!("node {observer} takes node {subject} for ended, which is {truth:?}")
         })
     }

@@ -16,7 +16,7 @@
 //! | `mtu`, `resources` | payloads keep to their lengths, nothing is shed, rates are bounded |
 //! | `broadcast_once` | a broadcast is given out at most once a run, and only if it was made |
 //! | `accuracy` | the living are not declared dead without a fault that excuses it |
-//! | `refusal` | nobody who runs is declared dead because its host refuses, whatever goes wrong |
+//! | `refusal` | nobody who runs is declared dead because its host refuses, unless it is silent behind a firewall |
 //! | `rests` | once all agree and no fault is left, nobody is doubted |
 //! | `awareness` | the score keeps to its range |
 //! | `convergence` | once faults are over all views are the truth, within a computed bound and with no help |

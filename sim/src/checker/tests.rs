@@ -353,19 +353,24 @@ fn accuracy_excuses_a_blocked_link_where_there_is_nobody_to_ask() {
 /// No fault excuses that a running member dies by refusal, but for one that gives its address away.
 #[test]
 fn whoever_runs_does_not_die_by_refusal() {
-    let refused = |truth, epoch, fault: &Fault| {
+    let refused = |truth, epoch, faults: &[Fault]| {
         let mut deaths = Deaths::new(4);
         (0..4).for_each(|node| deaths.is(node, Truth::Up));
         (0..4).for_each(|node| deaths.epoch(node, epoch));
         deaths.is(1, truth);
-        deaths.fault(fault, false);
+        faults.iter().for_each(|fault| deaths.fault(fault, false));
         let mut dead = member(1, 5, 0, State::Dead);
         dead.death = Some(Death::new(Cause::Refused, [id(2)]).into());
         caught(deaths.event(9, 0, &Event::Died(dead), (1, 5), false))
     };
-    let pause = Fault::FullPause(1);
+    let pause = [Fault::FullPause(1)];
     assert_eq!(refused(Truth::Up, 5, &pause), "refusal");
     assert_eq!(refused(Truth::Left, 5, &pause), "refusal");
     assert_eq!(refused(Truth::Down(4), 5, &pause), "nothing");
     assert_eq!(refused(Truth::Up, 6, &pause), "nothing", "an earlier run");
+    let quality = crate::fault::Quality { opens_refused: true, ..Default::default() };
+    let firewall = |to| Fault::Link { from: Vec::new(), to: vec![to], quality };
+    assert_eq!(refused(Truth::Up, 5, &[firewall(1)]), "refusal", "it answers pings");
+    assert_eq!(refused(Truth::Up, 5, &[firewall(2), Fault::FullPause(1)]), "refusal");
+    assert_eq!(refused(Truth::Up, 5, &[firewall(1), Fault::FullPause(1)]), "nothing");
 }
