@@ -326,9 +326,10 @@ impl Story {
         self.moved() != before
     }
 
-    fn moved(&self) -> (usize, [Option<bool>; 2]) {
+    /// An end may read what it has decrypted earlier, while no byte moves below it.
+    fn moved(&self) -> (usize, [(usize, Option<bool>); 2]) {
         let moved = lock(&self.ways).iter().map(|way| way.moved).sum();
-        (moved, self.ends.each_ref().map(|end| end.over))
+        (moved, self.ends.each_ref().map(|end| (end.read, end.over)))
     }
 
     fn check(&mut self) {
