@@ -71,8 +71,8 @@ pub(super) struct State {
     pub(super) has_unwritten: bool,
     /// Gossip was queued after everything queued had last been written.
     pub(super) is_gossip_unflushed: bool,
-    /// A one-way message was queued before the peer had said who it is.
-    pub(super) has_early_one_way: bool,
+    /// A one-way message was accepted for this link at some time.
+    pub(super) has_accepted_one_way: bool,
     /// The peer is another run than the one that was dialled for, so only gossip goes to it.
     pub(super) refuses_calls: bool,
 }
@@ -177,7 +177,7 @@ impl Link {
             has_stream: target.is_none(),
             has_unwritten: false,
             is_gossip_unflushed: false,
-            has_early_one_way: false,
+            has_accepted_one_way: false,
             refuses_calls: false,
         };
         let link = Arc::new(Self {

@@ -58,7 +58,7 @@ impl Link {
     pub(super) fn refuse_calls(&self) -> bool {
         let mut state = self.state.lock();
         state.refuses_calls = true;
-        state.machine.calls_open() > 0 || state.has_early_one_way
+        state.machine.calls_open() > 0 || state.has_accepted_one_way
     }
 
     /// Accepts calls again: membership holds the peer's run now.
@@ -81,10 +81,9 @@ impl State {
     /// Queues a one-way message.
     pub(super) fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
         self.admit_call()?;
-        let is_early = self.machine.peer().is_none();
         self.machine.one_way(now, request)?;
         self.used_at = now.mono;
-        self.has_early_one_way |= is_early;
+        self.has_accepted_one_way = true;
         Ok(())
     }
 }
