@@ -61,7 +61,7 @@ struct Farewell {
     cursor: Slot,
     /// Nodes whose acks are awaited in any case, each with the number of the farewell to it: seeds
     /// that may let the node in yet, or members that take over its broadcasts.
-    awaited: SmallVec<[(u32, SocketAddr); 4]>,
+    awaited: Vec<(u32, Destination)>,
     /// Whether the first round is over.
     is_repeated: bool,
     next_at: Instant,
@@ -100,6 +100,14 @@ impl Farewell {
     /// Whether the member needs no further farewell.
     fn is_settled(&self, id: NodeId) -> bool {
         self.acked.contains(&id) || self.refused.contains(&id)
+    }
+
+    /// Whether an awaited node may still answer. One that has left or died meanwhile will not.
+    fn awaits_anybody(&self, table: &Table) -> bool {
+        self.awaited.iter().any(|(_, awaited)| {
+            let slot = awaited.id.and_then(|id| table.find(id));
+            slot.is_none_or(|slot| table.get(slot).state.is_live())
+        })
     }
 
     /// Acknowledgements that are wanted: of as many as are still there, and no more than are
@@ -148,7 +156,7 @@ impl Leave {
         let part = |to: Destination| {
             let seq = cx.out.next_seq();
             send_leave(to, Plane::Stream, seq, cx.out);
-            (seq, to.addr)
+            (seq, to)
         };
         let awaited = awaited.into_iter().map(part).collect();
         // Whoever takes as long to answer as one to be suspected is not waited for: what was asked
@@ -195,7 +203,7 @@ impl Leave {
     /// The host at `addr` refuses connections: a farewell to whoever was there is settled.
     pub(crate) fn refused(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
         let (Some(farewell), table) = (&mut self.running, cx.table) else { return };
-        farewell.awaited.retain(|&mut (_, awaited)| awaited != addr);
+        farewell.awaited.retain(|(_, awaited)| awaited.addr != addr);
         let is_there = |&id: &NodeId| table.find(id).is_some_and(|slot| table.addr(slot) == addr);
         if let Some(id) = farewell.dialled.iter().copied().find(is_there) {
             farewell.dialled.remove(&id);
@@ -231,7 +239,7 @@ impl Leave {
     #[inline]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let is_over = self.running.as_ref().is_some_and(|farewell| {
-            farewell.awaited.is_empty() && farewell.acked.len() >= farewell.needed(cx.table)
+            !farewell.awaits_anybody(cx.table) && farewell.acked.len() >= farewell.needed(cx.table)
         });
         if is_over {
             self.end(cx);

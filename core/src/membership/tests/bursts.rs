@@ -80,6 +80,22 @@ fn a_burst_just_before_a_leave_reaches_everybody() {
     }
 }
 
+/// §4.11.4: a leaving node does not wait for an heir that has left meanwhile.
+#[test]
+fn an_heir_that_has_left_is_not_awaited() {
+    let mut net = Net::converged(5, Config::lan(), 2);
+    net.with(0, |machine, now| {
+        machine.broadcast(now, b"last words").unwrap();
+        machine.leave(now);
+    });
+    net.with(1, |machine, now| machine.leave(now));
+    net.crash(1);
+    let has_left = |net: &Net| {
+        net.hosts[0].events.iter().any(|(_, it)| matches!(it, Event::LeaveCompleted { .. }))
+    };
+    assert!(net.run_until(Config::lan().leave_timeout / 4, has_left));
+}
+
 /// §4.10: that does not rest on luck. Here each node gossips a broadcast only once or twice.
 #[test]
 fn no_member_is_left_out_by_chance() {
