@@ -1,13 +1,16 @@
 //! Who is really there, who was declared dead, and whether a fault excuses it.
 
 use std::collections::BTreeMap;
-
+use std::ops::Range;
 use std::time::Duration;
 
 use chinwag_core::membership::{Cause, Config, Event};
 
 use super::{Check, ensure};
-use crate::fault::Fault;
+use crate::fault::{Fault, Timed};
+
+/// Nanoseconds for which the effect of a fault may outlast it, and meet that of another one.
+const LINGERS: u64 = 10_000_000_000;
 
 /// What is true of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +43,12 @@ pub struct Deaths {
     epochs: Vec<u64>,
     touched: Vec<Option<&'static str>>,
     touched_count: usize,
-    /// Nodes to which a firewall has rejected connections.
-    is_rejected: Vec<bool>,
+    /// For each node, the times in which a firewall rejects connections to it.
+    rejected: Vec<Vec<Range<u64>>>,
+    /// For each node, the times in which a fault may make it silent.
+    silenced: Vec<Vec<Range<u64>>>,
     /// Both ends of each single link that was blocked while others were there to ask.
-    links: Vec<([u32; 2], &'static str)>,
+    links: Vec<([u32; 2], &'static str, Range<u64>)>,
     /// Something has gone wrong, however little.
     has_faulted: bool,
     detections: Vec<(u32, Detection)>,
@@ -66,7 +71,8 @@ impl Deaths {
             epochs: vec![0; nodes],
             touched: vec![None; nodes],
             touched_count: 0,
-            is_rejected: vec![false; nodes],
+            rejected: vec![Vec::new(); nodes],
+            silenced: vec![Vec::new(); nodes],
             links: Vec::new(),
             has_faulted: false,
             detections: Vec::new(),
@@ -95,13 +101,16 @@ impl Deaths {
     /// One blocked link between two nodes touches nobody while at least four run, for the
     /// others are there to ask.
     /// A fault of a mild plan ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses nobody.
-    pub fn fault(&mut self, fault: &Fault, is_of_mild_plan: bool) {
+    pub fn fault(&mut self, timed: &Timed, is_of_mild_plan: bool) {
+        let (fault, during) = (&timed.fault, timed.at..timed.until.saturating_add(LINGERS));
         self.has_faulted |= !fault.is_operation();
         if let Fault::Link { to, quality, .. } = fault
             && quality.opens_refused
         {
-            for (node, is_rejected) in (0..).zip(&mut self.is_rejected) {
-                *is_rejected |= to.is_empty() || to.contains(&node);
+            for (node, rejected) in (0..).zip(&mut self.rejected) {
+                if to.is_empty() || to.contains(&node) {
+                    rejected.push(during.clone());
+                }
             }
         }
         if is_of_mild_plan || !fault.excuses_deaths() {
@@ -114,7 +123,7 @@ impl Deaths {
             Fault::Cut { from, to, .. } | Fault::Flap { from, to, .. } => {
                 match (&from[..], &to[..]) {
                     (&[one], &[other]) => {
-                        self.links.push(([one, other], family));
+                        self.links.push(([one, other], family, during));
                         return self.judge_links();
                     }
                     (from, to) => [from, to].concat(),
@@ -124,7 +133,7 @@ impl Deaths {
             Fault::Link { from, to, .. } => [&from[..], to].concat(),
             other => other.node().into_iter().collect(),
         };
-        self.touch(touched, family);
+        self.touch(touched, family, &during);
     }
 
     /// A blocked link excuses both its ends once there are not two others to ask: at its beginning,
@@ -133,14 +142,20 @@ impl Deaths {
         if !self.links.is_empty()
             && self.truth.iter().filter(|&&truth| truth == Truth::Up).count() < 4
         {
-            for (ends, family) in std::mem::take(&mut self.links) {
-                self.touch(ends, family);
+            for (ends, family, during) in std::mem::take(&mut self.links) {
+                self.touch(ends, family, &during);
             }
         }
     }
 
-    fn touch(&mut self, nodes: impl IntoIterator<Item = u32>, family: &'static str) {
+    fn touch(
+        &mut self,
+        nodes: impl IntoIterator<Item = u32>,
+        family: &'static str,
+        during: &Range<u64>,
+    ) {
         for node in nodes {
+            self.silenced[node as usize].push(during.clone());
             let touched = &mut self.touched[node as usize];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);
@@ -244,7 +259,7 @@ impl Deaths {
     /// # Errors
     /// `refusal` if that run is up or has left. No fault excuses that, but for one that gives the
     /// member's address to another host, and one between the only two nodes there are: no third one
-    /// could tell them that they live (`docs/protocol.md` §4.15.4). Two faults together do: a
+    /// could tell them that they live (`docs/protocol.md` §4.15.4). Two faults at once do: a
     /// firewall rejects connections to the member, and something else makes it silent.
     fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
         let truth = self.truth[subject as usize];
@@ -252,8 +267,10 @@ impl Deaths {
             || self.epochs[subject as usize] != epoch
             || matches!(self.touched[subject as usize], Some("take_over" | "host_moves"));
         let up = self.truth.iter().filter(|&&truth| truth == Truth::Up).count();
-        let looks_gone =
-            self.is_rejected[subject as usize] && self.touched[subject as usize].is_some();
+        let looks_gone = self.rejected[subject as usize].iter().any(|rejected| {
+            let mut silenced = self.silenced[subject as usize].iter();
+            silenced.any(|silent| silent.start < rejected.end && rejected.start < silent.end)
+        });
         ensure(is_gone || looks_gone || up <= 2, "refusal", || {
             format!("node {observer} takes node {subject} for ended, which is {truth:?}")
         })

@@ -14,7 +14,7 @@ use super::machine::{Machines, POLLS_MAX};
 use super::suspicions::Suspicions;
 use super::views::{Views, Word, id};
 use super::{Check, Violation};
-use crate::fault::{Fault, Quality};
+use crate::fault::{Fault, Quality, Timed};
 
 fn member(node: u32, epoch: u64, incarnation: u32, state: State) -> Member {
     let addr = crate::host::first_addr(node);
@@ -283,6 +283,10 @@ fn machines_that_never_rest_talk_too_long_or_shed_are_caught() {
     assert_eq!(caught(machines.counted(0, &shed)), "resources");
 }
 
+fn lasting(fault: &Fault) -> Timed {
+    Timed { at: 0, until: u64::MAX, fault: fault.clone() }
+}
+
 #[test]
 fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
     let with = |faults: &[Fault]| {
@@ -291,7 +295,7 @@ fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
             deaths.is(node, Truth::Up);
             deaths.epoch(node, 5);
         }
-        faults.iter().for_each(|fault| deaths.fault(fault, false));
+        faults.iter().for_each(|fault| deaths.fault(&lasting(fault), false));
         deaths
     };
     let loss = |loss| Fault::Link {
@@ -316,7 +320,7 @@ fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
     assert_eq!(caught(with(&[loss(1)]).suspected(9, 0, 1, 5)), "nothing");
     assert_eq!(caught(with(&[]).died(9, 0, 1, 4)), "nothing", "an earlier run");
     let mut deaths = with(&[]);
-    deaths.fault(&Fault::FullPause(1), true);
+    deaths.fault(&lasting(&Fault::FullPause(1)), true);
     assert_eq!(caught(deaths.died(9, 0, 1, 5)), "accuracy", "a mild plan excuses nothing");
     let mut deaths = with(&[Fault::IoBlock(0)]);
     assert_eq!(caught(deaths.died(9, 0, 1, 5)), "nothing");
@@ -342,7 +346,7 @@ fn accuracy_excuses_a_blocked_link_where_there_is_nobody_to_ask() {
             if goes_first {
                 deaths.is(2, gone);
             }
-            deaths.fault(&edge, false);
+            deaths.fault(&lasting(&edge), false);
             assert_eq!(deaths.died(3, 0, 1, 1).is_ok(), goes_first);
             deaths.is(2, gone);
             assert!(deaths.died(4, 0, 1, 1).is_ok());
@@ -358,7 +362,12 @@ fn whoever_runs_does_not_die_by_refusal() {
         (0..4).for_each(|node| deaths.is(node, Truth::Up));
         (0..4).for_each(|node| deaths.epoch(node, epoch));
         deaths.is(1, truth);
-        faults.iter().for_each(|fault| deaths.fault(fault, false));
+        for (number, fault) in (0..).zip(faults) {
+            // Each fault overlaps the next one, and has long ended when the third begins.
+            let at = number * 60_000_000_000;
+            let timed = Timed { at, until: at + 61_000_000_000, fault: fault.clone() };
+            deaths.fault(&timed, false);
+        }
         let mut dead = member(1, 5, 0, State::Dead);
         dead.death = Some(Death::new(Cause::Refused, [id(2)]).into());
         caught(deaths.event(9, 0, &Event::Died(dead), (1, 5), false))
@@ -373,4 +382,6 @@ fn whoever_runs_does_not_die_by_refusal() {
     assert_eq!(refused(Truth::Up, 5, &[firewall(1)]), "refusal", "it answers pings");
     assert_eq!(refused(Truth::Up, 5, &[firewall(2), Fault::FullPause(1)]), "refusal");
     assert_eq!(refused(Truth::Up, 5, &[firewall(1), Fault::FullPause(1)]), "nothing");
+    let apart = [firewall(1), firewall(2), Fault::FullPause(1)];
+    assert_eq!(refused(Truth::Up, 5, &apart), "refusal", "one fault after the other");
 }

@@ -339,7 +339,7 @@ impl Cluster {
         self.clear.begin(self.engine.now(), &self.plan.faults[number]);
         let fault = self.plan.faults[number].fault.clone();
         self.record(|| format!("begins: {fault:?}"));
-        self.deaths.fault(&fault, self.plan.is_mild());
+        self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.node(host).is_some());
         self.engine.with(|state| {
             state.record_fault(number, &fault);

@@ -65,7 +65,7 @@ impl World {
             format!("{:>12.6} begins: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
         });
         self.record_fault(number, &fault);
-        self.deaths.fault(&fault, self.plan.is_mild());
+        self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
             self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
