@@ -84,12 +84,13 @@ fn a_burst_just_before_a_leave_reaches_everybody() {
 #[test]
 fn an_heir_that_has_left_is_not_awaited() {
     let mut net = Net::converged(5, Config::lan(), 2);
+    // The heir neither acknowledges nor refuses: only its own leave can end the wait.
+    net.cut.insert((0, 1));
     net.with(0, |machine, now| {
         machine.broadcast(now, b"last words").unwrap();
         machine.leave(now);
     });
     net.with(1, |machine, now| machine.leave(now));
-    net.crash(1);
     let has_left = |net: &Net| {
         net.hosts[0].events.iter().any(|(_, it)| matches!(it, Event::LeaveCompleted { .. }))
     };
