@@ -130,8 +130,8 @@ impl Checks {
         }
     }
 
-    /// The view has changed: if it says that `member` lives at the local node's own address, it is
-    /// asked there at once (§4.9.11).
+    /// The view puts `member` at the local node's own address. If it lives, it is asked there at
+    /// once (§4.9.11).
     pub(crate) fn ask_predecessor(
         &mut self,
         cx: &mut Context<'_>,
@@ -141,8 +141,7 @@ impl Checks {
         let (table, run) = (cx.table, Run { id: member.id, epoch: member.epoch });
         // A proxy or a translator can have one address for several nodes.
         let is_own_host = table.local().versions & REFUSAL_COUNTS != 0;
-        if member.addr != table.addr(LOCAL)
-            || !is_own_host
+        if !is_own_host
             || !member.state.is_live()
             || table.has_left()
             // Where two hosts share one address, each is asked in vain by the other, again and

@@ -6,6 +6,7 @@ use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Effect};
 use crate::membership::state::context::Context;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::Via;
+use crate::membership::state::table::LOCAL;
 use crate::membership::{EPOCH_AHEAD_MAX, Event, Membership, State};
 use crate::time::Now;
 use crate::wire::update::Update;
@@ -106,10 +107,12 @@ impl Membership {
     fn emit_change(&mut self, now: Now, event: Event) {
         if let Some(member) = event.member() {
             self.checks.hasten(now.mono, member.id);
-            let wait = self.prober.answer_wait(&self.config);
             let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
             self.watch.review(&cx, member);
-            self.checks.ask_predecessor(&mut cx, wait, member);
+            if member.addr == cx.table.addr(LOCAL) {
+                let wait = self.prober.answer_wait(&self.config);
+                self.checks.ask_predecessor(&mut cx, wait, member);
+            }
         }
         if matches!(event, Event::Suspected(_) | Event::Recovered(_) | Event::Died(_)) {
             self.push(now);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::address::Address;
 use crate::id::Incarnation;
+use crate::membership::claims::ClaimOutcome;
 use crate::membership::state::context::Context;
 use crate::membership::state::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::state::parts::{Parts, Theirs};
@@ -235,6 +236,9 @@ impl Membership {
         }
         if self.is_unproven(now, speaker, update) {
             return;
+        }
+        if self.claims.is_repetition(update) {
+            return self.out.stats.count_claim(ClaimOutcome::Stale);
         }
         let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
         let table = self.claims.table();

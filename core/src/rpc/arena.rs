@@ -50,7 +50,9 @@ impl Arena {
             self.renew(len);
         }
         self.chunk.extend_from_slice(bytes);
-        self.chunk.resize(len, 0);
+        if len > bytes.len() {
+            self.chunk.resize(len, 0);
+        }
         let mut body = self.chunk.split().freeze();
         body.truncate(bytes.len());
         body

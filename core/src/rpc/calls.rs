@@ -105,6 +105,7 @@ impl Calls {
     }
 
     /// Opens a call that waits.
+    #[inline]
     pub(super) fn open(&mut self, open: Open) -> CallId {
         self.serial = self.serial.wrapping_add(1);
         let serial = self.serial;
@@ -134,6 +135,7 @@ impl Calls {
     }
 
     /// Opens a call that begins at once, if it may: its id, and its number on the wire.
+    #[inline]
     pub(super) fn open_begun(
         &mut self,
         has_deadline: bool,
@@ -167,7 +169,7 @@ impl Calls {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn take_slot(&mut self, limits: CallLimits, class: Class) -> Option<u32> {
         let slot = self.free_slot(limits.in_flight_max.min(SLOTS_MAX))?;
         let entry = &mut self.wire[slot as usize];
@@ -234,7 +236,7 @@ impl Calls {
     }
 
     /// Ends the open call with this id; `None` if it is not open, for whatever reason.
-    #[inline]
+    #[inline(always)]
     pub(super) fn end(&mut self, call: CallId) -> Option<Open> {
         let entry = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial)?;
         if let Progress::Begun { number, .. } = entry.open.progress {

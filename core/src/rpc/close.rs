@@ -48,7 +48,8 @@ impl Connection {
     /// What waits of a call that is over is dropped. Returns whether its request had not wholly
     /// left.
     pub(super) fn drop_queued(&mut self, owner: Owner) -> bool {
-        let has_request = self.flows.drop_call(owner, &mut self.outbox.trash);
+        let has_request =
+            self.flows.has(owner) && self.flows.drop_call(owner, &mut self.outbox.trash);
         self.away.send_owed(&self.flows, &mut self.outbox);
         // Nothing may be left to be written, so the next write is too late to notify those who
         // waited for this room.

@@ -23,6 +23,7 @@ pub(super) struct Deadlines {
 
 impl Deadlines {
     /// A call with a deadline opened.
+    #[inline]
     pub(super) fn insert(&mut self, at: Instant, due: StreamRef) {
         self.live += 1;
         if self.queue.back().is_none_or(|&(last, _)| last <= at) {

@@ -136,6 +136,7 @@ impl Flows {
     }
 
     /// Whether a turn may have something to send.
+    #[inline]
     pub(super) fn is_ready(&self) -> bool {
         !self.ring.is_empty() || self.aborts != 0 || self.has_lane_for_waiting()
     }
@@ -157,6 +158,7 @@ impl Flows {
     }
 
     /// Whether small messages have gone on for long enough (§5.10.6).
+    #[inline]
     pub(super) fn is_overdue(&self, position: u64) -> bool {
         self.is_ready() && position - self.turned_at >= 3 * self.turn_len as u64
     }
@@ -409,8 +411,9 @@ impl Flows {
     }
 
     /// Whether one of the flows that wait for a lane may have one now: the first that does.
+    #[inline]
     fn has_lane_for_waiting(&self) -> bool {
-        self.laneless.iter().any(|&key| self.fits_lane(key))
+        !self.laneless.is_empty() && self.laneless.iter().any(|&key| self.fits_lane(key))
     }
 
     fn fits_lane(&self, key: Key) -> bool {

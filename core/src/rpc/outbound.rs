@@ -38,6 +38,7 @@ impl Connection {
     /// A small request waits for nothing but other small ones, and a large one may always begin if
     /// it need not wait for a lane: whoever sends one large message holds up nobody else's calls
     /// (§5.12.2).
+    #[inline]
     pub(super) fn call_limits(&self) -> Option<CallLimits> {
         let peer = self.peer()?;
         let is_behind = self.is_socket_behind();
@@ -52,10 +53,14 @@ impl Connection {
     }
 
     /// Begins the calls that wait and have room now, those that handlers make first.
+    #[inline]
     pub(super) fn begin_waiting(&mut self, now: Now) {
-        if !self.room.has_calls() {
-            return;
+        if self.room.has_calls() {
+            self.begin_by_level(now);
         }
+    }
+
+    fn begin_by_level(&mut self, now: Now) {
         for level in 0..Class::LEVELS {
             while let Some(limits) = self.call_limits()
                 && let Some((call, number, waited)) =
@@ -271,6 +276,7 @@ impl Connection {
     // ---- turns of what waits behind small messages (§5.10.6) ----
 
     /// A small message was queued: one turn of what waits behind small ones, if it is time.
+    #[inline]
     pub(super) fn share(&mut self, now: Now) {
         if self.flows.is_overdue(self.outbox.position()) {
             self.turn(now, self.config.fragment_len);

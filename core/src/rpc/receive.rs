@@ -273,7 +273,7 @@ impl Receiver {
         let extension = self.decode_extension(header)?;
         self.start += FrameHeader::LEN + header.extension_padded();
         let target = header.body_padded();
-        let first = target.min(LARGE_FIRST_LEN);
+        let first = target.min(self.first_len_max());
         let buffer = self.pool.take(target).unwrap_or_else(|| Pool::fresh(first));
         self.lanes.begin(Large { header, extension, since: now, buffer, filled: 0, target });
         Ok(())
@@ -355,7 +355,7 @@ impl Receiver {
         self.is_after_large = true;
         let target = header.body_padded();
         let here = (self.end - self.start).min(target);
-        let first = len_of_buffer(target, LARGE_FIRST_LEN.max(here));
+        let first = len_of_buffer(target, self.first_len_max().max(here));
         let mut buffer = self.pool.take(target + OVER_LEN).unwrap_or_else(|| Pool::fresh(first));
         buffer[..here].copy_from_slice(&self.slab[self.start..self.start + here]);
         self.start += here;
@@ -363,6 +363,12 @@ impl Receiver {
         large.grow(&mut self.pool);
         self.large = Some(large);
         Ok(self.finished())
+    }
+
+    /// Bytes that a new buffer may have before its body has arrived (§5.7.3). A peer that has just
+    /// sent long bodies is believed: a buffer that grows is cleared and copied at each step.
+    fn first_len_max(&self) -> usize {
+        LARGE_FIRST_LEN.max(self.pool.held_len())
     }
 
     fn decode_extension(&self, header: FrameHeader) -> Result<Extension, BadExtension> {

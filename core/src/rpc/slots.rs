@@ -33,6 +33,7 @@ impl<T> Slots<T> {
     }
 
     /// Puts a value into a slot, in place of what was there.
+    #[inline]
     pub(super) fn put(&mut self, slot: usize, value: T) {
         if self.slots.len() <= slot {
             self.slots.resize_with(slot + 1, || None);

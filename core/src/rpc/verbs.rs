@@ -324,7 +324,12 @@ impl Connection {
     /// Takes out what users gave and this machine has done with. It is to be dropped where no lock
     /// is held: the drop of a user's bytes may do anything, call this connection too. The machine
     /// drops none of them itself, but those that are still in it when it is dropped.
+    #[inline]
     pub fn take_trash(&mut self) -> Trash {
+        // A driver asks whenever it unlocks. A write would take the cache line from other cores.
+        if self.outbox.trash.is_empty() {
+            return Trash::default();
+        }
         core::mem::take(&mut self.outbox.trash)
     }
 }

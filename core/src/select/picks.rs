@@ -38,11 +38,13 @@ impl Picks {
     }
 
     /// Adds a member at the end.
+    #[inline]
     pub fn push(&mut self, member: NodeId) {
         self.members.push(member);
     }
 
     /// Removes all members.
+    #[inline]
     pub fn clear(&mut self) {
         self.members.clear();
     }

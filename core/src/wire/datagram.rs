@@ -251,6 +251,12 @@ fn split<'a>(reader: &mut Reader<'a>) -> Option<(u8, &'a [u8])> {
     Some((reader.u8()?, reader.slice()?))
 }
 
+/// Reads a claim outside of [`next_update`]. Inlined, it would make every other message slower.
+#[inline(never)]
+fn rare_update<'a>(body: &mut Reader<'a>) -> Option<Update<'a>> {
+    Update::decode(body)
+}
+
 /// Reads the body of a known kind; bytes after its fields belong to later versions.
 #[inline]
 fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
@@ -267,7 +273,7 @@ fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
         }
         kind::ACK_FOR => Message::AckFor { seq: body.u32()?, subject: run(body)? },
         kind::NACK => Message::Nack { seq: body.u32()?, subject: run(body)? },
-        kind::UPDATE => Message::Update(Update::decode(body)?),
+        kind::UPDATE => Message::Update(rare_update(body)?),
         kind::BROADCAST => Message::Broadcast {
             origin: run(body)?,
             seq: body.u32()?,
@@ -279,7 +285,7 @@ fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
             exchange: body.u32()?,
             is_joining: body.u8()? & IS_JOINING != 0,
             digest: Digest(body.take(BUCKETS * 8)?),
-            own: Update::decode(body)?,
+            own: rare_update(body)?,
         },
         kind::SYNC_CHUNK => {
             let (exchange, flags, mask) = (body.u32()?, body.u8()?, body.u64()?);

@@ -196,10 +196,8 @@ pub mod put {
 #[inline]
 pub fn check(claim: &[u8]) -> u32 {
     let (words, rest) = claim.as_chunks::<8>();
-    let mut last = [0; 8];
-    last[..rest.len()].copy_from_slice(rest);
-    let words = words.iter().chain([&last]);
-    let sum = words.fold(0, |sum, word| mix(sum ^ u64::from_le_bytes(*word)));
+    let last = rest.iter().rfold(0, |word, &byte| word << 8 | u64::from(byte));
+    let sum = mix(words.iter().fold(0, |sum, word| mix(sum ^ u64::from_le_bytes(*word))) ^ last);
     let [a, b, c, d, ..] = sum.to_le_bytes();
     u32::from_le_bytes([a, b, c, d])
 }

@@ -146,7 +146,7 @@ impl<'a> Update<'a> {
     }
 
     /// Reads a claim; what follows it in its message belongs to later versions and is left alone.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Option<Self> {
         let begin = reader.rest();
         let flags = reader.u8()?;
@@ -197,7 +197,7 @@ fn decode_accusers(reader: &mut Reader<'_>) -> Option<Accusers> {
 }
 
 impl<'a> Details<'a> {
-    #[inline]
+    #[inline(always)]
     fn decode(reader: &mut Reader<'a>, flags: u8, claimed: Incarnation) -> Option<Self> {
         let incarnation = if flags & DETAILS_ARE_OLDER != 0 {
             Incarnation::new(reader.varint()?)

@@ -38,7 +38,7 @@ use crate::membership::state::rumors::{Broadcast, Rumors};
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::{Via, rank};
 use crate::membership::state::suspicion::Suspicions;
-use crate::membership::state::table::{Entry, Table};
+use crate::membership::state::table::{Entry, LOCAL, Table};
 use crate::membership::{Cause, Config, Death, Event, Member, State};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -216,6 +216,19 @@ impl Claims {
         self.suspicions.extend_all(by);
     }
 
+    /// Whether a claim only repeats that another member is alive, as the table has it. Most claims
+    /// do, and [`Claims::apply`] would change nothing for them.
+    #[inline]
+    pub(crate) fn is_repetition(&self, update: &Update<'_>) -> bool {
+        let Some(slot) = self.table.find(update.id) else { return false };
+        let record = self.table.get(slot);
+        update.incarnation == record.details
+            && update.state == State::Alive
+            && rank(update) == record.rank()
+            && slot != LOCAL
+            && !self.is_disputed(slot, update)
+    }
+
     /// Takes one claim in. What it did is put into `changed`, which is empty before.
     #[inline]
     pub(crate) fn apply(
@@ -231,12 +244,12 @@ impl Claims {
         } else if let Some(slot) = self.table.find(update.id) {
             self.merge(inputs, slot, update, via, changed);
         } else {
-            self.meet(inputs, update, via, changed);
+            self.insert_unknown(inputs, update, via, changed);
         }
     }
 
     /// A claim about somebody unknown.
-    fn meet(
+    fn insert_unknown(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
         update: &Update<'_>,

@@ -84,7 +84,10 @@ impl Suspicions {
     }
 
     pub(crate) fn cancel(&mut self, slot: Slot) {
-        if let Some(ended) = self.running.remove(&slot) {
+        // Mostly nobody is suspected, and then nothing has to be hashed.
+        if !self.running.is_empty()
+            && let Some(ended) = self.running.remove(&slot)
+        {
             self.deadlines.remove(&(ended.deadline, slot));
         }
     }

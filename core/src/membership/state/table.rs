@@ -162,6 +162,7 @@ impl Table {
     }
 
     /// Where the member in `slot` is.
+    #[inline]
     pub(crate) fn addr(&self, slot: Slot) -> SocketAddr {
         match self.get(slot).addr {
             Some(ShortAddr { ip, port }) => SocketAddr::from((ip, port.get())),

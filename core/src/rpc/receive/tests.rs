@@ -109,3 +109,21 @@ fn a_read_of_a_large_body_that_goes_over_loses_nothing() {
         assert_eq!(receiver.waiting(), &bytes[header.body_padded()..]);
     }
 }
+
+/// §5.7.3
+#[test]
+fn an_announced_length_is_believed_as_far_as_recent_bodies_reach() {
+    let mut receiver = open();
+    let mut kept = Vec::new();
+    // The length of a body, and the room that it gets before any of it has arrived.
+    for (body_len, room) in [(320_000, LARGE_FIRST_LEN), (320_000, 320_064), (8_000_000, 640_128)] {
+        let header =
+            FrameHeader { body_len, extension_len: 16, ..FrameHeader::new(Kind::Request, 1) };
+        put(&mut receiver, &header.encode());
+        put(&mut receiver, &[0; 16]);
+        assert!(receiver.take(header, Instant::ZERO).expect("an extension").is_none());
+        assert_eq!(receiver.buffer().len(), room);
+        put(&mut receiver, &vec![1; header.body_padded()]);
+        kept.push(receiver.finished().expect("whole"));
+    }
+}
