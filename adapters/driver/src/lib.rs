@@ -155,13 +155,14 @@ pub use rustls;
 pub use base::life::LeaveReport;
 pub use base::runtime::{Ambient, Runtime};
 #[cfg(feature = "secure")]
-pub use base::secure::{CertificateFault, Certificates, Secret, SecretError};
+pub use base::secure::{CertificateFault, Certificates, RefusalReason, Secret, SecretError};
 pub use base::seeds::{AddSeedError, SeedError, SeedProvider};
 pub use base::watch::{Members, WaitError, Watch};
 pub use call::balanced::Balanced;
 pub use call::client::{Client, Reply, Request};
 pub use call::fan_out::{Answer, Calls, FanOut, FanOutError};
 pub use call::group::Group;
+pub use call::options::CallOptions;
 pub use call::stream_call::{CallReader, StreamCall};
 #[cfg(feature = "secure")]
 pub use chinwag_core::seal::Mode as SecurityMode;

@@ -87,6 +87,8 @@ fn keys(name: &str, security: &Security<'_>) -> Value {
         peers.map(|(id, key)| json!({ "id": id.get(), "key": key.to_string() })).collect();
     let [in_clear, uncertified] = [security.in_clear(), security.uncertified()]
         .map(|ids| ids.iter().map(|id| id.get()).collect::<Vec<_>>());
+    let refusals = security.refusals().into_iter();
+    let refusals: Value = refusals.map(|(reason, count)| (reason.to_string(), count)).collect();
     let all: Vec<String> = security.keys().iter().map(KeyId::to_string).collect();
     json!({
         "reply": name,
@@ -96,6 +98,6 @@ fn keys(name: &str, security: &Security<'_>) -> Value {
         "peers": peers,
         "in_clear": in_clear,
         "uncertified": uncertified,
-        "refusals": security.refusals(),
+        "refusals": refusals,
     })
 }

@@ -40,6 +40,16 @@ impl Bell {
         self.is_rung.store(true, Ordering::SeqCst);
     }
 
+    /// Rings for a change made under a mutex that the task takes after [`Bell::begin`]. If the task
+    /// had the mutex before the change, its `begin` is visible here; otherwise it sees the change.
+    /// So a load is enough while the bell rings, and cores can share the cache line.
+    #[inline]
+    pub(crate) fn ring_after_unlock(&self) {
+        if !self.is_rung.load(Ordering::SeqCst) {
+            self.ring();
+        }
+    }
+
     pub(crate) fn ring(&self) {
         if self.is_rung.swap(true, Ordering::SeqCst) {
             return;

@@ -98,7 +98,7 @@ impl<S: Service> Balanced<S> {
     where
         S: Handler<M>,
     {
-        let outbound = outbound::<S, M>(message, self.target.headers.clone())?;
+        let outbound = outbound::<S, M>(message, self.target.options.headers.clone())?;
         let shared = &self.target.shared;
         let deadline = self.target.deadline(shared.node.runtime.now().mono);
         self.budget.deposit();
@@ -122,8 +122,7 @@ impl<S: Service> Balanced<S> {
             attempts += 1;
             tried.push(member);
             let mut target = self.target.at(member);
-            target.timeout = None;
-            target.deadline = deadline;
+            target.end_all_at(deadline);
             last = match target.send(outbound.clone()).await {
                 Ok(arrived) => return receive::<M>(arrived.body),
                 Err(status) => status,

@@ -96,7 +96,7 @@ impl<S: Service> Client<S> {
         Request {
             client: self,
             body,
-            headers: self.target.headers.clone(),
+            headers: self.target.options.headers.clone(),
             attachments: Vec::new(),
             method: PhantomData,
         }
@@ -163,11 +163,10 @@ impl<S: Service> Client<S> {
         let outbound = self.outbound::<M>(request)?;
         let (fingerprint, attachments) = (M::STREAM_FINGERPRINT, attachments.to_vec());
         stream_call::open(&self.target, OutboundRequest { fingerprint, attachments, ..outbound })
-            .await
     }
 
     pub(crate) fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
-        outbound::<S, M>(body, self.target.headers.clone())
+        outbound::<S, M>(body, self.target.options.headers.clone())
     }
 }
 
@@ -274,8 +273,8 @@ impl<S> fmt::Debug for Client<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
             .field("peer", &self.target.peer)
-            .field("timeout", &self.target.timeout)
-            .field("deadline", &self.target.deadline)
+            .field("timeout", &self.target.options.timeout)
+            .field("deadline", &self.target.options.deadline)
             .finish_non_exhaustive()
     }
 }

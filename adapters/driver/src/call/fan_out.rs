@@ -122,10 +122,9 @@ impl<S: Service> FanOut<S> {
         let mut target = self.target.clone();
         if let Some(deadline) = target.deadline(target.shared.node.runtime.now().mono) {
             // One deadline for all of them, also for those that are added later.
-            target.until(deadline);
-            target.timeout = None;
+            target.end_all_at(Some(deadline));
         }
-        let outbound = outbound::<S, M>(message, target.headers.clone())?;
+        let outbound = outbound::<S, M>(message, target.options.headers.clone())?;
         let mut calls = Calls { target, outbound, open: Vec::new(), method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));
         Ok(calls)

@@ -1,60 +1,197 @@
-//! What every kind of client lets its user choose about a call, written once.
+//! [`CallOptions`]: what every kind of client lets its user choose about a call.
 
-/// Gives a type that has a `target` the options of a call: its limits in time, its headers, and the
-/// span that it belongs to.
+use std::time::Duration;
+
+use chinwag_core::rpc::{Headers, HeadersError};
+use chinwag_core::time::Instant;
+
+use crate::stats::trace::TraceContext;
+
+/// The time limits, the headers and the parent span of calls.
+///
+/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::FanOut) take
+/// them all at once with `with_options`, or one by one with methods of the same names.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use chinwag::{CallOptions, HeadersError, Node, Service};
+/// # fn example<Cache: Service>(node: &Node) -> Result<(), HeadersError> {
+/// let options = CallOptions::new().timeout(Duration::from_secs(1)).header("tenant", b"acme")?;
+/// let one = node.client::<Cache>(2).with_options(options.clone());
+/// let any = node.balanced::<Cache>().with_options(options);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct CallOptions {
+    pub(crate) timeout: Timeout,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) headers: Headers,
+    /// The span whose children the calls are.
+    pub(crate) trace: Option<TraceContext>,
+}
+
+/// How long a call may take.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Timeout {
+    #[default]
+    NodeDefault,
+    After(Duration),
+    Never,
+}
+
+impl CallOptions {
+    /// Returns the defaults: the node's timeout, no deadline, no headers and no parent span.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets how long each call may take, including the time to connect and to wait for room. The
+    /// limit travels with the call. If a call has several attempts or goes to several members, the
+    /// limit is for all of them together. The default is the node's
+    /// [`call_timeout`](crate::Builder::call_timeout).
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Timeout::After(timeout), ..self }
+    }
+
+    /// Lets calls wait until the peer answers or is gone. A deadline still applies.
+    #[must_use]
+    pub fn without_timeout(self) -> Self {
+        Self { timeout: Timeout::Never, ..self }
+    }
+
+    /// Ends calls at `deadline`, or after their timeout if that is sooner. Of several deadlines
+    /// the earliest counts.
+    #[must_use]
+    pub fn until(self, deadline: Instant) -> Self {
+        Self { deadline: earliest(self.deadline, Some(deadline)), ..self }
+    }
+
+    /// Adds a header to each call.
+    ///
+    /// # Errors
+    /// The key is empty or too long, or all headers together have more than 32 KiB.
+    pub fn header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
+        self.headers.push(key, value)?;
+        Ok(self)
+    }
+
+    /// Makes the spans of the calls children of `parent`. The clients of a
+    /// [`Context`](crate::Context) have the handler's span as their parent already.
+    #[must_use]
+    pub fn traced(self, parent: TraceContext) -> Self {
+        Self { trace: Some(parent), ..self }
+    }
+
+    /// Returns `new`, with what a nested call must not lose: its deadline and its parent span.
+    pub(crate) fn replaced_by(&self, new: Self) -> Self {
+        let deadline = earliest(self.deadline, new.deadline);
+        Self { deadline, trace: new.trace.or(self.trace), ..new }
+    }
+
+    /// Returns when a call ends that begins at `now`.
+    #[inline]
+    pub(crate) fn ends_at(&self, now: Instant, node_default: Duration) -> Option<Instant> {
+        let timeout = match self.timeout {
+            Timeout::NodeDefault => node_default,
+            Timeout::After(timeout) => timeout,
+            Timeout::Never => return self.deadline,
+        };
+        earliest(self.deadline, Some(now + timeout))
+    }
+}
+
+#[inline]
+fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}
+
+/// Gives a client that has a `target` the methods that forward to its [`CallOptions`].
 macro_rules! call_options {
     ($client:ident) => {
         impl<S> $client<S> {
-            /// How long each call may take, waiting and connecting included; it travels with the
-            /// call. Where several attempts or several members are one call, it is for all of them
-            /// together, from when the call begins. Default
-            /// [`CALL_TIMEOUT_DEFAULT`](crate::limits::CALL_TIMEOUT_DEFAULT), or the node's
-            /// [`call_timeout`](crate::Builder::call_timeout).
+            /// Replaces the timeout and the headers with those of `options`. An earlier deadline
+            /// stays, and so does the parent span unless `options` has one.
+            #[must_use]
+            pub fn with_options(mut self, options: crate::call::options::CallOptions) -> Self {
+                self.target.options = self.target.options.replaced_by(options);
+                self
+            }
+
+            /// Sets how long each call may take: see
+            /// [`CallOptions::timeout`](crate::CallOptions::timeout).
             #[must_use]
             pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
-                self.target.timeout = Some(timeout);
+                self.target.options = self.target.options.timeout(timeout);
                 self
             }
 
-            /// Calls wait until the peer answers or is gone, however long that takes. A deadline
-            /// that is set already stays.
+            /// Lets calls wait until the peer answers or is gone: see
+            /// [`CallOptions::without_timeout`](crate::CallOptions::without_timeout).
             #[must_use]
             pub fn without_timeout(mut self) -> Self {
-                self.target.timeout = None;
+                self.target.options = self.target.options.without_timeout();
                 self
             }
 
-            /// Calls end at `deadline`, or after their timeout if that is sooner. Of several
-            /// deadlines the earliest counts.
+            /// Ends calls at `deadline` at the latest: see
+            /// [`CallOptions::until`](crate::CallOptions::until).
             #[must_use]
             pub fn until(mut self, deadline: chinwag_core::time::Instant) -> Self {
-                self.target.until(deadline);
+                self.target.options = self.target.options.until(deadline);
                 self
             }
 
-            /// Adds metadata to each call.
+            /// Sets the parent span of the calls: see
+            /// [`CallOptions::traced`](crate::CallOptions::traced).
+            #[must_use]
+            pub fn traced(mut self, parent: crate::stats::trace::TraceContext) -> Self {
+                self.target.options = self.target.options.traced(parent);
+                self
+            }
+
+            /// Adds a header to each call.
             ///
             /// # Errors
-            /// [`HeadersError`](crate::HeadersError) when the key is empty or long, or all of it is
-            /// more than 32 KiB.
+            /// As [`CallOptions::header`](crate::CallOptions::header).
             pub fn header(
                 mut self,
                 key: &str,
                 value: &[u8],
             ) -> Result<Self, chinwag_core::rpc::HeadersError> {
-                self.target.headers.push(key, value)?;
+                self.target.options = self.target.options.header(key, value)?;
                 Ok(self)
-            }
-
-            /// Has the spans of its calls be children of `parent`. The clients that a
-            /// [`Context`](crate::Context) gives have the handler's already.
-            #[must_use]
-            pub fn traced(mut self, parent: crate::stats::trace::TraceContext) -> Self {
-                self.target.trace = Some(parent);
-                self
             }
         }
     };
 }
 
 pub(crate) use call_options;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_ends_at_the_earliest_of_its_limits() {
+        let (secs, new) = (Duration::from_secs, CallOptions::new);
+        let at = |seconds| Instant::ZERO + secs(seconds);
+        for (options, end) in [
+            (new(), Some(15)),
+            (new().timeout(secs(7)), Some(17)),
+            (new().without_timeout(), None),
+            (new().until(at(99)), Some(15)),
+            (new().until(at(99)).without_timeout(), Some(99)),
+            (new().until(at(13)).until(at(11)).until(at(12)), Some(11)),
+            // A nested call cannot outlive the call that its handler answers.
+            (new().until(at(12)).replaced_by(new().without_timeout().until(at(99))), Some(12)),
+            (new().timeout(secs(1)).replaced_by(new()), Some(15)),
+        ] {
+            assert_eq!(options.ends_at(at(10), secs(5)), end.map(at), "{options:?}");
+        }
+    }
+}

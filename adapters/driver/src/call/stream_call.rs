@@ -168,7 +168,7 @@ impl Drop for Pending {
 }
 
 /// Opens a call of `M` on `target`.
-pub(crate) async fn open<M: Streaming>(
+pub(crate) fn open<M: Streaming>(
     target: &Target,
     mut request: OutboundRequest,
 ) -> Result<StreamCall<M>, Status> {
@@ -182,7 +182,7 @@ pub(crate) async fn open<M: Streaming>(
     let opened = if shared.node.is_at(target.peer) {
         open_locally::<M>(target, &request, deadline)
     } else {
-        open_remotely::<M>(target, &request, deadline).await
+        open_remotely::<M>(target, &request, deadline)
     };
     let (call, end, outstanding) = match opened {
         Ok(opened) => opened,
@@ -211,7 +211,7 @@ pub(crate) async fn open<M: Streaming>(
 
 type Opened = (Peer, End, Option<Outstanding>);
 
-async fn open_remotely<M: Streaming>(
+fn open_remotely<M: Streaming>(
     target: &Target,
     request: &OutboundRequest,
     deadline: Option<Instant>,
@@ -221,7 +221,7 @@ async fn open_remotely<M: Streaming>(
     let now = target.shared.node.runtime.now();
     let chunk_len_max = M::CHUNK_LEN_MAX;
     let streams = Streams { shape: M::SHAPE, chunk_len_max, port: Some(&port) };
-    let call = target.place(now, request, deadline, streams).await?;
+    let call = target.place(now, request, deadline, streams, None)?;
     let end = RemoteEnd::of_call(&call, port);
     Ok((Peer::Remote(call), End::Remote(end), outstanding))
 }

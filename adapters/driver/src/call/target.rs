@@ -5,7 +5,6 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
@@ -19,6 +18,7 @@ use tracing::Instrument;
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::owned_task::OwnedTask;
+use crate::call::options::{CallOptions, Timeout};
 use crate::link::handle::{Call, Ended, Link};
 use crate::link::local::{InPlace, LocalCall, Waiting};
 use crate::link::stream_halves::End;
@@ -32,22 +32,17 @@ use crate::serve::shared::Shared;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter, ServiceMeters};
-use crate::stats::trace::TraceContext;
 
 /// Whom to call, and how.
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) shared: Arc<Shared>,
     pub(crate) peer: NodeId,
-    pub(crate) timeout: Option<Duration>,
-    pub(crate) deadline: Option<Instant>,
-    pub(crate) headers: Headers,
+    pub(crate) options: CallOptions,
     /// Calls around these: 0 if no handler makes them.
     pub(crate) depth: u8,
     /// Who calls, among the callers of this node: those whose calls wait take turns.
     pub(crate) caller: u64,
-    /// The span whose children the calls are.
-    pub(crate) trace: Option<TraceContext>,
     /// Of the service that is called; looked up once, by the first call.
     meters: OnceLock<Arc<ServiceMeters>>,
 }
@@ -102,16 +97,12 @@ pub(crate) struct LocalHandler {
 impl Target {
     /// For calls of `caller`, a number of [`Shared::next_caller`].
     pub(crate) fn new(shared: Arc<Shared>, peer: NodeId, caller: u64) -> Self {
-        let timeout = Some(shared.call_timeout);
         Self {
             shared,
             peer,
-            timeout,
-            deadline: None,
-            headers: Headers::new(),
+            options: CallOptions::new(),
             depth: 0,
             caller,
-            trace: None,
             meters: OnceLock::new(),
         }
     }
@@ -121,14 +112,14 @@ impl Target {
         Self { peer, ..self.clone() }
     }
 
-    pub(crate) fn until(&mut self, deadline: Instant) {
-        self.deadline = Some(self.deadline.map_or(deadline, |old| old.min(deadline)));
+    /// Makes all calls end at `deadline`, whenever they begin: they are parts of one call.
+    pub(crate) fn end_all_at(&mut self, deadline: Option<Instant>) {
+        (self.options.timeout, self.options.deadline) = (Timeout::Never, deadline);
     }
 
     /// When a call made now ends.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let timeout = self.timeout.map(|timeout| now + timeout);
-        [timeout, self.deadline].into_iter().flatten().min()
+        self.options.ends_at(now, self.shared.call_timeout)
     }
 
     pub(crate) fn meter(&self, request: &OutboundRequest) -> &Arc<Meter> {
@@ -160,13 +151,13 @@ impl Target {
             headers: std::mem::take(&mut request.headers),
             deadline,
         };
-        let (entered, passed) = self.shared.outbound.enter(begun, call, self.trace)?;
+        let (entered, passed) = self.shared.outbound.enter(begun, call, self.options.trace)?;
         request.headers = passed.headers;
         Ok((Some(entered), passed.deadline))
     }
 
     fn is_watched(&self) -> bool {
-        self.shared.outbound.is_watched(self.trace.as_ref())
+        self.shared.outbound.is_watched(self.options.trace.as_ref())
     }
 
     // ---- calls ----
@@ -182,8 +173,10 @@ impl Target {
         let (at, response) = if self.is_watched() {
             // Boxed, so that calls which nobody watches do not carry the room for it.
             Box::pin(self.transfer_watched(begun, deadline, request)).await
+        } else if shared.node.is_at(self.peer) {
+            self.call_locally(begun, &request, deadline).await
         } else {
-            self.transfer(begun, deadline, &request).await
+            self.call_remotely(begun, &request, deadline).await
         };
         measured.end(response.error(), at);
         meter.received(response.len());
@@ -191,7 +184,7 @@ impl Target {
         Ok(ReplyParts { headers, body, attachments })
     }
 
-    /// [`Target::transfer`] inside of interceptors and a span.
+    /// Makes the call inside of interceptors and a span.
     async fn transfer_watched(
         &self,
         begun: Now,
@@ -200,29 +193,25 @@ impl Target {
     ) -> Ended {
         let (entered, deadline) = match self.enter(begun.mono, &mut request, deadline, false) {
             Ok(entered) => entered,
-            Err(status) => return (self.shared.node.runtime.now().mono, status.into()),
+            Err(status) => return self.failed(status),
         };
-        let Some(mut entered) = entered else {
-            return self.transfer(begun, deadline, &request).await;
+        let transfer = async {
+            match self.shared.node.is_at(self.peer) {
+                true => self.call_locally(begun, &request, deadline).await,
+                false => self.call_remotely(begun, &request, deadline).await,
+            }
         };
+        let Some(mut entered) = entered else { return transfer.await };
         let span = entered.span().clone();
-        let (at, response) = self.transfer(begun, deadline, &request).instrument(span).await;
+        let (at, response) = transfer.instrument(span).await;
         entered.finish(response.result.as_ref().map(drop), at);
         (at, response)
     }
 
-    async fn transfer(
-        &self,
-        begun: Now,
-        deadline: Option<Instant>,
-        request: &OutboundRequest,
-    ) -> Ended {
-        let ended = if self.shared.node.is_at(self.peer) {
-            self.call_locally(begun, request, deadline).await
-        } else {
-            self.call_remotely(begun, request, deadline).await
-        };
-        ended.unwrap_or_else(|status| (self.shared.node.runtime.now().mono, status.into()))
+    /// Returns the end of a call that fails now, before it has begun.
+    #[cold]
+    fn failed(&self, status: Status) -> Ended {
+        (self.shared.node.runtime.now().mono, status.into())
     }
 
     /// One call, over as many connections as it takes while it is certain that no handler has seen
@@ -232,11 +221,17 @@ impl Target {
         mut now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
-    ) -> Result<Ended, Status> {
+    ) -> Ended {
         let _outstanding = self.shared.board.outstanding(self.peer);
         let mut turned_away = 0;
         loop {
-            let mut call = self.place(now, request, deadline, Streams::NONE).await?;
+            let place = |cx: &mut Context<'_>| {
+                Poll::Ready(self.place(now, request, deadline, Streams::NONE, Some(cx.waker())))
+            };
+            let mut call = match poll_fn(place).await {
+                Ok(call) => call,
+                Err(status) => return self.failed(status),
+            };
             let (at, response) = (&mut call).await;
             // Whether another connection would take a call that has certainly not run.
             let is_turned_away = |status: &Status| match status.code {
@@ -254,32 +249,29 @@ impl Target {
                 }
                 // The call was made before the peer's hello, which says what it takes.
                 Err(status) if status.code == Code::TooLarge && status.never_sent() => {
-                    return Ok((at, self.too_large(call.link(), request).into()));
+                    return (at, self.too_large(call.link(), request).into());
                 }
-                _ => return Ok((at, response)),
+                _ => return (at, response),
             }
             now = self.shared.node.runtime.now();
         }
     }
 
-    /// Hands a call to a connection, which sends it when there is room for it.
-    pub(crate) async fn place(
+    /// Hands a call to a connection, which sends it when there is room for it. `waker` is that of
+    /// the caller, if it waits for the answer at once.
+    pub(crate) fn place(
         &self,
         mut now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
         Streams { shape, chunk_len_max, port }: Streams<'_>,
+        waker: Option<&Waker>,
     ) -> Result<Call, Status> {
         for _ in 0..CALL_ATTEMPTS_MAX {
             let link = self.link(now)?;
-            let begun = poll_fn(|cx| {
-                // Whoever opens a stream does not wait for its answer at once.
-                let waker = port.is_none().then_some(cx.waker());
-                let request = self.wire_request(now, request, deadline);
-                let request = Request { shape, chunk_len_max, ..request };
-                Poll::Ready(link.begin(now, request, port, waker))
-            });
-            match begun.await {
+            let wire =
+                Request { shape, chunk_len_max, ..self.wire_request(now, request, deadline) };
+            match link.begin(now, wire, port, waker) {
                 Ok(begun) => return Ok(Call::new(link, begun)),
                 Err(RequestError::GoingAway | RequestError::Closed) => link.retire(),
                 Err(error) => return Err(self.refused(Some(&link), request, error)),
@@ -399,9 +391,12 @@ impl Target {
         now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
-    ) -> Result<Ended, Status> {
+    ) -> Ended {
         let LocalHandler { mut future, meter, is_long } =
-            self.begin_locally(now, request, deadline, false, (Shape::UNARY, None))?;
+            match self.begin_locally(now, request, deadline, false, (Shape::UNARY, None)) {
+                Ok(handler) => handler,
+                Err(status) => return self.failed(status),
+            };
         let runtime = &*self.shared.node.runtime;
         let measured = Measured::begin(&meter, runtime, now.mono);
         // One that waits is polled again as soon as it is a task, and then with that one's waker.
@@ -415,12 +410,12 @@ impl Target {
             meter.sent(response.len());
             let at = runtime.now().mono;
             measured.end(response.error(), at);
-            return Ok((at, response));
+            return (at, response);
         }
         let begun = measured.go_on();
         let call = LocalCall::new(&self.shared.node, 0);
         call.go_on(future, meter, deadline, begun);
-        Ok(Waiting(call).await)
+        Waiting(call).await
     }
 
     fn one_way_locally(

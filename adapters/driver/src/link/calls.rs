@@ -1,7 +1,7 @@
 //! [`Calls`]: the calls of one link that somebody waits for.
 
 use std::collections::BTreeMap;
-use std::mem::replace;
+use std::mem::{replace, swap};
 use std::task::Waker;
 
 use chinwag_core::rpc::{CallId, Held, Status};
@@ -31,6 +31,14 @@ pub(super) enum Entry {
     Ended(Ended, Held),
 }
 
+/// The result of [`Calls::poll`].
+pub(super) enum Polled {
+    Ended(Ended, Held),
+    Waiting,
+    /// The caller has to clone its waker and poll again.
+    NeedsWaker,
+}
+
 impl Entry {
     fn is_waiting_for(&self, of: CallId) -> bool {
         matches!(self, Self::Waiting { call, .. } if *call == of)
@@ -38,6 +46,7 @@ impl Entry {
 }
 
 impl Calls {
+    #[inline]
     pub(super) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
         let entry = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry::Free);
@@ -58,12 +67,27 @@ impl Calls {
         entry
     }
 
-    pub(super) fn entry(&mut self, entry: u32) -> &mut Entry {
-        &mut self.entries[entry as usize]
+    /// Takes the end of a call, or sees to it that `waker` is woken by it. Wakers are user code and
+    /// are neither cloned nor dropped here: `spare` brings the clone and takes the old one.
+    #[inline]
+    pub(super) fn poll(&mut self, entry: u32, waker: &Waker, spare: &mut Option<Waker>) -> Polled {
+        match &mut self.entries[entry as usize] {
+            Entry::Waiting { waker: Some(known), .. } if known.will_wake(waker) => Polled::Waiting,
+            Entry::Waiting { .. } if spare.is_none() => Polled::NeedsWaker,
+            Entry::Waiting { waker: known, .. } => {
+                swap(known, spare);
+                Polled::Waiting
+            }
+            _ => match self.release(entry) {
+                Entry::Ended(ended, held) => Polled::Ended(ended, held),
+                _ => unreachable!("an entry is free only after its future has released it"),
+            },
+        }
     }
 
     /// Keeps the end for the call's future, and gives its waker; or gives back what is held, if
     /// nobody waits.
+    #[inline]
     pub(super) fn end(
         &mut self,
         of: CallId,
@@ -111,6 +135,7 @@ impl Calls {
 
     /// What the entry was, to be dropped where nothing is locked: its waker is user code.
     #[must_use]
+    #[inline]
     pub(super) fn release(&mut self, entry: u32) -> Entry {
         self.free.push(entry);
         let released = replace(&mut self.entries[entry as usize], Entry::Free);

@@ -28,7 +28,7 @@ use crate::base::state::NodeState;
 use crate::base::sync::Bell;
 use crate::message::answer::Response;
 
-use super::calls::{Calls, Entry};
+use super::calls::{Calls, Entry, Polled};
 use super::serve::PeerMethod;
 use super::state::Guarded;
 use super::strangers::Host;
@@ -241,7 +241,7 @@ impl Link {
             }
             (call, state.calls.begin(call, waker))
         };
-        self.bell.ring();
+        self.bell.ring_after_unlock();
         Ok(Begun { id, entry, has_waker })
     }
 
@@ -425,32 +425,17 @@ impl Future for Call {
         if take(&mut self.is_fresh) {
             return Poll::Pending;
         }
-        let this = &mut *self;
-        // A waker is user code: it is cloned and dropped while nothing is locked.
-        let mut fresh: Option<Waker> = None;
+        let mut spare = None;
         loop {
-            let mut state = this.link.state.lock();
-            if let Entry::Waiting { waker, .. } = state.calls.entry(entry) {
-                if waker.as_ref().is_some_and(|known| known.will_wake(cx.waker())) {
-                    return Poll::Pending;
+            match self.link.state.with_calls(|calls| calls.poll(entry, cx.waker(), &mut spare)) {
+                Polled::Waiting => return Poll::Pending,
+                Polled::NeedsWaker => spare = Some(cx.waker().clone()),
+                Polled::Ended(ended, held) => {
+                    self.entry = None;
+                    self.link.release(held);
+                    return Poll::Ready(ended);
                 }
-                if fresh.is_some() {
-                    let replaced = replace(waker, fresh.take());
-                    drop(state);
-                    drop(replaced);
-                    return Poll::Pending;
-                }
-                drop(state);
-                fresh = Some(cx.waker().clone());
-                continue;
             }
-            this.entry = None;
-            let Entry::Ended(ended, held) = state.calls.release(entry) else {
-                unreachable!("an entry is free only after its future has released it")
-            };
-            drop(state);
-            this.link.release(held);
-            return Poll::Ready(ended);
         }
     }
 }

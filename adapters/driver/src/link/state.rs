@@ -10,10 +10,11 @@ use chinwag_core::id::Epoch;
 use chinwag_core::rpc::{Request, RequestError};
 use chinwag_core::time::{Instant, Now};
 
+use super::calls::Calls;
 use super::handle::{Link, State};
 use crate::base::sync::lock;
 
-/// A link's state. Nobody locks it but by [`Guarded::lock`].
+/// A link's state. The machine is only reached through [`Guarded::lock`].
 pub(super) struct Guarded(Mutex<State>);
 
 /// The state, locked. Where it is dropped, what the machine has done with is dropped too, after the
@@ -25,8 +26,16 @@ impl Guarded {
         Self(Mutex::new(state))
     }
 
+    #[inline]
     pub(super) fn lock(&self) -> Locked<'_> {
         Locked(Some(lock(&self.0)))
+    }
+
+    /// Runs `change` on the table of calls, under the lock. The machine is not touched, so there is
+    /// no trash to look for, which would cost a cache miss.
+    #[inline]
+    pub(super) fn with_calls<T>(&self, change: impl FnOnce(&mut Calls) -> T) -> T {
+        change(&mut lock(&self.0).calls)
     }
 }
 
@@ -45,6 +54,7 @@ impl DerefMut for Locked<'_> {
 }
 
 impl Drop for Locked<'_> {
+    #[inline]
     fn drop(&mut self) {
         let trash = self.0.as_mut().map(|state| state.machine.take_trash());
         self.0 = None;

@@ -97,10 +97,6 @@ impl Ports {
         status: Option<&Status>,
         wakers: &mut Vec<Waker>,
     ) -> Vec<Held> {
-        // Most connections have unary calls alone.
-        if self.is_empty() {
-            return Vec::new();
-        }
         let Some(port) = self.remove(of) else { return Vec::new() };
         port.end(status, wakers);
         // The caller's own end may be about to be made; its drop gives back what is left.
@@ -262,6 +258,7 @@ impl Drop for RemoteEnd {
 
 impl State {
     /// The call is over, and its stream with it.
+    #[inline]
     pub(super) fn end_stream(
         &mut self,
         now: Now,
@@ -269,6 +266,10 @@ impl State {
         status: Option<&Status>,
         wakers: &mut Vec<Waker>,
     ) {
+        // Most connections have unary calls alone.
+        if self.ports.is_empty() {
+            return;
+        }
         for held in self.ports.end(of, status, wakers) {
             self.machine.release(now, held);
         }

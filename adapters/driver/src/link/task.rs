@@ -179,10 +179,10 @@ impl LinkTask {
             self.dial_error = Some(error);
         }
         tracing::debug!(target: "chinwag::link", link = self.link.key, "{why}");
-        self.lose(now);
+        self.disconnect(now);
     }
 
-    fn lose(&mut self, now: Now) {
+    fn disconnect(&mut self, now: Now) {
         self.is_due = true;
         self.io = Io::Waiting(Instant::FAR_FUTURE);
         self.link.state.lock().machine.handle_closed(now);
@@ -279,7 +279,7 @@ impl LinkTask {
             return;
         }
         if let Verdict::Close = self.links.connected(&self.link, now) {
-            self.lose(now);
+            self.disconnect(now);
         }
         if self.node.is_guest {
             // It waits for whoever answers at an address.

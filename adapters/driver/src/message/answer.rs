@@ -26,12 +26,14 @@ impl From<Status> for Response {
 
 impl Response {
     /// Bytes of the bodies, those beside the answer included.
+    #[inline]
     pub(crate) fn len(&self) -> usize {
         self.result.as_ref().map_or(0, Bytes::len)
             + self.attachments.iter().map(Bytes::len).sum::<usize>()
     }
 
     /// Its parts. A failure keeps the headers in its status.
+    #[inline]
     pub(crate) fn into_parts(self) -> Result<(Headers, Vec<Bytes>, Bytes), Status> {
         let Self { headers, attachments, result } = self;
         match result {

@@ -42,11 +42,19 @@ impl<T: Payload> View<T> {
     ///
     /// Never panics. Fails when `bytes` are short, malformed, or nested deeper than [`DEPTH_MAX`].
     /// Bytes that do not start at a multiple of 16 are copied to one first; what a connection
-    /// receives does, and is not copied. A type that is aligned to more than 16, or points to one
-    /// that is, is read in a copy too, unless the bytes happen to lie well; one that is aligned to
-    /// more than 4,096 does not compile.
+    /// receives does, and is not copied. A type that points to one that is aligned to more than 16
+    /// is read in a copy too, unless the bytes happen to be aligned well enough.
+    ///
+    /// A type that is itself aligned to more than 16 does not compile:
+    ///
+    /// ```compile_fail,E0080
+    /// #[derive(rkyv::Archive, rkyv::Serialize)]
+    /// #[rkyv(attr(repr(align(32))))]
+    /// struct Wide(u64);
+    /// let _ = chinwag::View::<Wide>::new(chinwag::Bytes::new());
+    /// ```
     pub fn new(bytes: Bytes) -> Result<Self, Malformed> {
-        const { assert!(align_of::<T::Archived>() <= WIDE_ALIGN, "aligned to more than a page") };
+        const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
         let is_at = |bytes: &Bytes, align| bytes.as_ptr().addr().is_multiple_of(align);
         let bytes = if is_at(&bytes, ALIGN) { bytes } else { aligned_copy::<ALIGN>(&bytes) };
         let bytes = match Self::check(&bytes) {

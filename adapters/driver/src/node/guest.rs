@@ -160,7 +160,7 @@ impl Guest {
     ) -> Result<Bytes, Status> {
         let shared = self.node.shared();
         let mut target = Target::new(shared.clone(), peer.into(), shared.next_caller());
-        target.timeout = Some(timeout);
+        target.options = target.options.timeout(timeout);
         let request = OutboundRequest {
             service,
             method,

@@ -7,7 +7,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::Certified;
 use chinwag_core::seal::{KEY_ID_KEY, KeyError, KeyId, Mode as SecurityMode};
 
-use crate::base::secure::{self, CertificateFault, Secret};
+use crate::base::secure::{self, CertificateFault, RefusalReason, Secret};
 use crate::base::sync::lock;
 use crate::node::handle::Node;
 
@@ -64,10 +64,9 @@ impl Security<'_> {
         members.filter_map(|member| Some((member.id, secure::key_of(member)?))).collect()
     }
 
-    /// Returns how many connections were refused since the start, for each reason. The reasons are
-    /// text for people, such as "the certificate has expired". Refused datagrams are counted in
-    /// [`Stats::seal`](crate::Stats::seal).
-    pub fn refusals(&self) -> BTreeMap<String, u64> {
+    /// Returns how many connections were refused since the start, for each reason. Refused
+    /// datagrams are counted in [`Stats::seal`](crate::Stats::seal).
+    pub fn refusals(&self) -> BTreeMap<RefusalReason, u64> {
         self.keys.refusals()
     }
 

@@ -68,6 +68,7 @@ impl Context {
     }
 
     /// The answer, with what goes back beside it. What a clone adds after this is lost.
+    #[inline]
     pub(crate) fn answer(self, result: Result<Bytes, Status>) -> Response {
         let beside = self.beside.get().map(|beside| std::mem::take(&mut *lock(beside)));
         let Beside { mut headers, attachments } = beside.unwrap_or_default();

@@ -172,7 +172,7 @@ impl InboundCalls {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
             let methods = self.in_place.iter().filter_map(|&id| self.known.get(id));
-            methods.for_each(|endpoint| endpoint.about().pace.doubt());
+            methods.for_each(|endpoint| endpoint.about().pace.mark_long());
         }
         took
     }
@@ -181,10 +181,10 @@ impl InboundCalls {
         if self.replies.is_empty() {
             return;
         }
-        for Reply { method_id, response, .. } in &self.replies {
-            if let Some(meter) = method_id.and_then(|id| self.known.meter(id)) {
-                meter.end(response.error(), took);
-                meter.sent(response.len());
+        for replies in self.replies.chunk_by(|one, next| one.method_id == next.method_id) {
+            if let Some(meter) = replies[0].method_id.and_then(|id| self.known.meter(id)) {
+                let responses = replies.iter().map(|reply| &reply.response);
+                meter.end_all(responses.map(|response| (response.error(), response.len())), took);
             }
         }
         let replies = self.replies.iter();

@@ -41,7 +41,7 @@ impl Pace {
     }
 
     /// Handlers that ran in place, this one among them, took long together.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn mark_long(&self) {
         self.short.store(0, Ordering::Relaxed);
     }
 }
@@ -58,7 +58,7 @@ mod tests {
             pace.polled(LONG_POLL / 2);
         }
         assert!(pace.is_short());
-        pace.doubt();
+        pace.mark_long();
         for _ in 1..SHORT_POLLS {
             pace.polled(Duration::ZERO);
         }

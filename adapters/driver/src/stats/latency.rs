@@ -36,7 +36,11 @@ impl Histogram {
     }
 
     pub(crate) fn record(&self, took: Duration) {
-        self.buckets[bucket(took)].fetch_add(1, Ordering::Relaxed);
+        self.record_many(1, took);
+    }
+
+    pub(crate) fn record_many(&self, count: u64, took: Duration) {
+        self.buckets[bucket(took)].fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn read(&self) -> Latency {

@@ -95,6 +95,23 @@ impl Meter {
         }
     }
 
+    /// Counts calls that have ended together. Each is given by its error and its answer's length.
+    pub(crate) fn end_all(
+        &self,
+        calls: impl Iterator<Item = (Option<Code>, usize)>,
+        took: Duration,
+    ) {
+        let (mut count, mut sent) = (0, 0);
+        for (error, len) in calls {
+            (count, sent) = (count + 1, sent + len);
+            if let Some(code) = error {
+                self.failed(code);
+            }
+        }
+        self.shard().latency.record_many(count, took);
+        self.sent(sent);
+    }
+
     pub(crate) fn one_way(&self) {
         self.shard().one_ways.add(1);
     }

@@ -83,6 +83,13 @@ async fn settle(peers: &mut [Dialer], dialing: &Dialing, flow: &Flow, held: usiz
     }
 }
 
+#[expect(clippy::print_stdout, reason = "the figure of docs/rpc.md, shown with --nocapture")]
+#[track_caller]
+fn assert_within(holds: usize, bound: usize) {
+    println!("the node holds {} KiB, and its bound is {} KiB", holds / KIB, bound / KIB);
+    assert!(holds <= bound);
+}
+
 /// What a peer does in each turn.
 type Fill<'a> = &'a dyn Fn(usize, &mut Dialer, &Dialing);
 
@@ -143,7 +150,7 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
 
         let holds = ALLOCATED.current_usage().saturating_sub(before);
         let bound = config().held_max() + 2 * ONE_WAYS * SMALL_HELD;
-        assert!(holds <= bound, "{} of {} KiB", holds / KIB, bound / KIB);
+        assert_within(holds, bound);
         let least = 9 * LARGE_LEN + STREAMS * CHUNK_LEN + 2 * MIB + ONE_WAYS * 16_000;
         assert!(holds >= least, "{} KiB, and it should be {} or more", holds / KIB, least / KIB);
     });
@@ -168,7 +175,7 @@ fn s5_12_9_what_a_node_holds_for_all_peers_is_bounded() {
         tokio::time::timeout(4 * PATIENCE, filled).await.expect("they fill what there is");
         let holds = ALLOCATED.current_usage().saturating_sub(before);
         let bound = HELD_MAX / 3 * 4 + PEERS * MIB;
-        assert!(holds <= bound, "{} of {} KiB", holds / KIB, bound / KIB);
+        assert_within(holds, bound);
         assert!(holds >= held * LARGE_LEN, "{} KiB", holds / KIB);
     });
 }

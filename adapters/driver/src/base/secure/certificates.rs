@@ -7,23 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
-};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError,
-    PeerIncompatible, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 use webpki::{
     CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList,
     RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
 };
+
+use super::refusal::RefusalReason;
+use super::verifier::{Verified, Verify};
 
 /// Certificates between a member's own and a root, at most.
 const INTERMEDIATES_MAX: usize = 4;
@@ -145,7 +143,10 @@ impl Certificates {
         }
         for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
             let checked = checks.check(own, &certified.cert[1..], now, usage);
-            let why = |error| reason(&error).unwrap_or_else(|| error.to_string());
+            let why = |error| match RefusalReason::of_certificate(&error) {
+                Some(reason) => reason.explain(&error),
+                None => error.to_string(),
+            };
             checked.map_err(|error| CertificateFault::Refused(why(error)))?;
         }
         let strict = checks.verify_chain(
@@ -197,26 +198,6 @@ impl Checks {
         (id.to_string() == digits).then(|| NodeId::new(id))
     }
 
-    // docs/protocol.md §5.14.2
-    pub(super) fn check(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        usage: KeyUsage,
-    ) -> Result<(), Error> {
-        if intermediates.len() > INTERMEDIATES_MAX {
-            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
-        }
-        // By then it would refuse everybody, and stop the cluster.
-        let policy = ExpirationPolicy::Ignore;
-        self.verify_chain(certificate, intermediates, now, usage, policy).map_err(refused)?;
-        match self.node_of(certificate) {
-            Some(_) => Ok(()),
-            None => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
-        }
-    }
-
     fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
@@ -238,15 +219,45 @@ impl Checks {
             .verify_for_usage(algorithms, &anchors, intermediates, now, usage, revocation, None)
             .map(drop)
     }
+}
+
+impl Verify for Checks {
+    // docs/protocol.md §5.14.2
+    fn check(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        usage: KeyUsage,
+    ) -> Result<(), Error> {
+        if intermediates.len() > INTERMEDIATES_MAX {
+            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
+        }
+        // By then it would refuse everybody, and stop the cluster.
+        let policy = ExpirationPolicy::Ignore;
+        self.verify_chain(certificate, intermediates, now, usage, policy).map_err(refused)?;
+        match self.node_of(certificate) {
+            Some(_) => Ok(()),
+            None => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
+        }
+    }
 
     fn verify(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    ) -> Verified {
         let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signature, algorithms)
+    }
+
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+
+    fn raw_key_names(&self) -> Option<&[DistinguishedName]> {
+        None
     }
 }
 
@@ -254,84 +265,6 @@ impl fmt::Debug for Checks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Checks").field("prefix", &self.prefix).finish_non_exhaustive()
     }
-}
-
-impl ServerCertVerifier for Checks {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let checked = self.check(certificate, intermediates, now, KeyUsage::server_auth());
-        checked.map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        no_tls12()
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-impl ClientCertVerifier for Checks {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        let checked = self.check(certificate, intermediates, now, KeyUsage::client_auth());
-        checked.map(|()| ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        no_tls12()
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-pub(super) fn no_tls12<T>() -> Result<T, Error> {
-    Err(Error::PeerIncompatible(PeerIncompatible::Tls12NotOffered))
 }
 
 /// Why a certificate is not accepted, as the TLS alert for the peer, if one fits.
@@ -342,24 +275,6 @@ fn refused(error: webpki::Error) -> Error {
         webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         other => CertificateError::Other(OtherError(Arc::new(other))),
-    })
-}
-
-/// What `error` says of a peer's certificate, if it is about one.
-pub(super) fn reason(error: &Error) -> Option<String> {
-    let Error::InvalidCertificate(error) = error else { return None };
-    Some(match error {
-        CertificateError::Revoked => "the certificate is revoked".into(),
-        CertificateError::Expired => "the certificate has expired".into(),
-        CertificateError::NotValidYet => "the certificate is not valid yet".into(),
-        CertificateError::UnknownIssuer => {
-            "the certificate leads to no root that is trusted here".into()
-        }
-        CertificateError::NotValidForName => "the certificate names no node of this cluster".into(),
-        CertificateError::Other(OtherError(why)) => {
-            format!("the certificate is not accepted: {why}")
-        }
-        _ => return None,
     })
 }
 

@@ -10,13 +10,9 @@ use std::sync::Arc;
 
 use chinwag_core::seal::{Cryptography as _, KeyId};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{
-    CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
-};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
@@ -25,11 +21,13 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     ServerConnection, SignatureScheme,
 };
+use webpki::KeyUsage;
 use zeroize::Zeroizing;
 
-use super::certificates::{Credentials, no_tls12};
+use super::certificates::Credentials;
 use super::cipher::Ring;
 use super::secret::Secret;
+use super::verifier::{Verified, Verifier, Verify};
 
 /// The application protocol that both ends agree on (ALPN).
 const PROTOCOL: &[u8] = b"chinwag/1";
@@ -98,9 +96,17 @@ impl Identities {
         let (found, _) = known.find(|(_, name)| named.contains(&name.as_ref()))?;
         Some(found.certified.clone())
     }
+}
 
-    fn check(&self, key: &[u8], intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
-        let is_known = self.all.iter().any(|identity| identity.public == key);
+impl Verify for Identities {
+    fn check(
+        &self,
+        key: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: UnixTime,
+        _: KeyUsage,
+    ) -> Result<(), Error> {
+        let is_known = self.all.iter().any(|identity| identity.public == key.as_ref());
         if is_known && intermediates.is_empty() {
             return Ok(());
         }
@@ -112,94 +118,18 @@ impl Identities {
         message: &[u8],
         key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
+    ) -> Verified {
         let key = SubjectPublicKeyInfoDer::from(key.as_ref());
         let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
     }
-}
 
-impl ServerCertVerifier for Identities {
-    fn verify_server_cert(
-        &self,
-        key: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.check(key, intermediates).map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        no_tls12()
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        key: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, key, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+    fn schemes(&self) -> Vec<SignatureScheme> {
         vec![SignatureScheme::ED25519]
     }
 
-    fn requires_raw_public_keys(&self) -> bool {
-        true
-    }
-
-    fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
+    fn raw_key_names(&self) -> Option<&[DistinguishedName]> {
         Some(&self.names)
-    }
-}
-
-impl ClientCertVerifier for Identities {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.names
-    }
-
-    fn verify_client_cert(
-        &self,
-        key: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.check(key, intermediates).map(|()| ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        no_tls12()
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        key: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, key, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        vec![SignatureScheme::ED25519]
-    }
-
-    fn requires_raw_public_keys(&self) -> bool {
-        true
     }
 }
 
@@ -245,7 +175,7 @@ impl Configs {
     ) -> Result<Self, Error> {
         let names = all.iter().map(Identity::name).collect();
         let identities = Arc::new(Identities { all, names, provider: provider.clone() });
-        Self::new(provider, time, &identities, &identities)
+        Self::new(provider, time, identities.clone(), &identities)
     }
 
     /// For certificates (`docs/protocol.md` §5.14.1).
@@ -255,19 +185,19 @@ impl Configs {
         time: &Arc<dyn TimeProvider>,
     ) -> Result<Self, Error> {
         let shown = Arc::new(SingleCertAndKey::from(credentials.certified.clone()));
-        Self::new(provider, time, &credentials.checks, &shown)
+        Self::new(provider, time, credentials.checks.clone(), &shown)
     }
 
-    fn new<V, S>(
+    fn new<S>(
         provider: &Arc<CryptoProvider>,
         time: &Arc<dyn TimeProvider>,
-        verifier: &Arc<V>,
+        verify: Arc<dyn Verify>,
         shown: &Arc<S>,
     ) -> Result<Self, Error>
     where
-        V: ServerCertVerifier + ClientCertVerifier + 'static,
         S: ResolvesServerCert + ResolvesClientCert + 'static,
     {
+        let verifier = Arc::new(Verifier(verify));
         let mut dialer = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
@@ -278,7 +208,7 @@ impl Configs {
         dialer.enable_sni = false;
         let mut acceptor = ServerConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(verifier.clone())
+            .with_client_cert_verifier(verifier)
             .with_cert_resolver(shown.clone());
         acceptor.alpn_protocols = vec![PROTOCOL.to_vec()];
         acceptor.send_tls13_tickets = 0;

@@ -7,13 +7,15 @@ mod dial;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod identity;
+mod read_ahead;
+mod refusal;
 mod secret;
 mod stream;
 mod transition;
+mod verifier;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -31,11 +33,12 @@ pub use self::certificates::{CertificateFault, Certificates};
 use self::certificates::{Checks, Credentials, unix_time};
 use self::cipher::Ring;
 use self::identity::{Configs, Identity};
+pub use self::refusal::RefusalReason;
+use self::refusal::Refusals;
 pub use self::secret::{Secret, SecretError};
 use self::transition::Basis;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
-use crate::base::warned::Warned;
 
 /// The entry of a node's metadata that says that it has a certificate (docs/protocol.md §5.14.6).
 const CERTIFICATE_KEY: &str = "chinwag.certificate";
@@ -347,11 +350,11 @@ impl Security {
     }
 
     pub(crate) fn handshakes_refused(&self) -> u64 {
-        lock(&self.refusals.by_reason).values().sum()
+        self.refusals().values().sum()
     }
 
-    pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
-        lock(&self.refusals.by_reason).clone()
+    pub(crate) fn refusals(&self) -> BTreeMap<RefusalReason, u64> {
+        self.refusals.by_reason()
     }
 }
 
@@ -381,37 +384,6 @@ pub(crate) fn has_certificate(member: &Member) -> bool {
 /// The key that a member says it uses; `None` if it has no secret.
 pub(crate) fn key_of(member: &Member) -> Option<KeyId> {
     member.metadata.get(KEY_ID_KEY)?.parse().ok()
-}
-
-/// Handshakes that came to nothing.
-#[derive(Debug)]
-pub(crate) struct Refusals {
-    local: NodeId,
-    by_reason: Mutex<BTreeMap<String, u64>>,
-    warned: Mutex<Warned>,
-}
-
-impl Refusals {
-    fn new(local: NodeId) -> Self {
-        Self { local, by_reason: Mutex::default(), warned: Mutex::default() }
-    }
-
-    /// Counts one, and says so: once for each host and reason as a warning.
-    fn note(&self, from: Option<SocketAddr>, why: &str) {
-        // Only the details after the colon depend on what a peer sends, so there are few reasons.
-        let reason = why.split_once(':').map_or(why, |(reason, _)| reason);
-        *lock(&self.by_reason).entry(reason.to_owned()).or_default() += 1;
-        let is_news = lock(&self.warned).is_news(from, why);
-        let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
-        let local = self.local;
-        if is_news {
-            tracing::warn!(target: "chinwag::security", %local, "no connection with {from}: {why}");
-        } else {
-            tracing::debug!(
-                target: "chinwag::security", %local, "no connection with {from}: {why}"
-            );
-        }
-    }
 }
 
 /// The wall clock of a runtime, as rustls asks for it.

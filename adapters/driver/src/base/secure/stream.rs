@@ -6,16 +6,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use chinwag_core::id::NodeId;
-use rustls::{AlertDescription, Connection, Error, PeerIncompatible};
+use rustls::{AlertDescription, Connection, Error};
 use webpki::KeyUsage;
 
-use super::Refusals;
-use super::certificates::{self, Checks};
+use super::certificates::Checks;
+use super::read_ahead::ReadAhead;
+use super::refusal::{MAGIC_FIRST, RefusalReason, Refusals};
 use super::transition::Basis;
+use super::verifier::Verify as _;
 use crate::base::runtime::Stream;
-
-/// The first byte of a hello (§5.1), where a TLS record was expected.
-const MAGIC_FIRST: u8 = 0xc7;
 
 /// Seconds after which the certificate of an open connection is checked again. A check takes about
 /// 0.1 ms, and an idle connection carries a keepalive this often.
@@ -28,6 +27,7 @@ pub(crate) struct TlsStream {
     /// Where the other end is: a connection that was reset does not know it any more.
     peer: Option<SocketAddr>,
     tls: Connection,
+    ahead: ReadAhead,
     refusals: Arc<Refusals>,
     /// The verifier that finds which node a certificate names, where there are certificates.
     checks: Option<Arc<Checks>>,
@@ -57,6 +57,7 @@ impl TlsStream {
             inner,
             peer,
             tls,
+            ahead: ReadAhead::default(),
             refusals,
             checked_at: checks.as_ref().map_or(0, |checks| checks.now().as_secs()),
             checks,
@@ -98,7 +99,9 @@ impl TlsStream {
     /// Takes in what has come, and says how many bytes; zero is the end. The reader is empty, so
     /// there is room.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut io = Io { stream: &mut *self.inner, cx, first: &mut self.first };
+        // A peer gets no buffer before it has proved who it is.
+        let ahead = self.has_heard.then_some(&mut self.ahead);
+        let mut io = Io { stream: &mut *self.inner, cx, first: &mut self.first, ahead };
         let len = match self.tls.read_tls(&mut io) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
             read => read?,
@@ -107,7 +110,8 @@ impl TlsStream {
         if let Err(error) = self.tls.process_new_packets() {
             // The alert that says why.
             let _sent_or_not = self.poll_send(cx);
-            let why = explain(&error, self.first, self.checks.is_some());
+            let reason = RefusalReason::of(&error, self.first, self.checks.is_some());
+            let why = reason.explain(&error);
             // So a node with a secret alone answers who shows no key that follows from it.
             self.is_other_kind = matches!(
                 error,
@@ -117,7 +121,7 @@ impl TlsStream {
             );
             let is_tried = self.wanted().is_some_and(|wanted| self.others.contains(&wanted));
             if is_beginning && !is_tried {
-                self.refusals.note(self.peer, &why);
+                self.refusals.note(self.peer, reason, &why);
             }
             return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, why)));
         }
@@ -136,8 +140,9 @@ impl TlsStream {
                 Connection::Server(_) => KeyUsage::client_auth(),
             };
             if let Err(error) = checks.check(certificate, intermediates, now, usage) {
-                let why = explain(&error, self.first, true);
-                self.refusals.note(self.peer, &why);
+                let reason = RefusalReason::of(&error, self.first, true);
+                let why = reason.explain(&error);
+                self.refusals.note(self.peer, reason, &why);
                 return Err(io::Error::new(ErrorKind::InvalidData, why));
             }
             self.checked_at = now.as_secs();
@@ -148,7 +153,7 @@ impl TlsStream {
     /// Hands on what is encrypted. Ready once all of it is.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.tls.wants_write() {
-            let mut io = Io { stream: &mut *self.inner, cx, first: &mut self.first };
+            let mut io = Io { stream: &mut *self.inner, cx, first: &mut self.first, ahead: None };
             match self.tls.write_tls(&mut io) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
                 Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
@@ -225,6 +230,7 @@ struct Io<'a, 'b, 'c> {
     stream: &'a mut dyn Stream,
     cx: &'b mut Context<'c>,
     first: &'a mut Option<u8>,
+    ahead: Option<&'a mut ReadAhead>,
 }
 
 fn or_block<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
@@ -236,6 +242,9 @@ fn or_block<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
 
 impl Read for Io<'_, '_, '_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if let Some(ahead) = &mut self.ahead {
+            return ahead.read(buf, |buf| or_block(self.stream.poll_read(self.cx, buf)));
+        }
         let len = or_block(self.stream.poll_read(self.cx, buf))?;
         if self.first.is_none() {
             *self.first = buf[..len].first().copied();
@@ -255,49 +264,5 @@ impl Write for Io<'_, '_, '_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// What went wrong, for whoever runs the node (`docs/protocol.md` §5.13.3).
-fn explain(error: &Error, first: Option<u8>, has_certificates: bool) -> String {
-    if let Some(why) = certificates::reason(error) {
-        return why;
-    }
-    match error {
-        _ if first == Some(MAGIC_FIRST) => {
-            "the peer does not encrypt: it was started without a secret".into()
-        }
-        Error::InvalidMessage(_) if first != Some(0x16) && first != Some(0x15) => {
-            "the peer does not speak TLS".into()
-        }
-        Error::AlertReceived(AlertDescription::UnknownCA) if has_certificates => {
-            "the peer refuses this node's certificate: it leads to no root that the peer trusts"
-                .into()
-        }
-        Error::General(_)
-        | Error::NoCertificatesPresented
-        | Error::InvalidCertificate(_)
-        | Error::AlertReceived(
-            AlertDescription::AccessDenied
-            | AlertDescription::BadCertificate
-            | AlertDescription::CertificateRequired
-            | AlertDescription::CertificateUnknown
-            | AlertDescription::HandshakeFailure
-            | AlertDescription::UnknownCA,
-        ) => match has_certificates {
-            true => "the peer does not accept this node's certificate".into(),
-            false => "the peer has another secret, or one for another cluster name".into(),
-        },
-        Error::PeerIncompatible(PeerIncompatible::IncorrectCertificateTypeExtension)
-        | Error::AlertReceived(AlertDescription::UnsupportedCertificate) => {
-            "one of the two nodes has certificates, and the other one has a secret alone".into()
-        }
-        Error::AlertReceived(AlertDescription::CertificateRevoked) => {
-            "the peer refuses this node's certificate: it is revoked".into()
-        }
-        Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "the peer refuses this node's certificate: it has expired".into()
-        }
-        other => format!("TLS failed: {other}"),
     }
 }

@@ -6,6 +6,7 @@ mod transition;
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -234,8 +235,8 @@ fn s5_13_3_a_peer_that_does_not_encrypt_is_named() {
         }
     }
     assert_eq!(one.handshakes_refused(), 4, "each is counted");
-    let reasons = ["the peer does not encrypt", "the peer does not speak TLS"];
-    assert_eq!(one.refusals(), reasons.map(|reason| (reason.to_owned(), 2)).into());
+    let reasons = [RefusalReason::NotEncrypted, RefusalReason::NotTls];
+    assert_eq!(one.refusals(), reasons.map(|reason| (reason, 2)).into());
 }
 
 #[test]

@@ -252,7 +252,7 @@ fn what_is_malformed_is_reported_without_addresses() {
     assert!(reported > 10, "{reported}");
 }
 
-/// Alignment beyond that of the wire, at the root and where only a pointer leads.
+/// Alignment beyond that of the wire, which is allowed behind a pointer.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(attr(repr(align(64))))]
 struct Wide {
@@ -279,12 +279,12 @@ fn a_copy_keeps_what_it_was_made_of() {
             &self.0
         }
     }
-    let good = encoded(&wide(7));
+    let good = encoded(&Box::new(wide(7)));
     let (mut shifted, charge) = (rkyv::util::AlignedVec::new(), Arc::new(()));
     shifted.resize(16, 0);
     shifted.extend_from_slice(&good);
     let bytes = Bytes::from_owner(Charged(shifted, charge.clone())).slice(16..);
-    let view = View::<Wide>::new(bytes).expect("valid");
+    let view = View::<Box<Wide>>::new(bytes).expect("valid");
     assert_eq!(Arc::strong_count(&charge), 2);
     drop(view);
     assert_eq!(Arc::strong_count(&charge), 1);
@@ -292,7 +292,7 @@ fn a_copy_keeps_what_it_was_made_of() {
 
 #[test]
 fn a_type_of_wider_alignment_is_read_wherever_its_bytes_lie() {
-    let one = encoded(&wide(7));
+    let one = encoded(&Box::new(wide(7)));
     let rows = (0..10).map(wide).collect();
     let many = encoded(&Wides { name: "a name that is stored out of line".into(), rows });
     for shift in 0..256 {
@@ -302,7 +302,7 @@ fn a_type_of_wider_alignment_is_read_wherever_its_bytes_lie() {
             shifted.extend_from_slice(good);
             Bytes::from_owner(shifted).slice(shift..)
         };
-        let view = View::<Wide>::new(bytes(&one)).expect("valid");
+        let view = View::<Box<Wide>>::new(bytes(&one)).expect("valid");
         assert_eq!(view.id.to_native(), 7);
         let view = View::<Wides>::new(bytes(&many)).expect("valid");
         let ids: Vec<u64> = view.rows.iter().map(|row| row.id.to_native()).collect();

@@ -335,7 +335,7 @@ fn of_several_deadlines_the_earliest_counts() {
     let node = node_with(&runtime, &[]);
     let (mut target, now) = (Target::new(node.shared().clone(), 2.into(), 0), runtime.now().mono);
     for seconds in [3, 1, 2] {
-        target.until(now + Duration::from_secs(seconds));
+        target.options = target.options.until(now + Duration::from_secs(seconds));
     }
     assert_eq!(target.deadline(now), Some(now + Duration::from_secs(1)));
 }

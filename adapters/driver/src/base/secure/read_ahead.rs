@@ -1,0 +1,90 @@
+//! [`ReadAhead`]: large reads from a socket, for a reader that asks for little at a time.
+//!
+//! rustls reads 4 KiB at most, so a message of 1 MiB would take 256 system calls.
+
+use std::io;
+use std::ops::Range;
+
+/// Bytes of the buffer: about four TLS records of the largest size.
+const BUFFER_LEN: usize = 64 * 1024;
+
+/// A read below this length shows that the peer sends little. A keepalive is such a read, so an
+/// idle connection gives its buffer back.
+const LITTLE_LEN: usize = 128;
+
+/// A buffer that exists only while the peer sends much.
+#[derive(Default)]
+pub(super) struct ReadAhead {
+    buffer: Vec<u8>,
+    unread: Range<usize>,
+}
+
+impl ReadAhead {
+    /// Fills the front of `out` from the buffer or by `read`, and returns the number of bytes.
+    pub(super) fn read(
+        &mut self,
+        out: &mut [u8],
+        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        if self.buffer.is_empty() {
+            let len = read(out)?;
+            if len == out.len() {
+                self.buffer = vec![0; BUFFER_LEN];
+            }
+            return Ok(len);
+        }
+        if self.unread.is_empty() {
+            self.unread = 0..read(&mut self.buffer)?;
+        }
+        let len = out.len().min(self.unread.len());
+        out[..len].copy_from_slice(&self.buffer[self.unread.start..][..len]);
+        self.unread.start += len;
+        if self.unread.is_empty() && self.unread.end < LITTLE_LEN {
+            *self = Self::default();
+        }
+        Ok(len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    /// Reads all of `sent` in pieces of `piece_len`, and returns how often the socket was read.
+    fn drain(ahead: &mut ReadAhead, sent: &[u8], piece_len: usize) -> usize {
+        let (mut socket, mut reads) = (sent, 0);
+        let (mut out, mut came) = (vec![0; piece_len], Vec::new());
+        while let Ok(len) = ahead.read(&mut out, |buffer| {
+            if socket.is_empty() {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            reads += 1;
+            socket.read(buffer)
+        }) {
+            came.extend_from_slice(&out[..len]);
+        }
+        assert!(came == sent, "{} bytes in pieces of {piece_len}", sent.len());
+        reads
+    }
+
+    #[test]
+    fn bytes_arrive_in_order_whatever_their_lengths() {
+        let bytes: Vec<u8> = (0..251).cycle().take(200_000).collect();
+        for piece_len in [7, 4_096, 100_000] {
+            let mut ahead = ReadAhead::default();
+            for len in [1, 4_096, 100, 4_097, 69_632, 69_633, 200_000, 127, 128] {
+                drain(&mut ahead, &bytes[..len], piece_len);
+            }
+        }
+    }
+
+    #[test]
+    fn much_takes_few_reads_and_little_takes_no_buffer() {
+        let mut ahead = ReadAhead::default();
+        assert_eq!((drain(&mut ahead, &[1; 4_000], 4_096), ahead.buffer.len()), (1, 0));
+        assert_eq!(drain(&mut ahead, &vec![2; 1 << 20], 4_096), 17);
+        assert_eq!((drain(&mut ahead, &[3; 38], 4_096), ahead.buffer.len()), (1, 0));
+    }
+}

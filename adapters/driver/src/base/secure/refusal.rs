@@ -1,0 +1,172 @@
+//! Why a connection was refused, and the count of such connections (`docs/protocol.md` §5.13.3).
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+use chinwag_core::id::NodeId;
+use rustls::{AlertDescription as Alert, CertificateError, Error, OtherError, PeerIncompatible};
+
+use crate::base::sync::lock;
+use crate::base::warned::Warned;
+
+/// The first byte of a hello (§5.1), where a TLS record was expected.
+pub(super) const MAGIC_FIRST: u8 = 0xc7;
+/// The first bytes of the TLS records that can begin a stream: an alert, and a handshake.
+const TLS_FIRST: [Option<u8>; 2] = [Some(0x15), Some(0x16)];
+
+/// The reason why an encrypted connection was refused, by either end. See
+/// [`Security::refusals`](crate::Security::refusals).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum RefusalReason {
+    /// The peer was started without a secret.
+    NotEncrypted,
+    /// The peer speaks neither TLS nor chinwag.
+    NotTls,
+    /// The peer has another secret, or another cluster name.
+    OtherSecret,
+    /// Only one of the two nodes has a certificate.
+    OtherCredentials,
+    /// The peer's certificate is revoked.
+    PeerRevoked,
+    /// The peer's certificate has expired.
+    PeerExpired,
+    /// The peer's certificate is not valid yet.
+    PeerNotYetValid,
+    /// The peer's certificate leads to no root that this node trusts.
+    PeerUntrusted,
+    /// The peer's certificate names no node of this cluster.
+    PeerMisnamed,
+    /// The peer's certificate is wrong in another way, which the log names.
+    PeerInvalid,
+    /// The peer says that this node's certificate is revoked.
+    OwnRevoked,
+    /// The peer says that this node's certificate has expired.
+    OwnExpired,
+    /// This node's certificate leads to no root that the peer trusts.
+    OwnUntrusted,
+    /// The peer refuses this node's certificate for another reason.
+    OwnInvalid,
+    /// TLS failed in another way, which the log names.
+    Other,
+}
+
+impl RefusalReason {
+    /// Classifies the error of a stream on which the peer's first byte was `first`.
+    pub(super) fn of(error: &Error, first: Option<u8>, has_certificates: bool) -> Self {
+        if let Some(reason) = Self::of_certificate(error) {
+            return reason;
+        }
+        match error {
+            _ if first == Some(MAGIC_FIRST) => Self::NotEncrypted,
+            Error::InvalidMessage(_) if !TLS_FIRST.contains(&first) => Self::NotTls,
+            Error::AlertReceived(Alert::UnknownCA) if has_certificates => Self::OwnUntrusted,
+            Error::General(_)
+            | Error::NoCertificatesPresented
+            | Error::InvalidCertificate(_)
+            | Error::AlertReceived(
+                Alert::AccessDenied
+                | Alert::BadCertificate
+                | Alert::CertificateRequired
+                | Alert::CertificateUnknown
+                | Alert::HandshakeFailure
+                | Alert::UnknownCA,
+            ) => match has_certificates {
+                true => Self::OwnInvalid,
+                false => Self::OtherSecret,
+            },
+            Error::PeerIncompatible(PeerIncompatible::IncorrectCertificateTypeExtension)
+            | Error::AlertReceived(Alert::UnsupportedCertificate) => Self::OtherCredentials,
+            Error::AlertReceived(Alert::CertificateRevoked) => Self::OwnRevoked,
+            Error::AlertReceived(Alert::CertificateExpired) => Self::OwnExpired,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns what is wrong with a certificate that was checked here, if `error` says it.
+    pub(super) fn of_certificate(error: &Error) -> Option<Self> {
+        let Error::InvalidCertificate(error) = error else { return None };
+        Some(match error {
+            CertificateError::Revoked => Self::PeerRevoked,
+            CertificateError::Expired => Self::PeerExpired,
+            CertificateError::NotValidYet => Self::PeerNotYetValid,
+            CertificateError::UnknownIssuer => Self::PeerUntrusted,
+            CertificateError::NotValidForName => Self::PeerMisnamed,
+            CertificateError::Other(_) => Self::PeerInvalid,
+            _ => return None,
+        })
+    }
+
+    /// Returns the reason in words, with the details of `error` where the reason is vague.
+    pub(super) fn explain(self, error: &Error) -> String {
+        match error {
+            Error::InvalidCertificate(CertificateError::Other(OtherError(why))) => {
+                format!("{self}: {why}")
+            }
+            _ if self == Self::Other => format!("{self}: {error}"),
+            _ => self.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for RefusalReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotEncrypted => "the peer does not encrypt: it was started without a secret",
+            Self::NotTls => "the peer does not speak TLS",
+            Self::OtherSecret => "the peer has another secret, or one for another cluster name",
+            Self::OtherCredentials => {
+                "one of the two nodes has certificates, and the other one has a secret alone"
+            }
+            Self::PeerRevoked => "the certificate is revoked",
+            Self::PeerExpired => "the certificate has expired",
+            Self::PeerNotYetValid => "the certificate is not valid yet",
+            Self::PeerUntrusted => "the certificate leads to no root that is trusted here",
+            Self::PeerMisnamed => "the certificate names no node of this cluster",
+            Self::PeerInvalid => "the certificate is not accepted",
+            Self::OwnRevoked => "the peer refuses this node's certificate: it is revoked",
+            Self::OwnExpired => "the peer refuses this node's certificate: it has expired",
+            Self::OwnUntrusted => {
+                "the peer refuses this node's certificate: it leads to no root that the peer \
+                    trusts"
+            }
+            Self::OwnInvalid => "the peer does not accept this node's certificate",
+            Self::Other => "TLS failed",
+        })
+    }
+}
+
+/// The connections that were refused.
+#[derive(Debug)]
+pub(crate) struct Refusals {
+    local: NodeId,
+    by_reason: Mutex<BTreeMap<RefusalReason, u64>>,
+    warned: Mutex<Warned>,
+}
+
+impl Refusals {
+    pub(super) fn new(local: NodeId) -> Self {
+        Self { local, by_reason: Mutex::default(), warned: Mutex::default() }
+    }
+
+    pub(super) fn by_reason(&self) -> BTreeMap<RefusalReason, u64> {
+        lock(&self.by_reason).clone()
+    }
+
+    /// Counts a refusal and logs `why`: once for each host and reason as a warning.
+    pub(super) fn note(&self, from: Option<SocketAddr>, reason: RefusalReason, why: &str) {
+        *lock(&self.by_reason).entry(reason).or_default() += 1;
+        let is_news = lock(&self.warned).is_news(from, why);
+        let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
+        let local = self.local;
+        if is_news {
+            tracing::warn!(target: "chinwag::security", %local, "no connection with {from}: {why}");
+        } else {
+            tracing::debug!(
+                target: "chinwag::security", %local, "no connection with {from}: {why}"
+            );
+        }
+    }
+}
