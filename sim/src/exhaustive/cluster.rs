@@ -336,7 +336,7 @@ impl Cluster {
     fn hear(&mut self, node: u32, now: Now, event: &Event, touched: &mut Vec<u32>) -> Check {
         let altered = self.mutation.as_mut().and_then(|mutation| mutation.event(node, 0, event));
         for event in altered.as_deref().unwrap_or(std::slice::from_ref(event)) {
-            self.record(|| format!("    {node} is told: {event:?}"));
+            self.record(|| format!("    {node} emits {event:?}"));
             self.views.event(node, event)?;
             self.suspicions.event(node, now.mono, event)?;
             if let Some(kind) = event_index(event) {

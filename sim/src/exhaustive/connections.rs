@@ -4,8 +4,7 @@
 //! A step is one of [`Act`]: one write or one read of a stream, one event heard by an application,
 //! one answer, one answer taken, one call given up, or time that passes until the next timer. Time
 //! passes when nothing else can happen; so often as `hurries` says it also passes earlier, so that
-//! a timer overtakes what is under way. The search goes depth first and plays every way again from
-//! its beginning, because machines are not cloned.
+//! a timer overtakes what is under way. The search goes depth first.
 //!
 //! Two states are the same if a hash of 128 bits over all that can matter later says so: what the
 //! machines hold, private fields included, what their readers hold, the bytes on their way, what
@@ -15,7 +14,9 @@
 //! connections that are still there; giving calls up is no way.
 
 mod pair;
+mod steps;
 mod stories;
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -23,8 +24,9 @@ use std::collections::BTreeMap;
 
 pub use chinwag_core::rpc::Defect;
 
-use pair::{ACTS, Act, Pair};
+use steps::Steps;
 pub use stories::{Story, stories};
+use summary::{ACTS, Act, Summary};
 
 /// The parameters of a search.
 #[derive(Clone, Debug)]
@@ -79,8 +81,7 @@ struct Reached {
 struct Here {
     at: u32,
     next: usize,
-    /// What may happen, as bits of [`ACTS`].
-    enabled: u16,
+    state: Summary,
 }
 
 struct Graph<'a> {
@@ -111,23 +112,21 @@ pub fn search(story: &Story, search: &Search) -> ConnectionFindings {
 
 impl Graph<'_> {
     fn walk(&mut self) {
-        let mut pair = Pair::new(self.story, self.search);
-        self.enter(&pair, None);
-        // Whether `pair` is the last state of the way.
-        let mut is_here = true;
+        let (mut steps, first) = Steps::new(self.story, self.search);
+        self.enter(first, None);
+        // The acts between the states of the way.
+        let mut acts = Vec::new();
         while let Some(here) = self.way.last_mut() {
-            let Some(nth) = (here.next..ACTS.len()).find(|nth| here.enabled >> nth & 1 == 1) else {
+            let state = here.state;
+            let Some(nth) = (here.next..ACTS.len()).find(|&nth| state.can(ACTS[nth])) else {
                 self.way.pop();
-                is_here = false;
                 continue;
             };
             here.next = nth + 1;
-            if !is_here {
-                pair = self.replayed();
-            }
-            pair.act(ACTS[nth]);
+            acts.truncate(self.way.len() - 1);
+            acts.push(ACTS[nth]);
             self.found.steps += 1;
-            is_here = self.enter(&pair, Some(ACTS[nth]));
+            self.enter(steps.after(&acts, state), Some(ACTS[nth]));
             if self.known.len() >= self.search.states_max {
                 self.found.is_complete = false;
                 return;
@@ -140,34 +139,24 @@ impl Graph<'_> {
         }
     }
 
-    /// The state at the end of the way, played from its beginning.
-    fn replayed(&self) -> Pair {
-        let mut pair = Pair::new(self.story, self.search);
-        for here in &self.way {
-            self.reached[here.at as usize].act.into_iter().for_each(|act| pair.act(act));
-        }
-        pair
-    }
-
-    /// Whether this state is new, and now the end of the way.
-    fn enter(&mut self, pair: &Pair, act: Option<Act>) -> bool {
+    /// Records a step to `state`. A new state becomes the end of the way.
+    fn enter(&mut self, state: Summary, act: Option<Act>) {
         let parent = self.way.last().map_or(0, |here| here.at);
         let next = u32::try_from(self.reached.len()).expect("fewer than 2^32 states");
-        let at = *self.known.entry(pair.digest()).or_insert(next);
+        let at = *self.known.entry(state.digest()).or_insert(next);
         if act.is_some_and(|act| !matches!(act, Act::Drop(_))) {
             self.edges.push((parent, at));
         }
         if at != next {
             self.found.merged += 1;
-            return false;
+            return;
         }
-        let is_end = pair.is_done();
-        let enabled = if is_end { 0 } else { pair.enabled() };
-        self.reached.push(Reached { parent, act, is_end, is_over: pair.is_over() });
-        self.way.push(Here { at, next: 0, enabled });
+        let is_end = state.is_done();
+
+        self.reached.push(Reached { parent, act, is_end, is_over: state.is_over() });
+        self.way.push(Here { at, next: if is_end { ACTS.len() } else { 0 }, state });
         self.found.ends += usize::from(is_end);
         self.found.deepest = self.found.deepest.max(self.way.len() - 1);
-        true
     }
 
     /// Which states are stuck. Of a search that was given up, those in which nothing can move.

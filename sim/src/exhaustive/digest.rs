@@ -11,6 +11,11 @@ impl Digest {
         self.write_fmt(*text).expect("digests take all");
     }
 
+    fn add_word(&mut self, word: u64) {
+        self.0[0] = (self.0[0] ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+        self.0[1] = (self.0[1].rotate_left(23) ^ word).wrapping_mul(0xd6e8_feb8_6659_fd93);
+    }
+
     pub(super) fn value(&self) -> u128 {
         u128::from(self.0[0]) << 64 | u128::from(self.0[1])
     }
@@ -21,10 +26,13 @@ impl std::fmt::Write for Digest {
         let (words, rest) = text.as_bytes().as_chunks::<8>();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
-        for word in words.iter().chain([&last]).copied().map(u64::from_le_bytes) {
-            self.0[0] = (self.0[0] ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-            self.0[1] = (self.0[1].rotate_left(23) ^ word).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        }
+        words.iter().chain([&last]).for_each(|word| self.add_word(u64::from_le_bytes(*word)));
+        Ok(())
+    }
+
+    /// Bodies are printed one character at a time.
+    fn write_char(&mut self, character: char) -> std::fmt::Result {
+        self.add_word(character.into());
         Ok(())
     }
 }

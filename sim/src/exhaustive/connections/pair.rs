@@ -11,55 +11,16 @@ use chinwag_core::rpc::{
     Body, CallId, Connection, Event, Fingerprint, Flush, Headers, Held, Hello, InboundId, Receiver,
     Request, Shape, Side, StreamError, StreamRef, Transmit,
 };
-use chinwag_core::time::{Instant, Now};
+use chinwag_core::time::Now;
 
 use super::super::digest::Digest;
 use super::Search;
 use super::stories::{Ask, Story};
+use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::clock::HostClock;
 
-/// Bytes on their way from one end beyond which it writes nothing more: a socket's buffer.
-const PIPE_LEN: usize = 32 * 1024;
-/// Time after which nothing moves any more.
-const HORIZON: Duration = Duration::from_secs(3_600);
 /// How often a stubborn caller asks: more often than its calls can have waited for room until then.
 const ASKS_MAX: u8 = 6;
-
-/// What can happen next, at one end or at both.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
-    /// The end writes once.
-    Write(usize),
-    /// The given side reads once.
-    Read(usize),
-    /// The application of the given side takes one event.
-    Hear(usize),
-    /// The handler that has run for longest answers.
-    Answer(usize),
-    /// The oldest answer that waits for its caller is taken.
-    Take(usize),
-    /// The oldest call is given up.
-    Drop(usize),
-    /// Time passes until the next timer.
-    Pass,
-}
-
-/// Every act.
-pub(super) const ACTS: [Act; 13] = [
-    Act::Write(0),
-    Act::Write(1),
-    Act::Read(0),
-    Act::Read(1),
-    Act::Hear(0),
-    Act::Hear(1),
-    Act::Answer(0),
-    Act::Answer(1),
-    Act::Take(0),
-    Act::Take(1),
-    Act::Drop(0),
-    Act::Drop(1),
-    Act::Pass,
-];
 
 /// What an application has under way at one end.
 #[derive(Debug, Default)]
@@ -90,7 +51,6 @@ struct End {
 pub(super) struct Pair {
     ends: [End; 2],
     now: Now,
-    hurries_left: u32,
 }
 
 fn body(first: u8, len: usize) -> Bytes {
@@ -289,7 +249,7 @@ impl Pair {
     pub(super) fn new(story: &Story, search: &Search) -> Self {
         let now = HostClock::right().read(0);
         let ends = [0, 1].map(|at| End::new(at, story, search, now));
-        let mut pair = Self { ends, now, hurries_left: search.hurries };
+        let mut pair = Self { ends, now };
         for at in [0, 1, 0, 1] {
             pair.act(Act::Write(at));
             while !pair.ends[1 - at].pipe.is_empty() {
@@ -321,8 +281,9 @@ impl Pair {
             }
             Act::Drop(at) => self.ends[at].give_up(now),
             Act::Pass => {
-                self.hurries_left -= u32::from(!self.is_at_rest());
-                let by = self.next_timer().map_or(Duration::ZERO, |at| at.since(now.mono));
+                let timers = self.ends.each_ref().map(|end| end.machine.poll_timeout());
+                let by =
+                    next_timer(timers, now.mono).map_or(Duration::ZERO, |at| at.since(now.mono));
                 self.now = Now { mono: now.mono + by, wall: now.wall + by };
                 let now = self.now;
                 self.ends.iter_mut().for_each(|end| end.machine.handle_timeout(now));
@@ -333,61 +294,35 @@ impl Pair {
         }
     }
 
-    /// One that is due and has done nothing does not count.
-    fn next_timer(&self) -> Option<Instant> {
-        let timers = self.ends.iter().filter_map(|end| end.machine.poll_timeout());
-        timers.filter(|&at| at > self.now.mono && at < Instant::ZERO + HORIZON).min()
-    }
-
-    /// Nothing but time can pass, or a call be given up.
-    fn is_at_rest(&self) -> bool {
-        let acts = ACTS.iter().filter(|act| !matches!(act, Act::Pass | Act::Drop(_)));
-        !acts.into_iter().any(|&act| self.can(act))
-    }
-
-    fn can(&self, act: Act) -> bool {
-        match act {
-            Act::Write(at) => {
-                let is_open = self.ends[1 - at].pipe.len() < PIPE_LEN;
-                is_open && !matches!(self.ends[at].machine.flush(), Flush::Nothing)
-            }
-            Act::Read(at) => !self.ends[at].pipe.is_empty(),
-            Act::Hear(at) => self.ends[at].machine.has_events(),
-            Act::Answer(at) => !self.ends[at].app.running.is_empty(),
-            Act::Take(at) => !self.ends[at].app.held.is_empty(),
-            Act::Drop(at) => {
-                let App { own, drops_left, .. } = &self.ends[at].app;
-                *drops_left > 0 && !own.is_empty()
-            }
-            Act::Pass => {
-                self.next_timer().is_some() && (self.hurries_left > 0 || self.is_at_rest())
-            }
+    /// Returns what a search needs to know of the whole pair.
+    pub(super) fn summary(&self, hurries_left: u32) -> Summary {
+        Summary {
+            ends: [0, 1].map(|at| self.end(at)),
+            pipes: [0, 1].map(|at| self.pipe(at)),
+            now: self.now.mono,
+            hurries_left,
         }
     }
 
-    /// Nothing can happen any more, but that a call is given up.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_at_rest() && !self.can(Act::Pass)
-    }
-
-    /// What may happen, as bits of [`ACTS`].
-    pub(super) fn enabled(&self) -> u16 {
-        ACTS.iter().enumerate().fold(0, |all, (nth, &act)| all | u16::from(self.can(act)) << nth)
-    }
-
-    /// Every call has ended, and nothing is on its way.
-    pub(super) fn is_done(&self) -> bool {
-        self.ends.iter().all(End::has_ended) && self.is_at_rest()
-    }
-
-    /// Of all that can matter later.
-    pub(super) fn digest(&self) -> u128 {
-        let mut all = Digest::default();
-        all.add(&format_args!("{:?} {}", self.now.mono, self.hurries_left));
-        for End { machine, receiver, app, pipe } in &self.ends {
-            all.add(&format_args!("{:?}|{:?}|{app:?}", machine.state(), receiver.state()));
-            all.add(&format_args!("|{:016x} {}", crate::trace::digest(pipe), pipe.len()));
+    pub(super) fn end(&self, at: usize) -> EndSummary {
+        let end @ End { machine, receiver, app, .. } = &self.ends[at];
+        let mut digest = Digest::default();
+        digest.add(&format_args!("{at}|{:?}|{:?}|{app:?}", machine.state(), receiver.state()));
+        EndSummary {
+            digest: digest.value(),
+            timer: machine.poll_timeout(),
+            can_write: !matches!(machine.flush(), Flush::Nothing),
+            can_hear: machine.has_events(),
+            can_answer: !app.running.is_empty(),
+            can_take: !app.held.is_empty(),
+            can_drop: app.drops_left > 0 && !app.own.is_empty(),
+            has_ended: end.has_ended(),
         }
-        all.value()
+    }
+
+    /// Returns the summary of the bytes on their way to the end `at`.
+    pub(super) fn pipe(&self, at: usize) -> PipeSummary {
+        let pipe = &self.ends[at].pipe;
+        PipeSummary { digest: crate::trace::digest(pipe), len: pipe.len() }
     }
 }

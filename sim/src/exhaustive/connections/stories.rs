@@ -61,6 +61,7 @@ const WAITS_FOR_A_STREAM: &[Ask] = &[
 pub fn stories() -> Vec<Story> {
     let mut all = of_calls();
     all.extend(of_streams());
+    all.push(one_sided_wait());
     all
 }
 
@@ -127,14 +128,7 @@ fn of_streams() -> Vec<Story> {
         },
         Story {
             name: "calls that wait for the slot of a stream",
-            config: Config {
-                in_flight_max: 1,
-                message_len_max: 64 * 1024,
-                stream_reserve_max: 4 << 20,
-                outbound_len_max: 0,
-                room_wait_max: Duration::from_secs(1_000),
-                ..tiny()
-            },
+            config: one_slot(Duration::from_secs(1_000)),
             asks: [WAITS_FOR_A_STREAM, WAITS_FOR_A_STREAM],
             needs: Some(Defect::OneLimitForAll),
         },
@@ -154,4 +148,26 @@ fn of_streams() -> Vec<Story> {
             needs: Some(Defect::NoReserve),
         },
     ]
+}
+
+/// The wait for a stream's slot at one end only, which is small enough to be searched to its end.
+/// No timer ends the wait, so the stream has to get on by itself.
+fn one_sided_wait() -> Story {
+    Story {
+        name: "calls of one end that wait for the slot of a stream",
+        config: one_slot(Duration::from_secs(10_000)),
+        asks: [WAITS_FOR_A_STREAM, &[]],
+        needs: Some(Defect::OneLimitForAll),
+    }
+}
+
+fn one_slot(room_wait_max: Duration) -> Config {
+    Config {
+        in_flight_max: 1,
+        message_len_max: 64 * 1024,
+        stream_reserve_max: 4 << 20,
+        outbound_len_max: 0,
+        room_wait_max,
+        ..tiny()
+    }
 }

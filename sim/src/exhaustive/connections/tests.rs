@@ -25,11 +25,12 @@ fn no_order_of_any_story_gets_stuck() {
 fn without_any_one_rule_a_story_gets_stuck() {
     for defect in Defect::ALL {
         let of = |story: &Story| story.needs == Some(defect);
-        let story = stories().into_iter().find(of).expect("each has one");
-        let calm = Search { hurries: 0, drops: 0, states_max: 500, defect: None };
+        let story = stories().into_iter().rfind(of).expect("each has one");
+        let calm = Search { hurries: 0, drops: 0, states_max: 50_000, defect: None };
         let found = search(&story, &Search { defect: Some(defect), ..calm.clone() });
         assert!(found.stuck > 0, "{defect:?}: {found:?}");
-        assert_eq!(search(&story, &calm).stuck, 0, "with the rule it is not: {defect:?}");
+        let found = search(&story, &calm);
+        assert_eq!((found.stuck, found.is_complete), (0, true), "with the rule {defect:?}");
     }
 }
 
@@ -40,4 +41,25 @@ fn a_search_is_the_same_again() {
     let wanted = Search { states_max: 300, ..Search::default() };
     let (one, other) = (search(story, &wanted), search(story, &wanted));
     assert_eq!((one.states, one.steps, one.merged), (other.states, other.steps, other.merged));
+}
+
+/// The search trusts steps that it has seen before. Random ways show that it may.
+#[test]
+fn a_remembered_step_is_what_the_machines_do() {
+    let (search, mut rng) = (Search::default(), chinwag_core::rng::Rng::new(1));
+    for story in stories() {
+        let (mut steps, first) = Steps::new(&story, &search);
+        for _ in 0..10 {
+            let (mut pair, mut state) = (pair::Pair::new(&story, &search), first);
+            let mut way = Vec::new();
+            while !state.is_over() {
+                let possible: Vec<Act> = ACTS.into_iter().filter(|&act| state.can(act)).collect();
+                let act = possible[rng.index(possible.len())];
+                way.push(act);
+                pair.act(act);
+                state = steps.after(&way, state);
+            }
+            assert_eq!(state, pair.summary(state.hurries_left), "{}: {way:?}", story.name);
+        }
+    }
 }

@@ -1,0 +1,74 @@
+//! [`Steps`]: runs the real machines, but each step of one end only once.
+//!
+//! What an end does depends on its own state, the time and the bytes that it reads. It does not
+//! depend on the other end, so the same step recurs in many states of the pair.
+
+use std::collections::BTreeMap;
+
+use chinwag_core::time::Instant;
+
+use super::pair::Pair;
+use super::summary::{Act, EndSummary, PipeSummary, Summary};
+use super::{Search, Story};
+
+/// What a step of one end depends on: the act, the end's digest, the time, and the pipe it uses.
+type Cause = (Act, u128, Instant, Option<PipeSummary>);
+
+pub(super) struct Steps<'a> {
+    story: &'a Story,
+    search: &'a Search,
+    known: BTreeMap<Cause, (EndSummary, Option<PipeSummary>)>,
+    pair: Pair,
+    /// The acts that `pair` has been through.
+    played: Vec<Act>,
+}
+
+impl<'a> Steps<'a> {
+    /// Also returns the first state.
+    pub(super) fn new(story: &'a Story, search: &'a Search) -> (Self, Summary) {
+        let pair = Pair::new(story, search);
+        let first = pair.summary(search.hurries);
+        (Self { story, search, known: BTreeMap::new(), pair, played: Vec::new() }, first)
+    }
+
+    /// Returns the state after all of `way`, given the state before its last act.
+    pub(super) fn after(&mut self, way: &[Act], mut state: Summary) -> Summary {
+        let Some(&act) = way.last() else { return state };
+        let (ends, pipe) = match act {
+            Act::Write(at) => (at..=at, Some(1 - at)),
+            Act::Read(at) => (at..=at, Some(at)),
+            Act::Hear(at) | Act::Answer(at) | Act::Take(at) | Act::Drop(at) => (at..=at, None),
+            Act::Pass => {
+                state.pass_time();
+                (0..=1, None)
+            }
+        };
+        for at in ends {
+            let cause = (act, state.ends[at].digest, state.now, pipe.map(|at| state.pipes[at]));
+            let (end, bytes) = self.known.get(&cause).copied().unwrap_or_else(|| {
+                self.play(way);
+                let effect = (self.pair.end(at), pipe.map(|at| self.pair.pipe(at)));
+                self.known.insert(cause, effect);
+                effect
+            });
+            state.ends[at] = end;
+            if let Some((at, bytes)) = pipe.zip(bytes) {
+                state.pipes[at] = bytes;
+            }
+        }
+        state
+    }
+
+    /// Brings the machines to the end of `way`. They cannot be cloned, so they begin again unless
+    /// they are on that way already.
+    fn play(&mut self, way: &[Act]) {
+        if !way.starts_with(&self.played) {
+            self.pair = Pair::new(self.story, self.search);
+            self.played.clear();
+        }
+        for &act in &way[self.played.len()..] {
+            self.pair.act(act);
+            self.played.push(act);
+        }
+    }
+}
