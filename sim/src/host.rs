@@ -10,7 +10,8 @@ use chinwag_core::membership::{Destination, Membership, Plane, StreamPeer, Trans
 use chinwag_core::time::Now;
 
 use crate::clock::HostClock;
-use crate::fault::{Answers, Impostor};
+use crate::conditions::Conditions;
+use crate::fault::Impostor;
 
 /// Bytes of datagrams that wait for a process at most; more are dropped, as by Linux's default
 /// receive buffer.
@@ -83,17 +84,8 @@ pub(crate) struct Host {
     pub(crate) generation: u32,
     pub(crate) started_at: u64,
     pub(crate) port: u16,
-    /// Full pauses and I/O blocks under way; they may overlap.
-    pub(crate) pauses: u32,
-    pub(crate) blocks: u32,
-    pub(crate) early_timers: u32,
-    /// Look-ups fail while this is not 0.
-    pub(crate) nameless: u32,
-    /// How look-ups are answered, one for each such fault under way: the last counts.
-    pub(crate) answers: Vec<Answers>,
+    pub(crate) conditions: Conditions,
     pub(crate) lookups: u32,
-    /// Nanoseconds between two payloads that it reads, one for each slow-reader fault under way.
-    pub(crate) slow: Vec<u64>,
     /// A reading of one payload is in the queue.
     pub(crate) is_reading: bool,
     inbox: VecDeque<Box<Payload>>,
@@ -126,13 +118,8 @@ impl Host {
             generation: 0,
             started_at: 0,
             port: FIRST_PORT,
-            pauses: 0,
-            blocks: 0,
-            early_timers: 0,
-            nameless: 0,
-            answers: Vec::new(),
+            conditions: Conditions::default(),
             lookups: 0,
-            slow: Vec::new(),
             is_reading: false,
             inbox: VecDeque::new(),
             inbox_len: 0,
@@ -168,19 +155,9 @@ impl Host {
         Epoch::at(self.now(at).wall)
     }
 
-    /// Whether it can take anything in at present.
-    pub(crate) fn reads(&self) -> bool {
-        self.pauses == 0 && self.blocks == 0
-    }
-
-    /// How long it takes over one payload, if it is slow at present.
-    pub(crate) fn reads_every(&self) -> Option<u64> {
-        self.slow.iter().max().copied()
-    }
-
     /// Whether it takes in what comes as it comes.
     pub(crate) fn reads_at_once(&self) -> bool {
-        self.reads() && self.slow.is_empty()
+        self.conditions.can_read() && self.conditions.read_interval().is_none()
     }
 
     /// Whether something waits to be read.
@@ -191,7 +168,9 @@ impl Host {
     /// Whether it is up and reachable by the others, as far as its own process goes.
     pub(crate) fn is_well(&self) -> bool {
         let is_own = self.impostor.is_none();
-        is_own && self.reads() && self.machine.as_ref().is_some_and(|machine| !machine.has_left())
+        is_own
+            && self.conditions.can_read()
+            && self.machine.as_ref().is_some_and(|machine| !machine.has_left())
     }
 
     /// What comes waits to be read; false if there is no room for it.

@@ -30,6 +30,7 @@ pub mod check;
 pub mod fault;
 pub mod history;
 
+mod conditions;
 mod host;
 
 // Public for the program, and for the tests and benchmarks of chinwag itself. They are hidden

@@ -419,7 +419,7 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
             "healed_max_s": nanos(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
             "faults": found.applied, "fault_seeds": found.applied_seeds,
-            "events_told": found.emitted, "unreached": unreached,
+            "events_emitted": found.emitted, "unreached": unreached,
             "failures": failures,
         });
         println!("{report}");

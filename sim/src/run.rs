@@ -202,6 +202,7 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
         traces: scenario.traces,
         absent: scenario.absent.clone(),
         mutant: scenario.mutant,
+        ..Setup::default()
     };
     let mut world = World::new(setup, plan.clone(), scenario.seed, choices);
     let mut times = Times::default();
@@ -361,7 +362,7 @@ impl RunOutcome {
             "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
             "bytes_per_node_s":
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
-            "events_told": Value::Object(emitted.collect()),
+            "events_emitted": Value::Object(emitted.collect()),
             "calls": self.calls.as_ref().map(Calls::report),
             "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({

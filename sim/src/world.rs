@@ -38,14 +38,14 @@ const PROXY_RESETS_AFTER: u64 = 5_000_000;
 /// Up to this many nodes, every change of a view is compared with the whole snapshot; beyond, one
 /// in so many times more.
 const SNAPSHOT_EVERY_UP_TO: usize = 16;
-/// Seeds that every node is given: the first so many nodes.
-const SEEDS: usize = 8;
 
 /// What a world is made of.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The number of nodes.
     pub nodes: usize,
+    /// The number of seeds that every node is given. They are the first nodes.
+    pub seeds: usize,
     /// The configuration of each node.
     pub config: Config,
     /// Nanoseconds between one node's start and the next's.
@@ -68,6 +68,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             nodes: 5,
+            seeds: 8,
             config: Config::lan(),
             start_every: 10_000_000,
             story_lines: 0,
@@ -314,7 +315,7 @@ impl World {
             WorldEvent::StreamFailed(failed) => {
                 let StreamFailed { node, generation, to, is_refused } = *failed;
                 let is_same_run = self.hosts[node as usize].generation == generation;
-                if !is_same_run || self.hosts[node as usize].pauses > 0 {
+                if !is_same_run || self.hosts[node as usize].conditions.is_paused() {
                     return Ok(());
                 }
                 self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
@@ -483,7 +484,7 @@ impl World {
 
     fn seeds(&self) -> Vec<std::net::SocketAddr> {
         (0..self.count())
-            .take(SEEDS)
+            .take(self.setup.seeds)
             .map(|node| self.network.addresses.home(node, FIRST_PORT))
             .collect()
     }

@@ -252,7 +252,7 @@ fn run_story(story: &str) {
         }
     });
     for (seed, operations) in recorded.into_inner().expect("whole") {
-        println!("\ntold {seed}: {operations:?}");
+        println!("\nrecorded {seed}: {operations:?}");
     }
 }
 
@@ -264,15 +264,18 @@ fn the_environment_has_the_last_word() {
         return run_story(&story.to_string_lossy());
     }
     let recorded = |text: &str| -> Vec<String> {
-        text.lines().filter(|line| line.starts_with("told ")).map(str::to_owned).collect()
+        text.lines().filter(|line| line.starts_with("recorded ")).map(str::to_owned).collect()
     };
     let seeds = |recorded: &[String]| -> Vec<String> {
         recorded.iter().filter_map(|line| Some(line.split_once(": ")?.0.to_owned())).collect()
     };
     let (own, passes) = process("sound", &[]);
-    assert!(passes && seeds(&recorded(&own)) == ["told 0", "told 1"], "{own}");
+    assert!(passes && seeds(&recorded(&own)) == ["recorded 0", "recorded 1"], "{own}");
     let (alone, passes) = process("sound", &[("SIM_SEEDS", "1..4"), ("SIM_JOBS", "1")]);
-    assert!(passes && seeds(&recorded(&alone)) == ["told 1", "told 2", "told 3"], "{alone}");
+    assert!(
+        passes && seeds(&recorded(&alone)) == ["recorded 1", "recorded 2", "recorded 3"],
+        "{alone}"
+    );
     let (four, passes) = process("sound", &[("SIM_SEEDS", "1..4"), ("SIM_JOBS", "4")]);
     assert!(
         passes && recorded(&four) == recorded(&alone),

@@ -198,7 +198,7 @@ impl Views {
         };
         let Some(subject) = self.index(member.id) else {
             return ensure(self.forges, "no_forged_incarnation", || {
-                format!("node {observer} is told of {}, whom nobody started", member.id)
+                format!("node {observer} emits an event about {}, whom nobody started", member.id)
             });
         };
         let now = rank(member);
@@ -206,7 +206,7 @@ impl Views {
         let before = self.seen[at];
         let describe = || format!("node {observer} of node {subject}: {before:?}, then {event:?}");
         ensure(observer != subject, "event_order", || {
-            format!("node {observer} is told of itself: {event:?}")
+            format!("node {observer} emits an event about itself: {event:?}")
         })?;
         // Of two live nodes with one id, the one that was there first holds, whatever their epochs.
         let is_twin = |rank: Rank| self.twins.contains(&(subject, rank.0));

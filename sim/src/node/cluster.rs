@@ -362,7 +362,7 @@ impl Cluster {
                 self.put_in(node, &fault);
             }
             Fault::Leave(node) | Fault::Metadata(node) | Fault::Broadcast(node) => {
-                if self.engine.with(|state| state.host_state(node).pauses) > 0 {
+                if self.engine.with(|state| state.host_state(node).conditions.is_paused()) {
                     self.sites[node as usize].commands.push(number);
                 } else {
                     self.command(number);
@@ -405,7 +405,7 @@ impl Cluster {
         }
         match fault {
             Fault::FullPause(node) | Fault::Suspend { node, .. }
-                if self.engine.with(|state| state.host_state(node).pauses) == 0 =>
+                if !self.engine.with(|state| state.host_state(node).conditions.is_paused()) =>
             {
                 for number in std::mem::take(&mut self.sites[node as usize].commands) {
                     self.command(number);
@@ -438,7 +438,7 @@ impl Cluster {
     fn is_well(&self, host: u32) -> bool {
         let is_reached = self.engine.with(|state| {
             let host_state = state.host_state(host);
-            host_state.pauses == 0 && host_state.blocks == 0
+            host_state.conditions.can_read()
         });
         is_reached
             && self.sites[host as usize].process.as_ref().is_some_and(|process| !process.has_left)

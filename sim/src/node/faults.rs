@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use super::engine::Engine;
 use super::state::{HostEvent, HostState, State};
 use crate::choices::{Odds, Site};
-use crate::clock::nanos;
 use crate::fault::{Addresses, Fault};
 use crate::trace::TraceHash;
 
@@ -85,7 +84,7 @@ impl Engine {
 impl HostState {
     /// Whether its process runs at this true nanosecond.
     pub(super) const fn runs_at(&self, now: u64) -> bool {
-        self.pauses == 0 && self.stalled_until <= now
+        !self.conditions.is_paused() && self.stalled_until <= now
     }
 }
 
@@ -97,33 +96,14 @@ impl State {
         let Some(host) = fault.node() else { return };
         let now = self.now;
         let host_state = self.host_state(host);
-        match *fault {
-            Fault::FullPause(_) => {
-                host_state.pauses += 1;
-                host_state.pauses_begun += 1;
-            }
-            Fault::IoBlock(_) => host_state.blocks += 1,
-            Fault::SlowReader { every, .. } => host_state.slow.push(nanos(every)),
-            Fault::LookupFails(_) => host_state.nameless += 1,
-            Fault::Names { answers, .. } => host_state.answers.push(answers),
+        if host_state.conditions.begin(fault, &mut host_state.clock, now) {
+            self.record_clock(host);
+            self.requeue_timers(host);
+        }
+        match fault {
+            Fault::FullPause(_) | Fault::Suspend { .. } => self.host_state(host).pauses_begun += 1,
             Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
-            Fault::Suspend { wall_stops, .. } => {
-                host_state.pauses += 1;
-                host_state.pauses_begun += 1;
-                host_state.clock.stop(now, wall_stops);
-                self.record_clock(host);
-                self.requeue_timers(host);
-            }
-            Fault::EarlyTimers(_) => {
-                host_state.early_timers += 1;
-                self.queue.push(now, HostEvent::Spurious(host));
-            }
-            Fault::Clock { step_ms, drift_ppm, .. } => {
-                host_state.clock.step(step_ms);
-                host_state.clock.drift(now, drift_ppm);
-                self.record_clock(host);
-                self.requeue_timers(host);
-            }
+            Fault::EarlyTimers(_) => self.queue.push(now, HostEvent::Spurious(host)),
             _ => {}
         }
     }
@@ -134,37 +114,16 @@ impl State {
         let Some(host) = fault.node() else { return };
         let now = self.now;
         let host_state = self.host_state(host);
-        match *fault {
-            Fault::FullPause(_) => host_state.pauses -= 1,
-            Fault::IoBlock(_) => {
-                host_state.blocks -= 1;
-                if host_state.blocks == 0 {
-                    self.unblock_udp(host);
-                    self.unblock_streams(host);
-                }
-            }
-            Fault::EarlyTimers(_) => host_state.early_timers -= 1,
-            Fault::SlowReader { every, .. } => {
-                let place = host_state.slow.iter().position(|&slow| slow == nanos(every));
-                place.map(|place| host_state.slow.swap_remove(place));
-            }
-            Fault::LookupFails(_) => host_state.nameless -= 1,
-            Fault::Names { answers, .. } => {
-                let place = host_state.answers.iter().position(|&other| other == answers);
-                place.map(|place| host_state.answers.remove(place));
+        if host_state.conditions.end(fault, &mut host_state.clock, now) {
+            self.record_clock(host);
+            self.requeue_timers(host);
+        }
+        match fault {
+            Fault::IoBlock(_) if !self.host_state(host).conditions.is_blocked() => {
+                self.unblock_udp(host);
+                self.unblock_streams(host);
             }
             Fault::Addresses { odd: Addresses::Moves, .. } => self.forget_streams_of(host),
-            Fault::Suspend { .. } => {
-                host_state.pauses -= 1;
-                host_state.clock.go_on(now);
-                self.record_clock(host);
-                self.requeue_timers(host);
-            }
-            Fault::Clock { .. } => {
-                host_state.clock.drift(now, 0);
-                self.record_clock(host);
-                self.requeue_timers(host);
-            }
             _ => {}
         }
     }
@@ -179,7 +138,7 @@ impl State {
             self.count_fault("early_timers");
         }
         self.wakers.extend(wakers);
-        if self.host_state(host).early_timers > 0 {
+        if self.host_state(host).conditions.has_early_timers() {
             let after = self.choose(Site::EarlyWake, host, 0, Odds::up_to(256));
             self.queue.push(
                 self.now + EARLY_EVERY + u64::from(after) * 1_000_000,

@@ -17,7 +17,8 @@ impl State {
     pub(super) fn begin_lookup(&mut self, host: u32) -> (bool, Option<Answers>) {
         let host_state = self.host_state(host);
         host_state.lookups += 1;
-        let (fails, answers) = (host_state.nameless > 0, host_state.answers.last().copied());
+        let (fails, answers) =
+            (host_state.conditions.fails_lookups(), host_state.conditions.answers());
         let family = if fails { Some("lookup") } else { answers.map(Answers::family) };
         if let Some(family) = family {
             self.count_fault(family);

@@ -15,7 +15,7 @@ use super::tcp::{Conn, Listening};
 use super::udp::{Datagram, Udp};
 use crate::choices::{Choices, Key, Odds, Site};
 use crate::clock::HostClock;
-use crate::fault::Answers;
+use crate::conditions::Conditions;
 use crate::network::Network;
 use crate::queue::Queue;
 use crate::trace::frames::{Frame, words};
@@ -82,22 +82,14 @@ pub(crate) struct HostState {
     pub(crate) is_off: bool,
     /// A user has its runtime: what runs there need not be the node's.
     pub(crate) is_shared: bool,
-    /// Faults under way; they may overlap.
-    pub(crate) pauses: u32,
+    pub(crate) conditions: Conditions,
     /// How often it was made to stand still so far.
     pub(crate) pauses_begun: u32,
-    pub(crate) blocks: u32,
     /// The true nanosecond until which a handler blocks the thread of its process.
     pub(crate) stalled_until: u64,
     /// The true nanosecond from which on it has been blocked by that without a pause.
     pub(crate) stalled_since: u64,
-    /// Slow reading under way: nanoseconds between two reads, of each.
-    pub(crate) slow: Vec<u64>,
-    pub(crate) nameless: u32,
-    /// How look-ups are answered, one for each such fault under way: the last counts.
-    pub(crate) answers: Vec<Answers>,
     pub(crate) lookups: u32,
-    pub(crate) early_timers: u32,
     /// Datagrams that wait in the host because it is blocked, and their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) unsent_len: usize,
@@ -108,13 +100,6 @@ pub(crate) struct HostState {
 impl HostState {
     fn new() -> Self {
         Self { is_up: true, next_port: PORT_DYNAMIC_MIN, ..Self::default() }
-    }
-}
-
-impl HostState {
-    /// Between two reads of a slow reader.
-    pub(crate) fn reads_every(&self) -> Option<u64> {
-        self.slow.iter().copied().max()
     }
 }
 

@@ -126,7 +126,7 @@ impl State {
         port: u16,
         waker: &Waker,
     ) -> Option<io::Result<u64>> {
-        let is_blocked = self.host_state(host).blocks > 0;
+        let is_blocked = self.host_state(host).conditions.is_blocked();
         let Some(listening) = self.listeners.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
@@ -224,8 +224,9 @@ impl State {
         let pipe = &mut conn.pipes[1 - end];
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
         let host_state = &self.host_states[host as usize];
-        if pipe.unread.is_empty() || host_state.blocks > 0 || conn.ends[end].is_resting {
-            if pipe.unread.is_empty() && host_state.blocks == 0 {
+        if pipe.unread.is_empty() || host_state.conditions.is_blocked() || conn.ends[end].is_resting
+        {
+            if pipe.unread.is_empty() && !host_state.conditions.is_blocked() {
                 if let Some(error) = conn.ends[end].error {
                     return Some(Err(error.into()));
                 }
@@ -236,7 +237,7 @@ impl State {
             conn.ends[end].reader = Some(waker.clone());
             return None;
         }
-        let slow = host_state.reads_every();
+        let slow = host_state.conditions.read_interval();
         let most = pipe.unread.len().min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
         let len = most - self.split(host, peer, most);
         let conn = self.conns.get_mut(&id)?;

@@ -79,8 +79,10 @@ impl State {
         waker: &Waker,
         buf: &mut [u8],
     ) -> Option<io::Result<(usize, SocketAddr)>> {
-        let (is_blocked, slow) =
-            (self.host_state(host).blocks > 0, self.host_state(host).reads_every());
+        let (is_blocked, slow) = (
+            self.host_state(host).conditions.is_blocked(),
+            self.host_state(host).conditions.read_interval(),
+        );
         let Some(udp) = self.udp.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));
         };
@@ -110,7 +112,7 @@ impl State {
         bytes: &[u8],
         to: SocketAddr,
     ) -> Option<io::Result<()>> {
-        let is_blocked = self.host_state(host).blocks > 0;
+        let is_blocked = self.host_state(host).conditions.is_blocked();
         let is_full = self.host_state(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
         let Some(udp) = self.udp.get_mut(&(host, port)) else {
             return Some(Err(ErrorKind::NotConnected.into()));

@@ -72,23 +72,14 @@ impl World {
         }
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
+        if host.conditions.begin(&fault, &mut host.clock, at) {
+            self.record_clock(node);
+            self.rearm(node);
+        }
+        let host = &mut self.hosts[node as usize];
         let is_up = host.machine.is_some();
         match fault {
-            Fault::FullPause(_) => {
-                host.pauses += 1;
-                self.rearm(node);
-            }
-            Fault::IoBlock(_) => host.blocks += 1,
-            Fault::EarlyTimers(_) => host.early_timers += 1,
-            Fault::SlowReader { every, .. } => host.slow.push(nanos(every)),
-            Fault::LookupFails(_) => host.nameless += 1,
-            Fault::Names { answers, .. } => host.answers.push(answers),
-            Fault::Suspend { wall_stops, .. } => {
-                host.pauses += 1;
-                host.clock.stop(at, wall_stops);
-                self.record_clock(node);
-                self.rearm(node);
-            }
+            Fault::FullPause(_) => self.rearm(node),
             Fault::Crash { .. }
             | Fault::RestartBehind { .. }
             | Fault::Twin { .. }
@@ -96,26 +87,18 @@ impl World {
                 if is_up =>
             {
                 host.crashed_by = Some(number);
-                self.crash(node);
-            }
-            Fault::Clock { step_ms, drift_ppm, .. } => {
-                host.clock.drift(at, drift_ppm);
-                host.clock.step(step_ms);
-                self.record_clock(node);
-                self.rearm(node);
+                let is_off = self.loses_power(node);
+                self.crash(node, is_off);
             }
             Fault::Leave(_) | Fault::Metadata(_) | Fault::Broadcast(_) => {
-                if host.pauses > 0 {
+                if host.conditions.is_paused() {
                     host.commands.push(number);
                 } else {
                     return self.command(number);
                 }
             }
-            Fault::Crash { .. } | Fault::RestartBehind { .. } => {}
-            Fault::Twin { .. } | Fault::Foreign(_) | Fault::NoDescriptors(_) => {}
-            Fault::Offset { .. } | Fault::Ipv6(_) | Fault::Addresses { .. } => {}
             Fault::TakeOver { .. } => self.count_fault("take_over"),
-            Fault::Link { .. } | Fault::Cut { .. } | Fault::Flap { .. } => {}
+            _ => {}
         }
         if is_up && fault.applies_at_once() {
             self.count_fault(fault.family());
@@ -123,8 +106,10 @@ impl World {
         if is_up { self.put_in(node, &fault) } else { Ok(()) }
     }
 
-    fn crash(&mut self, node: u32) {
-        self.hosts[node as usize].is_off = self.loses_power(node);
+    /// Ends the process of `node` now. With `is_off` its host is gone too, so that nobody closes or
+    /// refuses connections there.
+    pub fn crash(&mut self, node: u32, is_off: bool) {
+        self.hosts[node as usize].is_off = is_off;
         self.close_connections(node);
         let host = &mut self.hosts[node as usize];
         self.tally.refutations +=
@@ -158,47 +143,20 @@ impl World {
         self.network.end(number);
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
+        let has_crashed = host.crashed_by == Some(number);
+        if host.conditions.end(&fault, &mut host.clock, at) {
+            self.record_clock(node);
+        }
         match fault {
-            Fault::FullPause(_) => {
-                host.pauses -= 1;
-                self.resume(node)
-            }
-            Fault::IoBlock(_) => {
-                host.blocks -= 1;
-                self.unblock(node)
-            }
-            Fault::EarlyTimers(_) => {
-                host.early_timers -= 1;
-                Ok(())
-            }
-            Fault::LookupFails(_) => {
-                host.nameless -= 1;
-                Ok(())
-            }
-            Fault::Names { answers, .. } => {
-                let place = host.answers.iter().position(|&other| other == answers);
-                place.map(|place| host.answers.remove(place));
-                Ok(())
-            }
-            Fault::Suspend { .. } => {
-                host.pauses -= 1;
-                host.clock.go_on(at);
-                self.record_clock(node);
-                self.resume(node)
-            }
-            Fault::SlowReader { every, .. } => {
-                let place = host.slow.iter().position(|&slow| slow == nanos(every));
-                place.map(|place| host.slow.swap_remove(place));
-                self.read_inbox(node)
-            }
+            Fault::FullPause(_) | Fault::Suspend { .. } => self.resume(node),
+            Fault::IoBlock(_) => self.unblock(node),
+            Fault::SlowReader { .. } => self.read_inbox(node),
             Fault::Clock { .. } => {
-                host.clock.drift(at, 0);
-                self.record_clock(node);
                 self.rearm(node);
                 Ok(())
             }
             _ => match fault.comes_back() {
-                Some(how) if host.crashed_by == Some(number) => self.come_back(node, how),
+                Some(how) if has_crashed => self.come_back(node, how),
                 _ => Ok(()),
             },
         }
@@ -229,7 +187,7 @@ impl World {
         match fault {
             Fault::Leave(_) => machine.leave(now),
             Fault::Metadata(_) => {
-                let changed = machine.local().metadata.with("told", &number.to_string());
+                let changed = machine.local().metadata.with("edit", &number.to_string());
                 // A node that has left refuses; there is nobody to notify.
                 let _ = machine.set_metadata(now, changed.unwrap_or_default());
             }
@@ -247,7 +205,7 @@ impl World {
 
     /// A process that stood still runs again: its timers first, or what waits in its sockets.
     fn resume(&mut self, node: u32) -> Check {
-        if self.hosts[node as usize].pauses > 0 {
+        if self.hosts[node as usize].conditions.is_paused() {
             return Ok(());
         }
         let nth = self.hosts[node as usize].wakes;
@@ -271,7 +229,7 @@ impl World {
 
     fn unblock(&mut self, node: u32) -> Check {
         let host = &mut self.hosts[node as usize];
-        if host.blocks > 0 {
+        if host.conditions.is_blocked() {
             return Ok(());
         }
         for payload in std::mem::take(&mut host.unsent) {
@@ -281,10 +239,10 @@ impl World {
     }
 
     fn read_inbox(&mut self, node: u32) -> Check {
-        if !self.hosts[node as usize].reads() {
+        if !self.hosts[node as usize].conditions.can_read() {
             return Ok(());
         }
-        if !self.hosts[node as usize].slow.is_empty() {
+        if self.hosts[node as usize].conditions.read_interval().is_some() {
             self.read_later(node);
             return Ok(());
         }
@@ -298,7 +256,7 @@ impl World {
     /// A payload waits in the sockets of `node`.
     pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
         let host = &mut self.hosts[node as usize];
-        let is_slow = !host.slow.is_empty();
+        let is_slow = host.conditions.read_interval().is_some();
         let (from, to, number) = (payload.from, node, payload.number);
         if !host.hold(payload) {
             self.trace.record(self.now, from, || RecordKind::Drop {
@@ -316,7 +274,8 @@ impl World {
     /// A slow reader comes to its next payload in a while.
     fn read_later(&mut self, node: u32) {
         let host = &mut self.hosts[node as usize];
-        let Some(every) = host.reads_every().filter(|_| host.has_waiting() && !host.is_reading)
+        let Some(every) =
+            host.conditions.read_interval().filter(|_| host.has_waiting() && !host.is_reading)
         else {
             return;
         };
@@ -327,7 +286,7 @@ impl World {
     pub(super) fn read_one(&mut self, node: u32) -> Check {
         let host = &mut self.hosts[node as usize];
         host.is_reading = false;
-        if !host.reads() {
+        if !host.conditions.can_read() {
             return Ok(());
         }
         if let Some(payload) = host.take_one() {

@@ -115,7 +115,7 @@ impl World {
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
-        if !host.reads() {
+        if !host.conditions.can_read() {
             self.queue.push(self.now + LATER, WorldEvent::Notice(notice));
             return Ok(());
         }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use chinwag_core::time::Now;
 
-use super::{SEEDS, World, WorldEvent};
+use super::{World, WorldEvent};
 use crate::checker::Check;
 use crate::clock::nanos;
 use crate::fault::Answers;
@@ -15,8 +15,8 @@ impl World {
     pub(super) fn look_up(&mut self, node: u32, now: Now) {
         let host = &mut self.hosts[node as usize];
         host.lookups += 1;
-        let (answers, generation) = (host.answers.last().copied(), host.generation);
-        if host.nameless > 0 {
+        let (answers, generation) = (host.conditions.answers(), host.generation);
+        if host.conditions.fails_lookups() {
             self.count_fault("lookup");
             return self.answer(node, now, &[]);
         }
@@ -41,7 +41,7 @@ impl World {
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
-        if host.pauses > 0 {
+        if host.conditions.is_paused() {
             // It waits in the process.
             self.queue.push(self.now + 100_000_000, WorldEvent::Seeds(node, generation));
             return Ok(());
@@ -77,7 +77,10 @@ impl World {
                 seeds = vec![seeds[place]];
             }
             Some(Answers::Foreign) => {
-                let nobody = addr(u32::try_from(self.hosts.len() + SEEDS).unwrap_or(0), FIRST_PORT);
+                let nobody = addr(
+                    u32::try_from(self.hosts.len() + self.setup.seeds).unwrap_or(0),
+                    FIRST_PORT,
+                );
                 seeds = vec![book.home(node, host.port), nobody];
             }
             _ => {}

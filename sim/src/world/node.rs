@@ -218,7 +218,7 @@ impl World {
             }
         }
         let host = &mut self.hosts[node as usize];
-        if host.blocks > 0 {
+        if host.conditions.is_blocked() {
             host.unsent.push(payload);
             return Ok(());
         }
@@ -374,7 +374,7 @@ impl World {
             && self.hosts[subject as usize].is_well()
         {
             let detail =
-                format!("all had agreed, no fault is left, and node {node} is told {event:?}");
+                format!("all had agreed, no fault is left, and node {node} emits {event:?}");
             return Err(Violation { oracle: "rests", detail });
         }
         let run = (subject, member.epoch.get());
@@ -413,9 +413,11 @@ impl World {
         let host = &mut self.hosts[node as usize];
         let due =
             host.machine.as_ref().and_then(chinwag_core::membership::Membership::poll_timeout);
-        let Some(due) = due.filter(|_| host.pauses == 0) else { return self.timers.clear(node) };
+        let Some(due) = due.filter(|_| !host.conditions.is_paused()) else {
+            return self.timers.clear(node);
+        };
         let mut at = host.clock.true_time(due).max(self.now);
-        if host.early_timers > 0 {
+        if host.conditions.has_early_timers() {
             host.wakes += 1;
             let (nth, span) = (host.wakes, at - self.now);
             if self.choose(Site::EarlyWake, node, nth, Odds::chance(62_500)) > 0 {

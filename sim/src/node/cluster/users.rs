@@ -31,7 +31,7 @@ impl Cluster {
                 }));
             }
             Fault::Metadata(_) => {
-                let changed = node.members().local().metadata.with("told", &number.to_string());
+                let changed = node.members().local().metadata.with("edit", &number.to_string());
                 // A node that has left refuses; there is nobody to notify.
                 let _ = node.set_metadata(changed.unwrap_or_else(|_| Metadata::new()));
             }

@@ -94,8 +94,10 @@ impl State {
     fn is_stuck(&self, conn: &Conn, pipe: usize, is_open: bool) -> bool {
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
         let Some(there) = self.host_states.get(to as usize) else { return true };
-        let is_silent =
-            self.host_states.get(from as usize).is_some_and(|host_state| host_state.blocks > 0);
+        let is_silent = self
+            .host_states
+            .get(from as usize)
+            .is_some_and(|host_state| host_state.conditions.is_blocked());
         let is_cut = from != to && self.network.is_stream_cut(from, to, is_open);
         is_cut || is_silent || conn.is_forgotten || (there.is_off && !conn.is_proxied)
     }
