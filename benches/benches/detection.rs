@@ -4,11 +4,12 @@
 //! how long the bench takes.
 
 use chinwag_benches::args::Common;
-use chinwag_benches::cluster::{self, Cluster, Ending, Virtual};
+use chinwag_benches::cluster::{self, Ending, Virtual};
 use chinwag_benches::detection::{
     DetectionTimes, KNOWN_FOR_MAX, end_nodes, leave_alone, percentile,
 };
 use chinwag_benches::table::{Better, Role, Table, figure};
+use chinwag_core::membership::Config;
 use clap::Parser;
 
 #[derive(Parser)]
@@ -37,7 +38,7 @@ const KINDS: &[Kind] = &[
         nodes_max: u32::MAX,
         has_connections: true,
         start: |nodes, loss, seed| {
-            Box::new(Cluster::<cluster::Chinwag>::new(nodes).with_loss(loss, seed))
+            Box::new(cluster::Chinwag::with_loss(nodes, Config::lan(), loss, seed))
         },
     },
     Kind {
@@ -46,8 +47,7 @@ const KINDS: &[Kind] = &[
         nodes_max: u32::MAX,
         has_connections: true,
         start: |nodes, loss, seed| {
-            let cluster = Cluster::started_by(nodes, cluster::Chinwag::start_fast);
-            Box::new(cluster.with_loss(loss, seed))
+            Box::new(cluster::Chinwag::with_loss(nodes, Config::fast(), loss, seed))
         },
     },
     #[cfg(feature = "peers")]
@@ -57,7 +57,7 @@ const KINDS: &[Kind] = &[
         nodes_max: u32::MAX,
         has_connections: false,
         start: |nodes, loss, seed| {
-            Box::new(Cluster::<cluster::Foca>::new(nodes).with_loss(loss, seed))
+            Box::new(cluster::Cluster::<cluster::Foca>::new(nodes).with_loss(loss, seed))
         },
     },
     #[cfg(feature = "peers")]
@@ -67,7 +67,7 @@ const KINDS: &[Kind] = &[
         nodes_max: u32::MAX,
         has_connections: true,
         start: |nodes, loss, seed| {
-            Box::new(Cluster::<cluster::Kinship>::new(nodes).with_loss(loss, seed))
+            Box::new(cluster::Cluster::<cluster::Kinship>::new(nodes).with_loss(loss, seed))
         },
     },
     #[cfg(feature = "peers")]
@@ -165,8 +165,7 @@ fn losses(nodes: u32, seconds: u64, runs: u64) -> Vec<Table> {
     let about = format!(
         "{CLUSTERS}All members live, but {LOSS} of 100 datagrams are lost: those of chitchat from \
             the start, those of the others after 30 s, when all have joined. A packet of a stream \
-            that is lost is sent again after 200 ms, one that opens a connection after 1 s, and \
-            then after twice as long each time. The first minute is not counted, the next \
+            that is lost arrives 0.2 to 3 s late. The first minute is not counted, the next \
             {seconds} s are."
     );
     let mut deaths = Table::new(

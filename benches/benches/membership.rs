@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::cluster::{self, Cluster, SECOND, Sent, Virtual};
+use chinwag_benches::cluster::{self, SECOND, Sent, Virtual};
 use chinwag_benches::membership::{Machine, Make, UPDATES};
 use chinwag_benches::table::{Better, Role, Table, figure};
 use chinwag_benches::turns::{Entrant, Pace, cpu_time, measure, prepared};
@@ -161,7 +161,7 @@ const KINDS: &[Kind] = &[
         role: Role::Main,
         nodes_max: u32::MAX,
         settles_for: 120,
-        start: |nodes| Box::new(Cluster::<cluster::Chinwag>::new(nodes)),
+        start: |nodes| Box::new(cluster::Chinwag::new(nodes)),
     },
     #[cfg(feature = "peers")]
     Kind {
@@ -169,7 +169,7 @@ const KINDS: &[Kind] = &[
         role: Role::Peer,
         nodes_max: u32::MAX,
         settles_for: 120,
-        start: |nodes| Box::new(Cluster::<cluster::Foca>::new(nodes)),
+        start: |nodes| Box::new(cluster::Cluster::<cluster::Foca>::new(nodes)),
     },
     #[cfg(feature = "peers")]
     Kind {
@@ -177,7 +177,7 @@ const KINDS: &[Kind] = &[
         role: Role::Peer,
         nodes_max: u32::MAX,
         settles_for: 120,
-        start: |nodes| Box::new(Cluster::<cluster::Kinship>::new(nodes)),
+        start: |nodes| Box::new(cluster::Cluster::<cluster::Kinship>::new(nodes)),
     },
     #[cfg(feature = "peers")]
     Kind {
@@ -203,7 +203,9 @@ const JOINS_FOR_MAX: u64 = 600;
 
 const CLUSTERS: &str = "Clusters of each project's machines with its settings for a local network, \
     on one thread, in virtual time, with latencies of 250 to 500 us and no faults; the queue's own \
-    work is included. chitchat gossips once a second; its machine cannot be had without its tasks, \
+    work is included. chinwag runs in its simulator, which also hashes every payload; its members \
+    have a data centre in their metadata. \
+    chitchat gossips once a second; its machine cannot be had without its tasks, \
     which run on a tokio runtime whose time is virtual, over its own transport without sockets; \
     its newer format, which it does not use unless it is configured to, compresses digests. ";
 

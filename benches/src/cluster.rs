@@ -1,8 +1,9 @@
-//! Clusters of machines on a bare event queue in virtual time: the simulator's queue and latencies,
-//! no faults but those that are asked for, nothing looked at.
+//! Clusters in virtual time. chinwag runs in its simulator. The simulator cannot run the machines
+//! of other projects, so [`Cluster`] drives those on the simulator's queue and network.
 //!
 //! ```text
-//!   Cluster<M>  -- events, in order of time -->  M: Machine   (chinwag, foca, kinship)
+//!   Chinwag     the simulator's world
+//!   Cluster<M>  -- events, in order of time -->  M: Machine   (foca, kinship)
 //!       ^                                           |
 //!       +---- Net: parcels, alarms, deaths <--------+
 //!   Chitchat    tasks on a runtime whose time is virtual, since its machine cannot be had without
@@ -20,15 +21,16 @@ mod kinship;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chinwag_core::rng::mix;
-use chinwag_sim::network::{LATENCY_JITTER, LATENCY_MIN};
+use chinwag_sim::choices::Seeded;
+use chinwag_sim::fault::Fault;
+use chinwag_sim::network::{LATENCY_JITTER, LATENCY_MIN, Network, StreamFate};
 use chinwag_sim::queue::{Queue, Timers};
 
 pub use self::chinwag::Chinwag;
 #[cfg(feature = "peers")]
 pub use self::chitchat::Chitchat;
 pub use self::faults::{Death, Ending, LOSES_FROM, Notice};
-use self::faults::{Hosts, Loss};
+use self::faults::{Hosts, loss};
 #[cfg(feature = "peers")]
 pub use self::foca::Foca;
 #[cfg(feature = "peers")]
@@ -82,7 +84,7 @@ enum ClusterEvent<M: Machine> {
     Start(u32),
     Arrive { to: u32, from: u32, parcel: M::Parcel, is_stream: bool },
     Alarm(u32, M::Alarm),
-    Dial { to: u32, from: u32 },
+    Begin(Box<Fault>),
     Notice { node: u32, of: u32, notice: Notice<M::Parcel> },
 }
 
@@ -94,7 +96,8 @@ pub struct Net<M: Machine> {
     queue: Queue<ClusterEvent<M>>,
     spares: Vec<Vec<u8>>,
     sent: Sent,
-    loss: Option<Loss>,
+    network: Network,
+    choices: Seeded,
     hosts: Hosts,
 }
 
@@ -131,21 +134,21 @@ impl<M: Machine> Net<M> {
     pub fn send(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.datagrams += 1;
         self.sent.datagram_bytes += len as u64;
-        if self.loss.as_mut().is_some_and(|loss| loss.loses_next(self.now)) {
-            return;
+        let link = (self.node, node_at(to));
+        if let [Some(fate), _] = self.network.datagram(&mut self.choices, self.now, link, len) {
+            self.arrive(to, self.now + fate.takes, parcel, false);
         }
-        let jitter = mix(self.sent.datagrams) % nanos(LATENCY_JITTER);
-        self.arrive(to, self.now + nanos(LATENCY_MIN) + jitter, parcel, false);
     }
 
     /// Something on a stream, where what is sent first comes first; its opening and its end have no
     /// bytes.
     pub fn stream(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.stream_bytes += len as u64;
-        let at = self.now + latency_max();
         let link = (self.node, node_at(to));
-        let at = self.loss.as_mut().map_or(at, |loss| loss.delays(link, at));
-        self.arrive(to, at, parcel, true);
+        if let StreamFate::Arrives(at) = self.network.stream(&mut self.choices, self.now, link, len)
+        {
+            self.arrive(to, at, parcel, true);
+        }
     }
 
     fn arrive(&mut self, to: SocketAddr, at: u64, parcel: M::Parcel, is_stream: bool) {
@@ -191,14 +194,10 @@ pub trait Virtual {
     fn take_deaths(&mut self) -> Vec<Death>;
 }
 
-/// What starts a node, as [`Machine::start`] does.
-pub type Start<M> = fn(u32, u32, &mut Net<M>) -> M;
-
 /// A cluster of machines on a bare event queue.
 pub struct Cluster<M: Machine> {
     /// Those that have started.
     machines: Vec<M>,
-    start: Start<M>,
     nodes: u32,
     timers: Timers,
     net: Net<M>,
@@ -207,11 +206,6 @@ pub struct Cluster<M: Machine> {
 impl<M: Machine> Cluster<M> {
     /// So many nodes, which start one after the other as time goes on.
     pub fn new(nodes: u32) -> Self {
-        Self::started_by(nodes, M::start)
-    }
-
-    /// The same of nodes that `start` starts.
-    pub fn started_by(nodes: u32, start: Start<M>) -> Self {
         let mut queue = Queue::default();
         for node in 0..nodes {
             queue.push(u64::from(node) * START_EVERY, ClusterEvent::Start(node));
@@ -222,18 +216,22 @@ impl<M: Machine> Cluster<M> {
             queue,
             spares: Vec::new(),
             sent: Sent::default(),
-            loss: None,
+            network: Network::new(nodes as usize),
+            choices: Seeded::new(1),
             hosts: Hosts::default(),
         };
         let timers = Timers::new(nodes as usize);
-        Self { machines: Vec::with_capacity(nodes as usize), start, nodes, timers, net }
+        Self { machines: Vec::with_capacity(nodes as usize), nodes, timers, net }
     }
 
     /// The same with a network that, from [`LOSES_FROM`] on, loses so many datagrams of a hundred,
     /// and makes streams late by losing their segments. The seed says which.
     #[must_use]
     pub fn with_loss(mut self, percent: u32, seed: u64) -> Self {
-        self.net.loss = (percent > 0).then(|| Loss::new(percent, seed));
+        self.net.choices = Seeded::new(seed);
+        if let Some(fault) = loss(percent) {
+            self.net.queue.push(LOSES_FROM, ClusterEvent::Begin(Box::new(fault)));
+        }
         self
     }
 
@@ -268,7 +266,7 @@ impl<M: Machine> Cluster<M> {
         let node = match what {
             ClusterEvent::Start(node) => {
                 self.net.node = node;
-                self.machines.push((self.start)(node, self.nodes, &mut self.net));
+                self.machines.push(M::start(node, self.nodes, &mut self.net));
                 node
             }
             ClusterEvent::Arrive { to, from, parcel, is_stream } => {
@@ -282,7 +280,7 @@ impl<M: Machine> Cluster<M> {
                 self.machines[to as usize].receive(from, parcel, &mut self.net);
                 to
             }
-            ClusterEvent::Dial { to, from } => return self.net.answer_dial(from, to),
+            ClusterEvent::Begin(fault) => return self.net.network.begin(0, &fault),
             ClusterEvent::Alarm(node, _) | ClusterEvent::Notice { node, .. }
                 if self.net.hosts.has_ended(node) =>
             {
@@ -362,6 +360,7 @@ impl<M: Machine> Virtual for Cluster<M> {
 }
 
 /// Where the seeds of a node are: those of the first nodes that have started before it.
+#[cfg(feature = "peers")]
 fn seeds(node: u32) -> Vec<SocketAddr> {
     (0..SEEDS.min(node)).map(addr).collect()
 }
@@ -379,7 +378,7 @@ fn node_at(addr: SocketAddr) -> u32 {
     }
 }
 
-/// What a payload takes at most on a sound network, and each on a stream.
+/// What a payload takes at most on a sound network.
 fn latency_max() -> u64 {
     nanos(LATENCY_MIN + LATENCY_JITTER)
 }

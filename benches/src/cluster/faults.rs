@@ -5,22 +5,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag_core::membership::Dialed;
-use chinwag_core::rng::Rng;
+use chinwag_sim::fault::{Fault, Quality};
 
 use super::{ClusterEvent, Machine, Net, SECOND, latency_max, nanos, node_at};
 
-/// Who dials a host that is gone, or sends to it on a stream, gives up after this long.
+/// A stream to a host that is gone fails after this long.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(1_500);
-/// A lost segment of a stream is sent again after this long, and after twice as long each further
-/// time: the least that TCP waits.
-const SENT_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// The same for the packets that open a connection.
-const OPENED_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// A segment is lost so many times in a row at most.
-const LOST_MAX: u32 = 4;
-/// Two nodes that have sent each other nothing for this long open a connection anew.
-const CLOSED_AFTER: Duration = Duration::from_secs(10);
 
 /// Nanoseconds from the start of a cluster until its network begins to lose what is sent, so that
 /// all can join: foca's nodes ask their seeds once, and whoever runs them has to ask again.
@@ -50,10 +40,8 @@ pub struct Death {
 pub enum Notice<P> {
     /// A connection with the node there has ended, because its process has.
     Disconnected,
-    /// The result of a dial.
-    Dialed(Dialed),
-    /// This was sent on a stream and has come to nobody; why, is said as of a dial.
-    Undelivered(P, Dialed),
+    /// This was sent on a stream and has reached nobody.
+    Undelivered(P),
 }
 
 /// The nodes that have ended, and the deaths that were declared.
@@ -80,15 +68,6 @@ impl Hosts {
     pub(super) fn take_deaths(&mut self) -> Vec<Death> {
         std::mem::take(&mut self.deaths)
     }
-
-    /// What comes of an attempt to reach a node, and after how long from when it is at the host.
-    fn answer(&self, node: u32) -> (u64, Dialed) {
-        match self.endings.get(&node) {
-            None => (latency_max(), Dialed::Connected),
-            Some(Ending::Killed) => (latency_max(), Dialed::Refused),
-            Some(Ending::Vanished) => (nanos(GIVES_UP_AFTER), Dialed::Failed),
-        }
-    }
 }
 
 impl<M: Machine> Net<M> {
@@ -98,22 +77,11 @@ impl<M: Machine> Net<M> {
         self.hosts.deaths.push(death);
     }
 
-    /// The node whose turn it is dials an address, and gets a [`Notice::Dialed`].
-    pub fn dial(&mut self, to: SocketAddr) {
-        let dial = ClusterEvent::Dial { to: node_at(to), from: self.node };
-        self.queue.push(self.now + latency_max(), dial);
-    }
-
-    /// A dial has come to its host. Dials are never lost.
-    pub(super) fn answer_dial(&mut self, from: u32, to: u32) {
-        let (after, dialed) = self.hosts.answer(to);
-        self.notify(from, to, after, Notice::Dialed(dialed));
-    }
-
     /// What was sent on a stream has come to a host on which nobody takes it.
     pub(super) fn give_up(&mut self, from: u32, to: u32, parcel: M::Parcel) {
-        let (after, dialed) = self.hosts.answer(to);
-        self.notify(from, to, after, Notice::Undelivered(parcel, dialed));
+        let is_refused = self.hosts.endings.get(&to) == Some(&Ending::Killed);
+        let after = if is_refused { latency_max() } else { nanos(GIVES_UP_AFTER) };
+        self.notify(from, to, after, Notice::Undelivered(parcel));
     }
 
     pub(super) fn notify(&mut self, node: u32, of: u32, after: u64, notice: Notice<M::Parcel>) {
@@ -121,43 +89,8 @@ impl<M: Machine> Net<M> {
     }
 }
 
-/// A network that loses datagrams, and segments of streams, which are sent again.
-#[derive(Debug)]
-pub(super) struct Loss {
-    percent: u32,
-    rng: Rng,
-    /// When the last parcel on each stream arrives: the next may not overtake it.
-    streams: BTreeMap<(u32, u32), u64>,
-}
-
-impl Loss {
-    pub(super) fn new(percent: u32, seed: u64) -> Self {
-        Self { percent, rng: Rng::new(seed), streams: BTreeMap::new() }
-    }
-
-    /// Whether what is sent next is lost.
-    pub(super) fn loses_next(&mut self, now: u64) -> bool {
-        now >= LOSES_FROM && self.rng.below(100) < self.percent
-    }
-
-    /// When something arrives that is sent on a stream and would be there at `at`.
-    pub(super) fn delays(&mut self, (from, to): (u32, u32), at: u64) -> u64 {
-        let both = [(from, to), (to, from)];
-        let last = both.iter().filter_map(|way| self.streams.get(way)).max();
-        let is_open = last.is_some_and(|last| last + nanos(CLOSED_AFTER) >= at);
-        // Its opening takes a packet each way.
-        let opens = if is_open { 0 } else { self.waits(at, 2, OPENED_AGAIN_AFTER) };
-        let at = at + opens + self.waits(at, 1, SENT_AGAIN_AFTER);
-        let last = self.streams.entry((from, to)).or_default();
-        *last = at.max(*last);
-        *last
-    }
-
-    /// How long it takes until none of so many packets is lost, if they are sent again after
-    /// `first`, and then after twice as long each time.
-    fn waits(&mut self, now: u64, packets: usize, first: Duration) -> u64 {
-        let is_lost = |loss: &mut Self| (0..packets).any(|_| loss.loses_next(now));
-        let times = (0..LOST_MAX).take_while(|_| is_lost(self)).count();
-        nanos(first) * ((1 << times) - 1)
-    }
+/// Returns the fault that loses `percent` of all packets, unless that is none.
+pub(super) fn loss(percent: u32) -> Option<Fault> {
+    let quality = Quality { loss: percent * 10_000, ..Quality::default() };
+    (percent > 0).then_some(Fault::Link { from: Vec::new(), to: Vec::new(), quality })
 }

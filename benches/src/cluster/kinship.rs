@@ -147,8 +147,8 @@ impl Machine for Kinship {
                 let with_it = self.connections.iter().filter(|(_, (peer, _))| *peer == of);
                 with_it.map(|(&conn, _)| conn).collect()
             }
-            Notice::Undelivered(Parcel::Frames { from, .. }, _) => vec![from],
-            Notice::Undelivered(..) | Notice::Dialed(_) => Vec::new(),
+            Notice::Undelivered(Parcel::Frames { from, .. }) => vec![from],
+            Notice::Undelivered(_) => Vec::new(),
         };
         for conn in broken {
             if self.connections.remove(&conn).is_some() {

@@ -2,13 +2,13 @@ use super::*;
 
 #[test]
 fn all_see_all_and_nobody_is_lost() {
-    let mut cluster = Cluster::<Chinwag>::new(20);
+    let mut cluster = Chinwag::new(20);
     while !cluster.is_converged() {
         assert!(cluster.now() < 60 * SECOND, "a join takes seconds");
         cluster.run_for(SECOND / 10);
     }
     let before = cluster.sent();
-    assert!(cluster.events(30 * SECOND) > 0);
+    cluster.run_for(30 * SECOND);
     assert!(cluster.is_converged());
     let sent = cluster.sent().since(before);
     // Everybody probes once a second and is answered.
@@ -18,9 +18,9 @@ fn all_see_all_and_nobody_is_lost() {
 #[test]
 fn a_cluster_is_the_same_twice() {
     let run = || {
-        let mut cluster = Cluster::<Chinwag>::new(10);
-        let events = cluster.events(20 * SECOND);
-        (events, cluster.sent().datagram_bytes)
+        let mut cluster = Chinwag::new(10);
+        cluster.run_for(20 * SECOND);
+        (cluster.sent().datagrams, cluster.sent().datagram_bytes)
     };
     assert_eq!(run(), run());
 }

@@ -1,9 +1,11 @@
+use chinwag_core::membership::Config;
+
 use super::*;
-use crate::cluster::{Chinwag, Cluster};
+use crate::cluster::Chinwag;
 
 #[test]
 fn a_vanished_host_is_known_by_its_silence_and_a_killed_process_by_its_kernel() {
-    let start = || -> Box<dyn Virtual> { Box::new(Cluster::<Chinwag>::new(12)) };
+    let start = || -> Box<dyn Virtual> { Box::new(Chinwag::new(12)) };
     let known = end_nodes(&start, 12, &[Ending::Vanished, Ending::Killed], 2);
     let [vanished, killed] = &known[..] else { panic!("a list for each ending: {known:?}") };
     assert_eq!((vanished.len(), killed.len()), (2, 2));
@@ -15,7 +17,7 @@ fn a_vanished_host_is_known_by_its_silence_and_a_killed_process_by_its_kernel() 
 #[test]
 fn lost_pings_are_sent_again_and_kill_nobody() {
     let run = |loss| {
-        let mut cluster = Cluster::<Chinwag>::new(8).with_loss(loss, 1);
+        let mut cluster = Chinwag::with_loss(8, Config::lan(), loss, 1);
         leave_alone(&mut cluster, 8, 60)
     };
     let (sound, lossy) = (run(0), run(20));
