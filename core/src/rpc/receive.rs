@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Small frames arrive many to a read in one slab. A body above [`COPY_LEN_MAX`] gets a buffer of
-//! its own, into which the rest of it is read directly. That buffer grows with what has arrived,
-//! not with what was announced. The slab grows when reads fill it.
+//! its own, into which the rest of it is read directly. That buffer grows with what has arrived of
+//! this body and of recent ones, not with what was announced. The slab grows when reads fill it.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -39,7 +39,7 @@ const AFTER_LARGE_LEN: usize = 4 * 1_024;
 /// what it is given tells runtimes that nothing more is there; one that does has them ask the
 /// system again.
 const OVER_LEN: usize = 64;
-/// What a large body's buffer begins with.
+/// What a large body's buffer begins with if no large bodies came before it.
 const LARGE_FIRST_LEN: usize = 64 * 1024;
 
 /// A frame, whole.
@@ -57,7 +57,6 @@ pub(super) struct Frame {
 pub(super) struct BadExtension;
 
 /// A message whose body has a buffer of its own, and is not whole yet.
-#[derive(Debug)]
 pub(super) struct Large {
     pub(super) header: FrameHeader,
     extension: Extension,
@@ -318,6 +317,8 @@ impl Receiver {
         header: FrameHeader,
     ) -> Result<Option<FrameHeader>, BadFragment> {
         let aborted = self.lanes.abort(header)?;
+        // §5.7.3: else each header with an abort behind it could cost a large buffer.
+        self.pool.clear();
         self.skip(FrameHeader::LEN + header.extension_padded() + header.body_padded());
         Ok(aborted)
     }
@@ -428,6 +429,15 @@ impl Large {
     }
 }
 
+/// Leaves out what a buffer still holds of an earlier body.
+impl fmt::Debug for Large {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { header, extension, since, buffer, filled, target } = self;
+        let arrived = Bytes::copy_from_slice(&buffer[..*filled]);
+        (header, extension, since, arrived, buffer.len().min(*target)).fmt(f)
+    }
+}
+
 /// The length of a body's buffer that may have `len_max` bytes and the room behind: no longer than
 /// it will need to be.
 fn len_of_buffer(target: usize, len_max: usize) -> usize {
@@ -437,7 +447,8 @@ fn len_of_buffer(target: usize, len_max: usize) -> usize {
 /// For searches over connections.
 #[cfg(feature = "fuzzing")]
 impl Receiver {
-    /// All that waits in it and can matter later: not where the memory of bodies comes from.
+    /// All that waits in it and can matter later: not where the memory of bodies comes from. That
+    /// changes the size of reads only for bodies above 64 KiB, which searches do not have.
     #[doc(hidden)]
     pub fn state(&self) -> impl fmt::Debug {
         #[rustfmt::skip]

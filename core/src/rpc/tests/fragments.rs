@@ -457,3 +457,21 @@ fn s5_10_8_a_cancel_drops_what_waits_on_both_sides() {
     pair.pump();
     assert!(matches!(events(&mut pair.b)[..], [Event::Chunk { .. }]));
 }
+
+/// §5.7.3: a header and an abort cost their sender nothing, so they must cost their reader little.
+#[test]
+fn an_abort_ends_the_trust_in_announced_lengths() {
+    let mut pair = Pair::connected();
+    pair.call(&vec![1; 3 << 20]);
+    let held = [(); 2].map(|()| {
+        let call = pair.a.request(pair.now, request(&vec![2; 8 << 20])).expect("taken");
+        let mut out = Transmit::new();
+        pair.a.poll_transmit(pair.now, &mut out);
+        deliver(&mut pair.b, pair.now, &write(&mut out), usize::MAX);
+        let held = pair.b.receiver.held_len();
+        pair.a.cancel(pair.now, call);
+        pair.pump();
+        held
+    });
+    assert!(held[0] > 6 << 20 && held[1] < 2 << 20, "{held:?}");
+}
