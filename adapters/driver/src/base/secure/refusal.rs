@@ -39,7 +39,7 @@ pub enum RefusalReason {
     PeerUntrusted,
     /// The peer's certificate names no node of this cluster.
     PeerMisnamed,
-    /// The peer's certificate is wrong in another way, which the log names.
+    /// The peer's certificate is missing, or wrong in another way, which the log names.
     PeerInvalid,
     /// The peer says that this node's certificate is revoked.
     OwnRevoked,
@@ -63,6 +63,9 @@ impl RefusalReason {
             _ if first == Some(MAGIC_FIRST) => Self::NotEncrypted,
             Error::InvalidMessage(_) if !TLS_FIRST.contains(&first) => Self::NotTls,
             Error::AlertReceived(Alert::UnknownCA) if has_certificates => Self::OwnUntrusted,
+            Error::NoCertificatesPresented | Error::InvalidCertificate(_) if has_certificates => {
+                Self::PeerInvalid
+            }
             Error::General(_)
             | Error::NoCertificatesPresented
             | Error::InvalidCertificate(_)
@@ -105,7 +108,7 @@ impl RefusalReason {
             Error::InvalidCertificate(CertificateError::Other(OtherError(why))) => {
                 format!("{self}: {why}")
             }
-            _ if self == Self::Other => format!("{self}: {error}"),
+            _ if matches!(self, Self::PeerInvalid | Self::Other) => format!("{self}: {error}"),
             _ => self.to_string(),
         }
     }
@@ -167,6 +170,25 @@ impl Refusals {
             tracing::debug!(
                 target: "chinwag::security", %local, "no connection with {from}: {why}"
             );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn s5_13_3_a_reason_says_whose_certificate_is_wrong() {
+        for (error, reason) in [
+            (CertificateError::Expired.into(), RefusalReason::PeerExpired),
+            (CertificateError::BadSignature.into(), RefusalReason::PeerInvalid),
+            (Error::NoCertificatesPresented, RefusalReason::PeerInvalid),
+            (Error::AlertReceived(Alert::CertificateExpired), RefusalReason::OwnExpired),
+            (Error::AlertReceived(Alert::CertificateRevoked), RefusalReason::OwnRevoked),
+            (Error::AlertReceived(Alert::BadCertificate), RefusalReason::OwnInvalid),
+        ] {
+            assert_eq!(RefusalReason::of(&error, Some(0x16), true), reason, "{error}");
         }
     }
 }
