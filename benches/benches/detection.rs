@@ -80,7 +80,8 @@ const KINDS: &[Kind] = &[
     },
 ];
 
-const CLUSTERS: &str = "Clusters in virtual time, with latencies of 250 to 500 us. Each project \
+const CLUSTERS: &str = "Clusters in virtual time, with latencies of 250 to 500 us, twice that on \
+    streams. Each project \
     has the settings that it recommends for a local network: chinwag `Config::lan()`, which \
     forgives a pause of 8 s, and in a row of its own `Config::fast()`, which forgives 1.5 s; foca \
     `Config::new_lan` for the size of the cluster; kinship `Config::lan`; chitchat, which has no \

@@ -202,7 +202,8 @@ const KINDS: &[Kind] = &[
 const JOINS_FOR_MAX: u64 = 600;
 
 const CLUSTERS: &str = "Clusters of each project's machines with its settings for a local network, \
-    on one thread, in virtual time, with latencies of 250 to 500 us and no faults; the queue's own \
+    on one thread, in virtual time, with latencies of 250 to 500 us (twice that on streams) and \
+    no faults; the queue's own \
     work is included. chinwag runs in its simulator, which also hashes every payload; its members \
     have a data centre in their metadata. \
     chitchat gossips once a second; its machine cannot be had without its tasks, \

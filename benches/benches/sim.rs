@@ -36,8 +36,8 @@ const SETTLES_FOR: u64 = 120 * SECOND;
 
 const ABOUT: &str = "How many seconds of one node's life a second of real time simulates, on one \
     core, once all see all and rumours have died down. chinwag runs in its simulator: every output \
-    hashed, faults decided; with oracles, every view is judged as well. foca's machines run on a \
-    bare event queue, without either.";
+    hashed, faults decided; with oracles, every view is judged as well. foca's machines run on the \
+    simulator's queue and network, without hashes or oracles.";
 
 /// A cluster that can be run on.
 trait Cluster {

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use chinwag_sim::choices::Seeded;
 use chinwag_sim::fault::Fault;
-use chinwag_sim::network::{LATENCY_JITTER, LATENCY_MIN, Network, StreamFate};
+use chinwag_sim::network::{LATENCY_MIN, Network, StreamFate};
 use chinwag_sim::queue::{Queue, Timers};
 
 pub use self::chinwag::Chinwag;
@@ -347,7 +347,7 @@ impl<M: Machine> Virtual for Cluster<M> {
             let own = self.machines[node as usize].connections();
             for (other, machine) in (0..).zip(&self.machines) {
                 if own.contains(&other) || machine.connections().contains(&node) {
-                    self.net.notify(other, node, latency_max(), Notice::Disconnected);
+                    self.net.notify(other, node, nanos(LATENCY_MIN), Notice::Disconnected);
                 }
             }
         }
@@ -376,11 +376,6 @@ fn node_at(addr: SocketAddr) -> u32 {
         IpAddr::V4(ip) => u32::from_be_bytes(ip.octets()) & 0x00ff_ffff,
         IpAddr::V6(_) => unreachable!("all addresses are of the fourth version"),
     }
-}
-
-/// What a payload takes at most on a sound network.
-fn latency_max() -> u64 {
-    nanos(LATENCY_MIN + LATENCY_JITTER)
 }
 
 fn nanos(of: Duration) -> u64 {

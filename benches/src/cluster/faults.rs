@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chinwag_sim::fault::{Fault, Quality};
+use chinwag_sim::network::LATENCY_MIN;
 
-use super::{ClusterEvent, Machine, Net, SECOND, latency_max, nanos, node_at};
+use super::{ClusterEvent, Machine, Net, SECOND, nanos, node_at};
 
 /// A stream to a host that is gone fails after this long.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(1_500);
@@ -80,7 +81,7 @@ impl<M: Machine> Net<M> {
     /// What was sent on a stream has come to a host on which nobody takes it.
     pub(super) fn give_up(&mut self, from: u32, to: u32, parcel: M::Parcel) {
         let is_refused = self.hosts.endings.get(&to) == Some(&Ending::Killed);
-        let after = if is_refused { latency_max() } else { nanos(GIVES_UP_AFTER) };
+        let after = if is_refused { nanos(LATENCY_MIN) } else { nanos(GIVES_UP_AFTER) };
         self.notify(from, to, after, Notice::Undelivered(parcel));
     }
 
