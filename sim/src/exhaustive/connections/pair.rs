@@ -259,6 +259,7 @@ impl Pair {
         }
         for (end, asks) in pair.ends.iter_mut().zip(story.asks) {
             asks.iter().for_each(|&ask| end.ask(now, ask, 1));
+            drop(end.machine.take_trash());
         }
         pair
     }

@@ -49,7 +49,7 @@ fn a_remembered_step_is_what_the_machines_do() {
     let (search, mut rng) = (Search::default(), chinwag_core::rng::Rng::new(1));
     for story in stories() {
         let (mut steps, first) = Steps::new(&story, &search);
-        for _ in 0..10 {
+        for _ in 0..4 {
             let (mut pair, mut state) = (pair::Pair::new(&story, &search), first);
             let mut way = Vec::new();
             while !state.is_over() {
@@ -58,8 +58,8 @@ fn a_remembered_step_is_what_the_machines_do() {
                 way.push(act);
                 pair.act(act);
                 state = steps.after(&way, state);
+                assert_eq!(state, pair.summary(state.hurries_left), "{}: {way:?}", story.name);
             }
-            assert_eq!(state, pair.summary(state.hurries_left), "{}: {way:?}", story.name);
         }
     }
 }
