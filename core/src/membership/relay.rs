@@ -144,3 +144,24 @@ impl Membership {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::tests::bench::Bench;
+
+    #[test]
+    fn s4_3_3_an_ack_after_the_nack_is_passed_on() {
+        let Bench { claims, mut out, .. } = Bench::new(2);
+        let (table, at) = (claims.table(), Instant::from_nanos);
+        let (run, reply, target) = (table.run(1), table.destination(1), table.run(2));
+        let asker = Speaker { run, reply, plane: Plane::Datagram, slot: Some(1), is_proven: true };
+        let relay =
+            Relay { seq: 1, target, asker, asker_seq: 7, nack_at: Some(at(80)), ends: at(100) };
+        let mut relays = Relays { running: alloc::vec![relay], due: None };
+        relays.pass(at(80), &mut out);
+        assert!(matches!(out.next().unwrap().body, Body::Nack { seq: 7, .. }));
+        assert!(relays.acked(at(90), 1, target, &mut out));
+        assert!(matches!(out.next().unwrap().body, Body::AckFor { seq: 7, .. }));
+    }
+}

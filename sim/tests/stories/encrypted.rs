@@ -108,7 +108,9 @@ fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
         let nodes = cluster(&world, 4).await;
         let mut watches: Vec<_> = nodes.iter().map(Node::watch).collect();
         world.run_for(secs(60)).await;
-        assert!(total(&nodes, |stats| stats.seal.unproven) > 0);
+        let unproven = total(&nodes, |stats| stats.seal.unproven);
+        let opened = total(&nodes, |stats| stats.seal.opened);
+        assert!((1..opened / 10).contains(&unproven), "an ack proves a session: {unproven}");
         assert_no_trouble(&mut watches);
         all_call_all(&nodes).await;
     });

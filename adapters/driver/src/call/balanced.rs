@@ -140,7 +140,7 @@ impl<S: Service> Balanced<S> {
 
     /// Waits until members that were overloaded may have room again. `false` if the deadline would
     /// pass first.
-    async fn pause(&self, overloaded: u32, deadline: Option<Instant>) -> bool {
+    pub(super) async fn pause(&self, overloaded: u32, deadline: Option<Instant>) -> bool {
         let runtime = &*self.target.shared.node.runtime;
         let until = runtime.now().mono + backoff(overloaded, runtime.seed());
         let has_time = deadline.is_none_or(|deadline| until < deadline);

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chinwag_core::rpc::{Code, Status};
+use chinwag_core::rpc::{Code, MethodName, Status};
 
+use crate::base::runtime::Runtime;
 use crate::base::runtime::fake::FakeRuntime;
 use crate::call::client::Client;
 use crate::link::stream_halves::{Incoming, Outgoing};
@@ -12,6 +13,7 @@ use crate::message::method::{Message, Never, Raw, Streaming};
 use crate::message::view::View;
 use crate::node::handle::Node;
 use crate::serve::context::Context;
+use crate::serve::registry::{MethodCache, Registry};
 use crate::serve::service::{Handler, Methods, Service, StreamHandler};
 use crate::stats::counters::Role;
 
@@ -116,4 +118,44 @@ fn a_stream_that_is_not_opened_is_counted_as_a_call_that_failed() {
     let flood = stats.method(Role::Outbound, "water", "flood").expect("it was called");
     assert_eq!((flood.calls, flood.in_flight), (1, 0));
     assert_eq!(flood.errors, [(Code::UnknownService, 1)]);
+}
+
+#[test]
+fn a_stream_that_is_dropped_is_counted_as_cancelled_at_both_ends() {
+    let runtime = Arc::<FakeRuntime>::default();
+    let node = node(&runtime);
+    let stream = runtime.block_on(node.client::<Water>(1).open(&Flood)).expect("open");
+    runtime.run();
+    drop(stream);
+    runtime.run();
+    let stats = node.stats();
+    for role in [Role::Outbound, Role::Inbound] {
+        let flood = stats.method(role, "water", "flood").expect("it was called");
+        assert_eq!(
+            (flood.in_flight, &flood.errors[..]),
+            (0, &[(Code::Cancelled, 1)][..]),
+            "{role:?}"
+        );
+    }
+}
+
+#[test]
+fn a_balanced_call_does_not_pause_beyond_its_deadline() {
+    let runtime = Arc::<FakeRuntime>::default();
+    let balanced = node(&runtime).balanced::<Water>();
+    assert!(!runtime.block_on(balanced.pause(3, Some(runtime.now().mono))));
+}
+
+/// Answers are counted at the end of their batch, by what the cache holds then.
+#[test]
+fn a_look_up_keeps_the_methods_with_higher_numbers() {
+    let registry = Registry::default();
+    registry.add(Water).expect("added");
+    let fingerprint = <Dive as crate::message::method::Method>::FINGERPRINT;
+    let mut cache = MethodCache::default();
+    for id in [3, 1] {
+        let name = MethodName { service: "water", method: "dive", fingerprint };
+        assert!(cache.find(&registry, id, name).is_ok());
+    }
+    assert!(cache.meter(3).is_some());
 }

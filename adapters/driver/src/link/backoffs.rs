@@ -80,6 +80,11 @@ mod tests {
             backoffs.add(Destination::new(addr, None), Instant::ZERO, None);
         }
         assert_eq!(backoffs.by_place.len(), BACKOFFS_MAX);
+        let to = Destination::new(([10, 0, 0, 2], 1).into(), None);
+        backoffs.add(to, Instant::ZERO + BACKOFF_MAX, None);
+        assert!(backoffs.get(to).is_some(), "those that are over make room");
+        backoffs.remove(to);
+        assert!(backoffs.get(to).is_none(), "a success ends the count of failures");
     }
 
     #[test]

@@ -22,7 +22,7 @@ use super::handle::{Call, Link};
 use super::rivals::supersedes;
 use super::serve::{Inbound, Serve};
 use super::strangers::Host;
-use super::streams::{Port, RemoteEnd};
+use super::streams::{Port, Ports, RemoteEnd};
 use super::table::{Gone, Links, Verdict};
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Runtime;
@@ -35,9 +35,10 @@ use crate::message::answer::Response;
 type Seen = Arc<Mutex<Vec<String>>>;
 
 /// Answers a request by its body: `echo…` gets its own bytes, `refuse…` a failure, `hold…` nothing.
-/// Of a stream it takes what it is sent and sends it back.
+/// `slow…` takes a second and gets nothing. Of a stream it takes what it is sent and sends it back.
 #[derive(Default)]
 struct Answerer {
+    runtime: Arc<FakeRuntime>,
     seen: Seen,
     ends: Arc<Mutex<Vec<RemoteEnd>>>,
 }
@@ -63,6 +64,11 @@ impl Answers {
             let result = Ok(body.clone());
             let response = Response { headers: Headers::new(), attachments: Vec::new(), result };
             self.link.respond(now, id, response);
+        } else if text.starts_with("slow") {
+            let runtime = &self.answerer.runtime;
+            lock(&self.answerer.seen)
+                .push(format!("{:?} late", runtime.now().mono.since(now.mono)));
+            runtime.advance(Duration::from_secs(1));
         } else if text.starts_with("refuse") {
             let refused = Status::never_ran(Code::Overloaded, "as asked");
             self.link.respond(now, id, refused.into());
@@ -123,7 +129,7 @@ impl Pair {
                 seeds: crate::base::seeds::SeedList::default(),
                 held_max: usize::MAX,
             };
-            let answerer = Arc::<Answerer>::default();
+            let answerer = Arc::new(Answerer { runtime: runtime.clone(), ..Answerer::default() });
             let serve: Arc<dyn Serve> = answerer.clone();
             let node = Arc::new(NodeState::new(parts));
             let links = Arc::new(Links::new(node, Arc::downgrade(&serve), id, CONNECTIONS_MAX));
@@ -151,6 +157,16 @@ impl Pair {
     fn call(&self, link: &Arc<Link>, body: &'static [u8]) -> Response {
         let call = self.begin(link, body).expect("it has room");
         self.runtime.block_on(call).1
+    }
+
+    /// Opens a stream to the second side. Returns the call, the caller's end and the handler's.
+    fn open(&self, link: &Arc<Link>) -> (Call, RemoteEnd, RemoteEnd) {
+        let (port, request) = (Arc::<Port>::default(), request(b"", Shape::BIDIRECTIONAL));
+        let begun = link.begin(self.runtime.now(), request, Some(&port), None);
+        let call = Call::new(link.clone(), begun.expect("it has room"));
+        let ours = RemoteEnd::of_call(&call, port);
+        self.runtime.run();
+        (call, ours, lock(&self.sides[1].answerer.ends).pop().expect("it is open"))
     }
 
     fn seen(&self) -> Vec<String> {
@@ -244,13 +260,7 @@ fn dropping_a_call_cancels_it_at_the_other_side() {
 fn both_directions_of_a_stream_carry_chunks_and_end() {
     let pair = Pair::default();
     let link = pair.connect();
-    let port = Arc::<Port>::default();
-    let shape = Shape { streams_in: true, streams_out: true };
-    let begun = link.begin(pair.runtime.now(), request(b"", shape), Some(&port), None);
-    let call = Call::new(link.clone(), begun.expect("it has room"));
-    let ours = RemoteEnd::of_call(&call, port);
-    pair.runtime.run();
-    let theirs = lock(&pair.sides[1].answerer.ends).pop().expect("it is open");
+    let (call, ours, theirs) = pair.open(&link);
     for (from, to) in [(&ours, &theirs), (&theirs, &ours)] {
         let chunk = Bytes::from_static(b"chunk");
         let sent =
@@ -616,6 +626,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)), now);
         let link = pair.connect();
         assert_eq!(links.counters.dials_failed.get(), 0);
+        assert!(links.find(NodeId::new(2)).is_none(), "calls are not routed to it");
         // Another thread has found the link before the hello came, and uses it only now.
         assert_eq!(pair.begin(&link, b"echo").err(), Some(RequestError::GoingAway));
         assert!(link.one_way(now, request(b"note", Shape::UNARY)).is_err());
@@ -667,4 +678,16 @@ fn what_turns_out_to_be_too_large_names_size_and_limit() {
     pair.connect();
     let status = pair.runtime.block_on(call).1.result.expect_err("it is too large");
     assert_eq!(status.message, "the message has 12000 bytes, and the peer accepts 10000");
+}
+
+#[test]
+fn the_clock_is_read_again_after_handlers_have_run() {
+    let pair = Pair::default();
+    let link = pair.connect();
+    // Each takes a read of its own.
+    let body: &[u8] = [b"slow", &[b'.'; 20_000][..]].concat().leak();
+    let _calls = [(); 2].map(|()| pair.begin(&link, body).expect("it has room"));
+    pair.runtime.run();
+    let late: Vec<_> = pair.seen().into_iter().filter(|seen| seen.ends_with("late")).collect();
+    assert_eq!(late, ["0ns late"; 2]);
 }

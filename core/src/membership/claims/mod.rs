@@ -223,8 +223,8 @@ impl Claims {
         let Some(slot) = self.table.find(update.id) else { return false };
         let record = self.table.get(slot);
         update.incarnation == record.details
-            && update.state == State::Alive
             && rank(update) == record.rank()
+            && update.state == State::Alive
             && slot != LOCAL
             && !self.is_disputed(slot, update)
     }

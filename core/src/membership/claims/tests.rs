@@ -13,7 +13,7 @@ use crate::membership::state::member::Rank;
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::Via;
 use crate::membership::state::table::{Entry, LOCAL};
-use crate::membership::{Config, MEMBERS_MAX, Metadata, State};
+use crate::membership::{Cause, Config, MEMBERS_MAX, Metadata, State};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::update::{Accusers, Details, Update};
@@ -299,9 +299,52 @@ fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
         assert_eq!(bench.rank(id), None);
         let ended = bench.hear(&claim(id, alive), Via::Decided).ended.expect("one has to go");
         assert_eq!((ended.rtt, bench.rank(ended.id.get())), (None, None));
+        assert_eq!(ended.death.map(|death| death.cause), Some(Cause::Silence));
         assert!(bench.rank(id).is_some() && bench.claims.table().is_full());
     }
     slots.iter().for_each(|&slot| answer(&mut bench, slot));
     let refused = bench.hear(&claim(last + 30, alive), Via::Decided);
     assert_eq!((refused.outcome, refused.ended), (ClaimOutcome::Refused, None));
+}
+
+#[test]
+fn s4_14_the_tombstone_of_an_unknown_member_keeps_its_cause() {
+    let mut bench = Bench::new();
+    let dead = Update { cause: Some(Cause::Refused), ..claim(SUBJECT, (3, 1, State::Dead, true)) };
+    bench.hear(&dead, Via::Transfer);
+    let table = bench.claims.table();
+    let member = table.member(table.find(dead.id).expect("it is kept"));
+    assert_eq!(member.death.map(|death| death.cause), dead.cause);
+}
+
+/// The machine skips repetitions, so none of them may be news.
+#[test]
+fn a_repetition_would_change_nothing() {
+    let mut all = Vec::new();
+    for state in [State::Alive, State::Suspect, State::Dead, State::Left] {
+        for (id, epoch, incarnation) in
+            [(SUBJECT, 3, 0), (SUBJECT, 3, 1), (SUBJECT, 4, 0), (OWN, 5, 0)]
+        {
+            let said = claim(id, (epoch, incarnation, state, true));
+            let elsewhere = said.details.map(|details| Details { addr: home(7), ..details });
+            all.extend([Update { details: elsewhere, ..said.clone() }, said]);
+        }
+    }
+    let mut repetitions = 0;
+    for (held, said) in all.iter().flat_map(|held| all.iter().map(move |said| (held, said))) {
+        let mut bench = Bench::new();
+        bench.hear(held, Via::FirstHand);
+        if bench.claims.is_repetition(said) {
+            repetitions += 1;
+            let stale = Changed { outcome: ClaimOutcome::Stale, ..Changed::default() };
+            assert_eq!(bench.hear(said, Via::FirstHand), stale, "{said:?} after {held:?}");
+        }
+    }
+    assert_eq!(repetitions, 6, "each claim that the subject is alive repeats itself");
+
+    let mut bench = Bench::new();
+    bench.hear(&claim(SUBJECT, (3, 0, State::Alive, true)), Via::FirstHand);
+    bench.hear(&claim(SUBJECT, (3, 1, State::Alive, false)), Via::FirstHand);
+    let with_details = claim(SUBJECT, (3, 1, State::Alive, true));
+    assert!(!bench.claims.is_repetition(&with_details), "the details are news");
 }

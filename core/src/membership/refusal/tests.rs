@@ -331,3 +331,16 @@ fn s4_15_8_reports_are_remembered_for_so_many_runs_alone() {
         assert!(machine.reported.len() <= CASES_MAX);
     }
 }
+
+#[test]
+fn s4_15_8_a_member_that_stays_unreachable_is_reported_again() {
+    let mut machine = Refusals::default();
+    let is_news =
+        |halves: u32| machine.is_news(Instant::ZERO + UNREACHABLE_QUIET / 2 * halves, SUBJECT);
+    assert_eq!([0, 1, 2].map(is_news), [true, false, true]);
+}
+
+#[test]
+fn s4_15_3_a_vote_for_life_opens_no_case() {
+    assert_eq!(Bench::new().voted(2, Vote::Alive).said, []);
+}

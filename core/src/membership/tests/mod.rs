@@ -9,6 +9,7 @@ mod bursts;
 mod cluster;
 mod deaths;
 mod defects;
+mod exchanges;
 mod forge;
 mod found;
 mod identity;

@@ -167,3 +167,37 @@ fn s4_16_4_quarantine_can_be_switched_off() {
     net.cut.clear();
     assert!(net.run_until(secs(5), Net::is_converged));
 }
+
+/// §4.16.2: a node that slept has heard nothing, but that says nothing about its link.
+#[test]
+fn a_death_that_is_read_after_a_pause_is_refuted() {
+    let mut net = Net::converged(1, config(), COUNT);
+    net.run_for(secs(5));
+    let own = net.hosts[BAD].machine.local();
+    let death = Death::new(Cause::OneWay, [id(0), id(1), id(2)]);
+    let datagram = Forge::of(&net, 0).death(own.id, own.epoch, own.incarnation, &death);
+    net.now = net.now + secs(20);
+    net.inject(BAD, addr(0), &datagram);
+    assert_eq!(quarantines(&net), []);
+    assert!(net.hosts[BAD].machine.local().incarnation > own.incarnation);
+}
+
+/// §4.16.2: a fresh accusation shows that its accuser can send. An old death shows nothing.
+#[test]
+fn a_suspect_is_heard_as_an_accuser_and_not_as_the_observer_of_a_death() {
+    for is_accusation in [true, false] {
+        let mut net = Net::converged(1, config(), COUNT);
+        let forge = Forge::of(&net, 1);
+        let [bad, other] = [BAD, 2].map(|host| net.hosts[host].machine.local());
+        net.inject(0, addr(1), &forge.accusation(bad.id, bad.epoch, bad.incarnation, &[id(1)]));
+        let death = Death::new(Cause::Silence, [bad.id]);
+        let datagram = match is_accusation {
+            true => forge.accusation(other.id, other.epoch, other.incarnation, &[bad.id]),
+            false => forge.death(other.id, other.epoch, other.incarnation, &death),
+        };
+        net.inject(0, addr(1), &datagram);
+        let claims = &net.hosts[0].machine.claims;
+        let suspicion = claims.suspicions().get(claims.table().find(bad.id).unwrap()).unwrap();
+        assert_eq!(suspicion.is_heard, is_accusation);
+    }
+}

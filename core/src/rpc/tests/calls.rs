@@ -324,3 +324,13 @@ fn what_is_queued_says_when_to_write() {
     drain(&mut pair.b, pair.now);
     assert_eq!(pair.b.flush(), Flush::Nothing);
 }
+
+#[test]
+fn events_are_not_taken_into_a_queue_that_still_has_some() {
+    let mut pair = Pair::new();
+    pair.pump();
+    let mut queue = [Event::GoAway].into();
+    pair.a.take_events(&mut queue);
+    assert!(matches!(queue.front(), Some(Event::GoAway)));
+    assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
+}

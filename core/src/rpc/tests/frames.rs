@@ -359,3 +359,11 @@ fn every_truncation_and_every_bit_flip_is_survived() {
         flipped[bit / 8] ^= 1 << (bit % 8);
     }
 }
+
+#[test]
+fn s5_3_5_a_table_names_sixteen_attachments_at_most() {
+    for (count, is_read) in [(16, true), (17, false)] {
+        let table = [vec![count], vec![0; 4 * (usize::from(count) + 1)]].concat();
+        assert_eq!(Extension::decode_data(&table).is_some(), is_read);
+    }
+}

@@ -190,3 +190,16 @@ fn s5_11_3_credit_for_a_call_whose_request_has_not_begun_ends_the_connection() {
         "credit comes: {heard:?}"
     );
 }
+
+/// The drop of a user's bytes is user code, and the driver holds a lock around the machine.
+#[test]
+fn a_chunk_that_is_refused_is_left_for_the_driver_to_drop() {
+    let mut pair = Pair::connected();
+    let (stream, ..) = pair.open(Shape::CLIENT_STREAMING);
+    pair.a.finish(pair.now, stream).expect("open");
+    let chunk = Bytes::from(vec![1; 10]);
+    pair.a.send(pair.now, stream, Body::Owned(chunk.clone()), &[]).expect_err("finished");
+    assert!(!chunk.is_unique());
+    drop(pair.a.take_trash());
+    assert!(chunk.is_unique());
+}

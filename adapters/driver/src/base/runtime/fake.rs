@@ -228,6 +228,8 @@ pub(crate) struct FakeStream {
     pub(crate) peer: SocketAddr,
     /// Who the other end has proven to be.
     pub(crate) proven: Option<NodeId>,
+    /// Whether flushing fails, as it can where a stream has a buffer.
+    pub(crate) fails_flush: bool,
 }
 
 #[derive(Default)]
@@ -257,8 +259,19 @@ impl FakeStream {
             progress: progress.clone(),
             peer,
             proven: None,
+            fails_flush: false,
         };
-        (near, Self { incoming: there, outgoing: back, progress, peer, proven: None })
+        (
+            near,
+            Self {
+                incoming: there,
+                outgoing: back,
+                progress,
+                peer,
+                proven: None,
+                fails_flush: false,
+            },
+        )
     }
 
     /// The direction from the other end to this one.
@@ -298,6 +311,10 @@ impl Stream for FakeStream {
         drop(outgoing);
         self.progress.clone().wake();
         Poll::Ready(Ok(bufs.iter().map(|buf| buf.len()).sum()))
+    }
+
+    fn poll_flush(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(if self.fails_flush { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) })
     }
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {

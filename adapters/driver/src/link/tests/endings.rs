@@ -41,3 +41,43 @@ fn s5_9_5_what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
     assert_eq!((near.len(), far.len()), (0, 0), "both have gone away, at once");
     assert!(near.node.inbox.take().failures.is_empty(), "the gossip has arrived");
 }
+
+/// A handler may have given its stream to another task, which would wait for ever.
+#[test]
+fn the_streams_of_handlers_fail_with_their_connection() {
+    let pair =
+        Pair::new([(); 2].map(|()| rpc::Config { in_flight_max: 1, ..rpc::Config::default() }));
+    let link = pair.connect();
+    // Both have the only slot, so the second displaces the first.
+    let streams = [(); 2].map(|()| (pair.open(&link).2.stream, Arc::<Port>::default()));
+    let mut ports = Ports::default();
+    streams.iter().for_each(|(of, port)| ports.open(*of, port.clone()));
+    ports.end_theirs(&mut Vec::new());
+    for (_, port) in streams {
+        let end = pair.runtime.block_on(std::future::poll_fn(|cx| port.incoming.poll_take(cx)));
+        assert_eq!(end.and_then(Result::err).map(|status| status.code), Some(Code::ConnectionLost));
+    }
+}
+
+#[test]
+fn a_flush_that_fails_ends_the_connection() {
+    let pair = Pair::default();
+    let [near, far] = pair.sides.each_ref().map(|side| &side.links);
+    near.find_or_dial(pair.runtime.now(), second()).expect("a link");
+    pair.runtime.run();
+    let mut stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
+    stream.fails_flush = true;
+    far.accept(pair.runtime.now(), Box::new(stream));
+    pair.runtime.run();
+    assert_eq!((near.len(), far.len()), (0, 0));
+}
+
+#[test]
+fn s4_9_5_a_run_that_is_gone_keeps_no_other_run_out() {
+    let pair = Pair::default();
+    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
+    let gone = Member::new(NodeId::new(2), Epoch::new(9), addr(2));
+    hold(links, &gone, now);
+    links.peer_gone(&gone, Gone::Left, now);
+    assert!(pair.call(&pair.connect(), b"echo").result.is_ok());
+}

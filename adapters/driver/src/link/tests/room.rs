@@ -61,3 +61,26 @@ fn a_large_answer_that_is_taken_leaves_nothing_behind() {
     assert_eq!(pair.runtime.block_on(call).1.result.expect("answered").len(), 50_005);
     assert_eq!(link.state.lock().calls.untaken_len(), 0);
 }
+
+/// The fake runtime polls tasks that nobody has woken, so other tests cannot see a missing wake.
+#[test]
+fn whatever_queues_bytes_wakes_the_task_of_the_link() {
+    type Verb = fn(&Link, &RemoteEnd, Now);
+    let verbs: [(&str, Verb); 6] = [
+        ("call", |link, _, now| _ = link.begin(now, request(b"", Shape::UNARY), None, None)),
+        ("one way", |link, _, now| _ = link.one_way(now, request(b"", Shape::UNARY))),
+        ("gossip", |link, _, now| _ = link.gossip(now, b"news")),
+        ("finish", |_, end, _| end.finish()),
+        ("go away", |link, _, now| link.go_away(now)),
+        ("drain", |link, _, now| link.drain(now)),
+    ];
+    for (name, verb) in verbs {
+        let pair = Pair::default();
+        let link = pair.connect();
+        let (_call, ours, _theirs) = pair.open(&link);
+        let woken = Arc::<Woken>::default();
+        link.bell.begin(&Waker::from(woken.clone()));
+        verb(&link, &ours, pair.runtime.now());
+        assert!(woken.0.load(Ordering::SeqCst), "{name}");
+    }
+}

@@ -138,3 +138,11 @@ fn an_address_of_this_host_alone_does_not_suit_a_seed_elsewhere() {
         assert!(lines.iter().all(|line| line.contains("the seed db:7 cannot reach")));
     }
 }
+
+#[test]
+fn a_node_that_is_alone_again_warns_at_once() {
+    let mut seeds = seeds(&["gone:4"]);
+    round(&mut seeds, vec![("gone:4", refused())]);
+    let warns = [true, true, false, true].map(|is_alone| seeds.warning(at(0), is_alone).is_some());
+    assert_eq!(warns, [true, false, false, true]);
+}

@@ -1,5 +1,6 @@
 //! The node task on a runtime whose time and datagrams are in the test's hand.
 
+mod duties;
 #[cfg(feature = "secure")]
 mod secure;
 

@@ -184,3 +184,11 @@ fn s4_16_3_a_node_that_was_asleep_listens_before_it_comes_back() {
     assert_eq!(fitness.next(inputs(1_029, 1)), None);
     assert_eq!(fitness.next(inputs(1_030, 1)), Some(Step::ComeBack));
 }
+
+#[test]
+fn s4_16_3_a_quarantine_ends_the_check_that_is_under_way() {
+    let mut fitness = Fitness::default();
+    fitness.accused(inputs(0, 5), true, &ids(&[1, 2]));
+    fitness.begin(inputs(0, 5));
+    assert_eq!(fitness.next(inputs(0, 5)), None);
+}

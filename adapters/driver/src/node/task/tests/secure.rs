@@ -1,5 +1,6 @@
 //! A node with a secret.
 
+use chinwag_core::membership::Certified;
 use chinwag_core::seal::KEY_ID_KEY;
 
 use super::*;
@@ -121,6 +122,7 @@ fn with_certificates_a_datagram_does_not_say_who_has_left() {
             let missing = RequireCertificatesError::Missing(vec![NodeId::new(2)]);
             assert_eq!(security.require_certificates(), Err(missing));
             security.require_certificates_anyway();
+            assert_eq!(security.keys.certified(), Certified::All, "connections need one too");
         }
         introduce(&mut pair);
         pair.other.leave(pair.runtime.now());

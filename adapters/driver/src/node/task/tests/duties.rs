@@ -1,0 +1,86 @@
+//! What the node task has to pass on, and what it has to leave undone.
+
+use std::task::{Context, Waker};
+
+use chinwag_core::membership::TimeoutReason;
+
+use super::*;
+use crate::base::inbox::DialFailure;
+use crate::base::limits::{DATAGRAMS_PER_TURN_MAX, TURNS_MAX};
+use crate::base::logged::logged;
+
+fn start(runtime: &Arc<FakeRuntime>, id: u16, seeds: &[&str]) -> Node {
+    let builder =
+        Node::builder(u64::from(id), ([10, 0, 0, 1], id).into()).seeds(seeds.iter().copied());
+    let node =
+        runtime.block_on(builder.cluster("test").start_on(runtime.clone())).expect("it starts");
+    runtime.run();
+    node
+}
+
+#[test]
+fn a_task_that_yields_in_a_flood_comes_back_by_itself() {
+    let runtime = Arc::default();
+    let node = start(&runtime, 1, &[]);
+    let flood = vec![(vec![0], node.local_addr()); 3 * TURNS_MAX * DATAGRAMS_PER_TURN_MAX];
+    lock(&runtime.udp.to_node).extend(flood);
+    runtime.run();
+    assert_eq!(lock(&runtime.udp.to_node).len(), 0);
+}
+
+#[test]
+fn a_node_without_seeds_does_not_try_to_join() {
+    let node = start(&Arc::default(), 1, &[]);
+    assert_ne!(lock(&node.shared().machine).timeout_reason(), Some(TimeoutReason::Join));
+}
+
+#[test]
+fn a_node_that_never_had_company_does_not_log_that_it_has_lost_it() {
+    let lines = logged(|| {
+        let runtime = Arc::default();
+        let _node = start(&runtime, 1, &[OTHER]);
+        for _ in 0..60 {
+            runtime.advance(Duration::from_secs(1));
+            runtime.run();
+        }
+    });
+    let has = |text| lines.iter().any(|line| line.contains(text));
+    assert!(has("no seed has answered") && !has("the last other member"), "{lines:#?}");
+}
+
+#[test]
+fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
+    for is_refused in [true, false] {
+        let pair = Pair::new();
+        let shared = pair.node.shared();
+        shared.leave();
+        // The member does not answer datagrams, so it is dialled.
+        for _ in 0..2 {
+            pair.runtime.advance(Config::lan().gossip_interval);
+            pair.runtime.run();
+        }
+        let addr = pair.other.local().addr;
+        shared.node.inbox.post_dial_failure(DialFailure { addr, why: String::new(), is_refused });
+        pair.runtime.run();
+        assert_eq!(lock(&shared.machine).poll_timeout().is_none(), is_refused);
+    }
+}
+
+#[test]
+fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
+    let runtime = Arc::default();
+    let nodes = [1, 2].map(|id| start(&runtime, id, &[]));
+    let [near, far] = nodes.each_ref().map(Node::shared);
+    let to = Destination::new(nodes[1].local_addr(), None);
+    let link = near.links.find_or_dial(runtime.now(), to).expect("a link");
+    runtime.run();
+    near.leave();
+    let stream = lock(&runtime.dialed).pop().expect("it was dialled");
+    far.links.accept(runtime.now(), Box::new(stream));
+    runtime.run();
+    let (cx, registration) =
+        (&mut Context::from_waker(Waker::noop()), &mut near.node.life.leavers.registration());
+    assert!(near.poll_left(cx, registration, false, true).is_pending() && link.is_leaving());
+    runtime.run();
+    assert!(near.poll_left(cx, registration, false, true).is_ready());
+}
