@@ -99,10 +99,7 @@ impl Answers {
         if charge == 0 {
             return;
         }
-        // If one answer fills the window, the peer waits for a grant after each, and meanwhile the
-        // requests that it has answered pile up there.
-        let is_tight = self.window.window() <= u64::from(charge);
-        if self.window.release(now, charge, round_trip) || is_tight {
+        if self.window.release(now, charge, round_trip) {
             self.widen();
         }
         // The node may have room again, too.

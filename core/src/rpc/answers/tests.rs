@@ -47,17 +47,3 @@ fn s5_12_7_answers_that_are_taken_leave_nothing_behind_one_that_is_not() {
     assert_eq!(answers.untaken.len(), 1);
     assert_eq!((answers.take(1), answers.untaken.len()), (10_000, 0));
 }
-
-#[test]
-fn s5_12_7_the_window_grows_until_one_answer_does_not_fill_it() {
-    let config = Config { response_window: 16_384, ..Config::default() };
-    let mut answers = Answers::new(&config, None, Instant::ZERO);
-    let windows = [10_000, 40_000, 40_000, 40_000].map(|body_len| {
-        let header = FrameHeader { body_len, ..FrameHeader::new(Kind::Response, 0) };
-        answers.begin(header).expect("there is credit");
-        answers.release(Instant::ZERO, charge_of_message(header), None);
-        answers.take_grant();
-        answers.window.window()
-    });
-    assert_eq!(windows, [16_384, 32_768, 65_536, 65_536]);
-}
