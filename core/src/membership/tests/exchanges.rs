@@ -30,7 +30,7 @@ fn ask(net: &mut Net, asker: &Member, metadata: &[u8]) {
     let request =
         forge.payload(|out| encode::sync_request(out, EXCHANGE, false, &[0; BUCKETS], &own));
     net.with(0, |machine, now| {
-        machine.handle_stream(now, StreamPeer { id, epoch, addr }, &request)
+        machine.handle_stream(now, StreamPeer { id, epoch, addr }, &request);
     });
 }
 
