@@ -348,6 +348,7 @@ impl User {
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
+        let (begun, pauses) = (node.now().mono, self.pauses_so_far());
         let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();
         let mut pieces = Pieces::new(&self.ledger, talk.id, talk.out);
         let takes = take_all(node, &mut reader, talk, u32::MAX, &mut pieces);
@@ -355,7 +356,10 @@ impl User {
         taken?;
         let answer = reader.reply().await?.body;
         let heard = Timestamp::from_raw(answer.stamp.to_native());
-        let ago = talk.own_pace() + self.stalled_for();
+        // A slow reader that was also paused may find an answer as old as the call.
+        let was_delayed = talk.is_slow && self.pauses_so_far() != pauses;
+        let unread = if was_delayed { node.now().mono.since(begun) } else { talk.own_pace() };
+        let ago = unread + self.stalled_for();
         self.ledger.note(is_after(node, heard, "the answer of a stream", ago));
         let (of, took) = (answer.id.to_native(), answer.taken.to_native());
         self.ledger.note(ensure(
