@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::cluster::{self, SECOND, Sent, Virtual};
+use chinwag_benches::cluster::{self, JOINS_FOR_MAX, SECOND, Sent, Virtual};
 use chinwag_benches::membership::{Machine, Make, UPDATES};
 use chinwag_benches::table::{Better, Role, Table, figure};
 use chinwag_benches::turns::{Entrant, Pace, cpu_time, measure, prepared};
@@ -197,9 +197,6 @@ const KINDS: &[Kind] = &[
         start: |nodes| Box::new(cluster::Chitchat::new(nodes, true)),
     },
 ];
-
-/// Seconds of virtual time after which a cluster that still is not whole has no number.
-const JOINS_FOR_MAX: u64 = 600;
 
 const CLUSTERS: &str = "Clusters of each project's machines with its settings for a local network, \
     on one thread, in virtual time, with latencies of 250 to 500 us (twice that on streams) and \

@@ -21,7 +21,7 @@
 use std::time::{Duration, Instant};
 
 #[cfg(feature = "peers")]
-use chinwag_benches::cluster::{self, Foca, Virtual};
+use chinwag_benches::cluster::{self, Foca, JOINS_FOR_MAX, Virtual};
 use chinwag_benches::table::{Better, Role, Table, Tables};
 use chinwag_core::membership::Config;
 use chinwag_sim::choices::Seeded;
@@ -140,7 +140,7 @@ fn steady(nodes: usize, is_quick: bool, table: &mut Table) {
     {
         let mut foca = cluster::Cluster::<Foca>::new(u32::try_from(nodes).expect("few"));
         // Feeds are told apart by no digest, so who has missed somebody asks again in 30 s.
-        while !foca.is_converged() {
+        while !foca.is_converged() && foca.now() < JOINS_FOR_MAX * SECOND {
             foca.events(SECOND);
         }
         foca.events(SETTLES_FOR);

@@ -40,6 +40,8 @@ pub use self::kinship::Kinship;
 pub const SECOND: u64 = 1_000_000_000;
 /// Everybody is given the first so many nodes for seeds.
 pub const SEEDS: u32 = 3;
+/// Seconds of virtual time that a cluster gets to become whole.
+pub const JOINS_FOR_MAX: u64 = 1_800;
 /// Nodes start so long after one another.
 const START_EVERY: u64 = SECOND / 1_000;
 

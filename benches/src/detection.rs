@@ -5,10 +5,8 @@ use std::collections::BTreeSet;
 
 use chinwag_core::rng::Rng;
 
-use crate::cluster::{Ending, SECOND, SEEDS, Sent, Virtual};
+use crate::cluster::{Ending, JOINS_FOR_MAX, SECOND, SEEDS, Sent, Virtual};
 
-/// Seconds that a cluster has to become whole.
-const JOINS_FOR_MAX: u64 = 600;
 /// Seconds that follow: news of the join is gossiped, and detectors learn what is usual.
 const SETTLES_FOR: u64 = 30;
 /// Seconds from when all know of one end to the next, which has a moment of its own in the second
