@@ -169,6 +169,7 @@ impl Story {
             27 => self.pass(Duration::from_millis(u64::from(input.u16()))),
             28 | 29 => self.hear(at),
             30 if input.u8() > 200 => self.sides[at].end.act(|machine| machine.go_away(now)),
+            31 if input.u8() > 250 => self.sides[at].end.act(|machine| machine.shut_out(now)),
             _ => {
                 self.carry(at, usize::MAX);
                 self.hear(1 - at);

@@ -39,8 +39,8 @@ pub(super) struct InboundRequest {
 impl Connection {
     /// Why a request in this slot is not run, whatever it says (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
     pub(super) fn refusal(&self, call: u32) -> Option<(Code, &'static str)> {
-        if self.away.since.is_some() {
-            Some((Code::Unavailable, "this node is going away"))
+        if self.away.refuses() {
+            Some((Code::Unavailable, "the called node takes no more calls on this connection"))
         } else if !self.inbound.has_room(call) {
             let why =
                 "the called node takes no more calls of this caller at once (`in_flight_max`)";
@@ -155,7 +155,7 @@ impl Connection {
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
-        if is_late || self.away.since.is_some() || self.has_events_full() {
+        if is_late || self.away.refuses() || self.has_events_full() {
             self.stats.one_way_dropped += 1;
             return Ok(());
         }

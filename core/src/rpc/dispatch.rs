@@ -248,7 +248,7 @@ impl Connection {
                 self.stats.late_replies += 1;
                 Ok(Verdict::Skip)
             }
-            Kind::OneWay if is_too_large || self.away.since.is_some() && is_large => {
+            Kind::OneWay if is_too_large || self.away.refuses() && is_large => {
                 self.stats.one_way_dropped += 1;
                 Ok(Verdict::Skip)
             }
@@ -307,7 +307,7 @@ impl Connection {
                 defined.map_err(CloseReason::Protocol)
             }
             Kind::Gossip => {
-                if self.has_events_full() {
+                if self.has_events_full() || self.away.is_shut_out {
                     self.stats.gossip_dropped += 1;
                 } else {
                     self.events.push_back(Event::Gossip(frame.body));

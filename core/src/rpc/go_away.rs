@@ -1,4 +1,4 @@
-//! [`GoAway`]: which of the two sides take no new calls (`docs/protocol.md` §5.9).
+//! [`GoAway`]: which of the two sides make no new calls (`docs/protocol.md` §5.9).
 
 use super::config::Config;
 use super::flows::Flows;
@@ -12,11 +12,18 @@ pub(super) struct GoAway {
     pub(super) since: Option<Instant>,
     /// Whether the peer has.
     pub(super) has_peer: bool,
+    /// Whether the peer is no longer trusted (§5.9.6).
+    pub(super) is_shut_out: bool,
     /// This side's frame is not sent yet, because requests wait that were made before.
     is_owed: bool,
 }
 
 impl GoAway {
+    /// Whether new calls and one-way messages of the peer are refused (§5.9.1, §5.9.6).
+    pub(super) const fn refuses(&self) -> bool {
+        self.has_peer || self.is_shut_out
+    }
+
     /// Whether both sides have sent their frame.
     pub(super) fn has_both(&self) -> bool {
         self.since.is_some() && self.has_peer && !self.is_owed

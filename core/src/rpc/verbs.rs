@@ -292,8 +292,8 @@ impl Connection {
 
     // ---- the connection ----
 
-    /// Takes no new calls from either side, lets the open ones finish, then closes (§5.9). A second
-    /// call changes nothing.
+    /// Makes no new calls, asks the peer to do the same, lets the open ones finish, then closes
+    /// (§5.9). Calls that the peer has sent meanwhile are handled. A second call changes nothing.
     pub fn go_away(&mut self, now: Now) {
         if self.is_closed() || self.away.since.is_some() {
             return;
@@ -310,6 +310,13 @@ impl Connection {
         if matches!(self.phase, Phase::Open(_)) {
             self.away.send(&self.flows, &mut self.outbox);
         }
+    }
+
+    /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
+    /// moment on (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
+    pub fn shut_out(&mut self, now: Now) {
+        self.away.is_shut_out = true;
+        self.go_away(now);
     }
 
     /// Draws what this connection holds for its peer on the budget of its node, too

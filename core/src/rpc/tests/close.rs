@@ -113,7 +113,7 @@ fn s5_8_2_early_timeouts_are_no_ops_and_due_ones_move_time_on() {
 }
 
 #[test]
-fn s5_9_1_going_away_lets_open_calls_finish_and_takes_no_new_ones() {
+fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     let mut pair = Pair::connected();
     let (call, inbound) = pair.call(b"open");
     // These cross the go-away.
@@ -122,7 +122,7 @@ fn s5_9_1_going_away_lets_open_calls_finish_and_takes_no_new_ones() {
     pair.a.request(pair.now, request(&[1; 20_000])).expect("taken");
     pair.a.one_way(pair.now, request(&[1; 20_000])).expect("taken");
     pair.b.go_away(pair.now);
-    pair.b.go_away(pair.now);
+    pair.b.shut_out(pair.now);
     assert_eq!(pair.b.request(pair.now, request(b"")), Err(RequestError::GoingAway));
     pair.pump();
     let all = events(&mut pair.a);
@@ -144,7 +144,32 @@ fn s5_9_1_going_away_lets_open_calls_finish_and_takes_no_new_ones() {
     assert!(matches!(all.last(), Some(Event::Closed(CloseReason::Drained))), "§5.9.2");
     assert_eq!(responses(all), [(call, Ok("done".into()))]);
     let at_b = events(&mut pair.b);
-    assert!(matches!(at_b.last(), Some(Event::Closed(CloseReason::Drained))));
+    assert!(matches!(at_b[..], [Event::GoAway, Event::Closed(CloseReason::Drained)]), "{at_b:?}");
+    assert_eq!(pair.b.stats().gossip_dropped, 1);
+}
+
+#[test]
+fn s5_9_1_what_crosses_a_go_away_is_handled() {
+    let mut pair = Pair::connected();
+    for body in [&[1; 10][..], &[1; 20_000]] {
+        pair.a.request(pair.now, request(body)).expect("taken");
+        pair.a.one_way(pair.now, request(body)).expect("taken");
+    }
+    pair.b.go_away(pair.now);
+    pair.pump();
+    let is_new = |event: &&Event| matches!(event, Event::Request { .. } | Event::OneWay { .. });
+    assert_eq!(events(&mut pair.b).iter().filter(is_new).count(), 4);
+}
+
+#[test]
+fn s5_9_1_what_follows_the_go_away_of_its_sender_is_refused() {
+    let mut pair = Pair::connected();
+    pair.call(b"keeps the connection open");
+    pair.a.outbox.plain(FrameHeader::new(Kind::GoAway, 0), &[]);
+    pair.a.request(pair.now, request(b"late")).expect("taken");
+    pair.a.one_way(pair.now, request(b"late")).expect("taken");
+    pair.pump();
+    assert_eq!((pair.b.stats().refused, pair.b.stats().one_way_dropped), (1, 1));
 }
 
 /// Small frames overtake large ones, and a go-away is small: it must not overtake what is to be
@@ -163,7 +188,7 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
         } else {
             pair.a.go_away(pair.now);
         }
-        let mut refused = Vec::new();
+        let mut answers = Vec::new();
         while !pair.a.is_closed() {
             assert!(pair.a_to_b() + pair.b_to_a() > 0, "it goes on");
             for event in events(&mut pair.b) {
@@ -171,20 +196,11 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
                     pair.b.respond(pair.now, id, Ok(b"done".into())).expect("open");
                 }
             }
-            refused.extend(responses(events(&mut pair.a)));
+            answers.extend(responses(events(&mut pair.a)));
         }
-        refused.extend(responses(events(&mut pair.a)));
-        assert_eq!(refused.len(), calls.len(), "{refused:?}");
-        for (_, result) in refused {
-            match result {
-                Ok(body) => assert!(!peer_begins && body == "done"),
-                Err(status) => {
-                    assert!(
-                        peer_begins && status.code == Code::Unavailable && !status.may_have_run()
-                    );
-                }
-            }
-        }
+        answers.extend(responses(events(&mut pair.a)));
+        assert_eq!(answers.len(), calls.len(), "{answers:?}");
+        assert!(answers.iter().all(|(_, result)| *result == Ok("done".into())), "{answers:?}");
         let kinds: Vec<Kind> = parse(&pair.sent_by_a[hello(1).encode(&Config::default()).len()..])
             .iter()
             .map(|(header, ..)| header.kind)
