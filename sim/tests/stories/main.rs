@@ -9,6 +9,7 @@ mod frames;
 mod guests;
 mod head_of_line;
 mod identity;
+mod kinds;
 mod pace;
 mod progress;
 mod protocol;

@@ -28,6 +28,9 @@ pub const CONNECTIONS_MAX: usize = 4_096;
 /// many as calls may be open at once by default.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
+/// Bytes that a one-way message of a node to itself counts beside its own: about its task.
+pub const LOCAL_ONE_WAY_HELD: usize = 1_024;
+
 /// Cancelled handlers of one connection whose tasks have not dropped them yet; while there are so
 /// many, further calls are refused as overloaded. As many as calls may be open at once by default,
 /// so that cancelling all of them once is nobody's misfortune.
@@ -79,6 +82,14 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest wait before another attempt to connect. With it an attempt still has 3 s of the 5 s
 /// that `rpc::Config::hello_timeout` gives it, the wait included.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+/// How long a connection has to last to count as one that has worked, if no call over it has
+/// succeeded. One dial a second is no burden.
+pub const WORKED_AFTER: Duration = Duration::from_secs(1);
+
+/// Connections in a row that may end before they have worked, without a wait before the next dial.
+/// Honest peers cause one or two, when both change their keys or one of them leaves.
+pub const EARLY_ENDS_FREE: u32 = 3;
 
 /// How long a dial may take that is made to see whether a host refuses it. A first packet that is
 /// lost is sent again after a second.
@@ -162,6 +173,11 @@ pub const SEEDS_NAMED_MAX: usize = 8;
 
 /// Turns a task takes before it lets others run.
 pub const TURNS_MAX: usize = 16;
+
+/// Chunks that a task sends or takes without a wait before it lets the runtime run something else.
+/// Otherwise a handler that never has to wait would not be dropped at its deadline. tokio's own
+/// budget is 128 operations.
+pub const CHUNKS_PER_POLL_MAX: u32 = 64;
 
 /// Groups in which callers are woken whose answers came together, and what a group is at least:
 /// fewer calls do not pay for a write of their own. Of 64 calls in flight, in one write or in

@@ -9,11 +9,13 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::Mutex;
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Held, Status, StreamError};
 
+use crate::base::limits::CHUNKS_PER_POLL_MAX;
 use crate::base::sync::lock;
 
 /// What a chunk counts beside its bytes, so that empty ones are bounded too: as on the wire.
@@ -39,6 +41,28 @@ impl Arrival {
 #[derive(Default)]
 pub(crate) struct Pipe {
     state: Mutex<State>,
+    pushes: Streak,
+    takes: Streak,
+}
+
+/// Counts the chunks that one end has passed since it last waited.
+#[derive(Default)]
+struct Streak(AtomicU32);
+
+impl Streak {
+    /// Counts a chunk, or makes the task yield if there have been too many.
+    fn poll_extend(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.0.fetch_add(1, Ordering::Relaxed) < CHUNKS_PER_POLL_MAX {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        self.wait()
+    }
+
+    fn wait<T>(&self) -> Poll<T> {
+        self.0.store(0, Ordering::Relaxed);
+        Poll::Pending
+    }
 }
 
 #[derive(Default)]
@@ -82,6 +106,7 @@ impl Pipe {
         arrival: &mut Option<Arrival>,
         window: usize,
     ) -> Poll<Result<(), Status>> {
+        ready!(self.pushes.poll_extend(cx));
         let waker = cx.waker().clone();
         let Some(chunk) = arrival.take() else { return Poll::Ready(Ok(())) };
         let (reader, _unwanted) = {
@@ -96,7 +121,7 @@ impl Pipe {
                 let replaced = state.writer.replace(waker);
                 drop(state);
                 drop(replaced);
-                return Poll::Pending;
+                return self.pushes.wait();
             } else {
                 state.cost += chunk.len() + CHUNK_OVERHEAD;
                 state.chunks.push_back(chunk);
@@ -109,6 +134,7 @@ impl Pipe {
 
     /// The next chunk; `None` at the end; the status once, if the call ended with one.
     pub(crate) fn poll_take(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Arrival, Status>>> {
+        ready!(self.takes.poll_extend(cx));
         let waker = cx.waker().clone();
         let mut state = lock(&self.state);
         let Some(arrival) = state.chunks.pop_front() else {
@@ -119,7 +145,7 @@ impl Pipe {
                     let replaced = state.reader.replace(waker);
                     drop(state);
                     drop(replaced);
-                    Poll::Pending
+                    self.takes.wait()
                 }
             };
         };
@@ -183,11 +209,27 @@ pub(crate) fn over() -> Status {
 mod tests {
     use super::*;
 
+    fn arrival() -> Arrival {
+        Arrival { body: Bytes::new(), attachments: Vec::new(), held: Held::NOTHING }
+    }
+
+    /// A task that never waits cannot be dropped, at its deadline or at the end of its node.
+    #[test]
+    fn both_ends_yield_although_they_never_have_to_wait() {
+        let cx = &mut Context::from_waker(Waker::noop());
+        let (full, abandoned) = (Pipe::default(), Pipe::default());
+        abandoned.abandon();
+        for turn in 1..=2 * (CHUNKS_PER_POLL_MAX + 1) {
+            let yields = turn % (CHUNKS_PER_POLL_MAX + 1) == 0;
+            assert_eq!(abandoned.poll_push(cx, &mut Some(arrival()), 1).is_pending(), yields);
+            full.push(arrival(), &mut Vec::new()).expect("it is open");
+            assert_eq!(full.poll_take(cx).is_pending(), yields);
+        }
+    }
+
     /// What is refused is given back, so that the credit that it holds is not lost.
     #[test]
     fn what_nobody_will_take_is_given_back() {
-        let arrival =
-            || Arrival { body: Bytes::new(), attachments: Vec::new(), held: Held::NOTHING };
         let mut wakers = Vec::new();
         let (ended, abandoned) = (Pipe::default(), Pipe::default());
         assert!(ended.push(arrival(), &mut wakers).is_ok());

@@ -46,6 +46,14 @@ impl Security {
         match *self {}
     }
 
+    pub(crate) fn trust_changes(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) fn trusts(&self, _: &dyn Stream, _: bool) -> bool {
+        match *self {}
+    }
+
     pub(crate) fn seal(&self, _: Now, _: Epoch, _: NodeId, _: &mut Vec<u8>) -> bool {
         match *self {}
     }

@@ -221,6 +221,12 @@ pub trait Stream: Send {
         let _ = peer;
         true
     }
+
+    /// Returns the certificate chain or the raw public key with which the other end has
+    /// authenticated, in DER. It is empty for a stream that is not encrypted, which is the default.
+    fn peer_credentials(&self) -> Vec<&[u8]> {
+        Vec::new()
+    }
 }
 
 /// Wall-clock time derived from a monotonic clock, for [`Runtime::now`]: the system is asked for it

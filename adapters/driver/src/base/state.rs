@@ -38,6 +38,8 @@ pub(crate) struct NodeState {
     pub(crate) budget: Arc<rpc::Budget>,
     /// Handlers of peers' calls that wait, over all connections.
     pub(crate) handlers: AtomicUsize,
+    /// Bytes of the one-way messages of this node to itself whose handlers have not ended.
+    pub(crate) local_one_ways_len: AtomicUsize,
     pub(crate) clock: Arc<SharedHlc>,
     /// Wall-clock nanoseconds at the node task's last turn.
     pub(crate) coarse_wall: AtomicU64,
@@ -92,6 +94,7 @@ impl NodeState {
             security,
             rpc,
             budget: rpc::Budget::new(held_max),
+            local_one_ways_len: AtomicUsize::new(0),
             handlers: AtomicUsize::new(0),
             clock,
             coarse_wall,

@@ -104,7 +104,7 @@ impl<S: Service> Client<S> {
 
     /// Sends a message that is not answered. `Ok` says that it was queued: it is handled at most
     /// once, or never if the connection ends first. It does not wait: when too much is queued
-    /// it is an `Overloaded` error.
+    /// it is an `Overloaded` error. Its handler is dropped when the client's timeout has passed.
     ///
     /// # Errors
     /// A [`Status`] that says why it was not queued.

@@ -20,7 +20,7 @@ use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::owned_task::OwnedTask;
 use crate::call::options::{CallOptions, Timeout};
 use crate::link::handle::{Call, Ended, Link};
-use crate::link::local::{InPlace, LocalCall, Waiting};
+use crate::link::local::{InPlace, LocalCall, LocalCharge, Waiting};
 use crate::link::stream_halves::End;
 use crate::link::streams::Port;
 use crate::link::table::NoLink;
@@ -407,6 +407,7 @@ impl Target {
             _ => Poll::Pending,
         };
         if let Poll::Ready(response) = polled {
+            let response = response.within(&self.shared.node.rpc);
             meter.sent(response.len());
             let at = runtime.now().mono;
             measured.end(response.error(), at);
@@ -430,8 +431,11 @@ impl Target {
             Err(status) if status.code == Code::DeadlineExceeded => return Ok(()),
             begun => begun?,
         };
+        let charge =
+            LocalCharge::new(&self.shared.node, request.len() + request.headers.encoded_len())?;
         meter.one_way();
         let handled = async move {
+            let _charge = charge;
             if let Err(status) = future.await.result {
                 meter.failed(status.code);
                 tracing::debug!(target: "chinwag::call", %status, "a one-way message failed");

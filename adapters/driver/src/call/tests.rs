@@ -159,3 +159,37 @@ fn a_look_up_keeps_the_methods_with_higher_numbers() {
     }
     assert!(cache.meter(3).is_some());
 }
+
+#[test]
+fn a_service_that_panics_in_its_drop_does_not_stop_the_shutdown() {
+    struct Bomb;
+    impl Service for Bomb {
+        const NAME: &'static str = "bomb";
+        fn methods(methods: &mut Methods<Self>) {
+            methods.add::<Dive>();
+        }
+    }
+    impl Handler<Dive> for Bomb {
+        async fn handle(&self, _: &Context, _: View<Dive>) -> Result<u8, Status> {
+            Ok(0)
+        }
+    }
+    impl Drop for Bomb {
+        fn drop(&mut self) {
+            panic!("as the test asks");
+        }
+    }
+    let runtime = Arc::<FakeRuntime>::default();
+    let start = Node::builder(1, ([127, 0, 0, 1], 1).into()).start_on(runtime.clone());
+    let node = runtime.block_on(start).expect("it starts");
+    node.add_service(Bomb).expect("added");
+    let owned = Arc::new(());
+    let held = owned.clone();
+    node.spawn(async move {
+        let _held = held;
+        std::future::pending::<()>().await;
+    });
+    runtime.run();
+    runtime.block_on(node.shutdown());
+    assert_eq!(Arc::strong_count(&owned), 1, "the tasks of the node have ended");
+}

@@ -9,20 +9,28 @@ use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
 use chinwag_core::time::{Instant, nanos};
 
-use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, BACKOFFS_MAX};
+use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, BACKOFFS_MAX, EARLY_ENDS_FREE};
 
 /// The dials that have failed, by address and by who was wanted there: another member may have
 /// taken the address.
 pub(super) struct Backoffs {
-    by_place: BTreeMap<(SocketAddr, Option<NodeId>), Backoff>,
+    by_place: Places,
     rng: Rng,
 }
 
+type Places = BTreeMap<(SocketAddr, Option<NodeId>), Backoff>;
+
 pub(super) struct Backoff {
     failures: u32,
+    /// Connections in a row that have ended before they worked.
+    early_ends: u32,
     pub(super) until: Instant,
     /// What the last dial came to.
     pub(super) trouble: Option<String>,
+}
+
+impl Backoff {
+    const NONE: Self = Self { failures: 0, early_ends: 0, until: Instant::ZERO, trouble: None };
 }
 
 impl Backoffs {
@@ -36,29 +44,53 @@ impl Backoffs {
 
     /// A dial to `to` has failed.
     pub(super) fn add(&mut self, to: Destination, now: Instant, trouble: Option<String>) {
-        let place = (to.addr, to.id);
-        if self.by_place.len() >= BACKOFFS_MAX && !self.by_place.contains_key(&place) {
-            // Those that are over mean nothing more than a higher count of failures.
-            self.by_place.retain(|_, backoff| backoff.until > now);
-            if self.by_place.len() >= BACKOFFS_MAX {
-                return;
-            }
-        }
-        let failures = self.get(to).map_or(0, |backoff| backoff.failures);
-        let until = now + wait(failures, &mut self.rng);
-        let failures = failures.saturating_add(1);
-        self.by_place.insert(place, Backoff { failures, until, trouble });
+        let Some(backoff) = entry(&mut self.by_place, to, now) else { return };
+        backoff.until = now + wait(backoff.failures, &mut self.rng);
+        backoff.failures = backoff.failures.saturating_add(1);
+        backoff.trouble = trouble;
     }
 
-    /// A dial to `to` has reached it.
-    pub(super) fn remove(&mut self, to: Destination) {
-        self.by_place.remove(&(to.addr, to.id));
+    /// A dial to `to` has reached it. Whether the connection works is not known yet.
+    pub(super) fn reached(&mut self, to: Destination) {
+        if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
+            *backoff = Backoff { early_ends: backoff.early_ends, ..Backoff::NONE };
+        }
+    }
+
+    /// A connection to `to` has ended after it had worked.
+    pub(super) fn worked(&mut self, to: Destination) {
+        if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
+            backoff.early_ends = 0;
+        }
+    }
+
+    /// A connection to `to` has ended after the hello, but before it worked (docs/protocol.md
+    /// §5.9.7).
+    pub(super) fn ended_early(&mut self, to: Destination, now: Instant) {
+        let Some(backoff) = entry(&mut self.by_place, to, now) else { return };
+        if let Some(failures) = backoff.early_ends.checked_sub(EARLY_ENDS_FREE) {
+            backoff.until = backoff.until.max(now + wait(failures, &mut self.rng));
+        }
+        backoff.early_ends = backoff.early_ends.saturating_add(1);
     }
 
     /// There is news of a member at `addr`.
     pub(super) fn forget(&mut self, addr: SocketAddr) {
         self.by_place.retain(|(at, _), _| *at != addr);
     }
+}
+
+/// Returns the entry for `to`, or `None` if there is none and no room for one.
+fn entry(places: &mut Places, to: Destination, now: Instant) -> Option<&mut Backoff> {
+    let place = (to.addr, to.id);
+    if places.len() >= BACKOFFS_MAX && !places.contains_key(&place) {
+        // Those that are over mean nothing more than a higher count of failures.
+        places.retain(|_, backoff| backoff.until > now);
+        if places.len() >= BACKOFFS_MAX {
+            return None;
+        }
+    }
+    Some(places.entry(place).or_insert(Backoff::NONE))
 }
 
 /// The wait after `failures` failures and one more: doubled each time up to the longest, less up to
@@ -83,8 +115,8 @@ mod tests {
         let to = Destination::new(([10, 0, 0, 2], 1).into(), None);
         backoffs.add(to, Instant::ZERO + BACKOFF_MAX, None);
         assert!(backoffs.get(to).is_some(), "those that are over make room");
-        backoffs.remove(to);
-        assert!(backoffs.get(to).is_none(), "a success ends the count of failures");
+        backoffs.reached(to);
+        assert_eq!(backoffs.get(to).map(|it| it.failures), Some(0), "a success ends the count");
     }
 
     #[test]

@@ -63,7 +63,9 @@ pub(super) struct State {
     pub(super) ports: Ports,
     /// The last time a call or gossip went over it, either way.
     pub(super) used_at: Instant,
-    /// To go away once what is queued has been written: the peer has not said hello yet.
+    /// From when on the connection counts as one that has worked (docs/protocol.md §5.9.7).
+    pub(super) has_worked_at: Instant,
+    /// To go away right after the peer's hello, which has not come yet.
     pub(super) is_to_go_away: bool,
     /// The stream is open: the peer may have this side's hello.
     pub(super) has_stream: bool,
@@ -94,8 +96,9 @@ impl State {
         for event in events {
             match event {
                 Event::Response { call, headers, result, attachments, held } => {
-                    if let Err(status) = result {
-                        self.explain(status, ending.as_ref());
+                    match result {
+                        Ok(_) => self.has_worked_at = now.mono,
+                        Err(status) => self.explain(status, ending.as_ref()),
                     }
                     self.end_stream(now, StreamRef::Call(*call), result.as_ref().err(), wakers);
                     let answered = Response {
@@ -118,7 +121,7 @@ impl State {
                     }
                 }
                 Event::AnswerDropped(call) => self.calls.drop_answer(*call),
-                Event::Connected(_) => self.trouble = None,
+                Event::Connected(_) => self.connected(now),
                 Event::Finished(stream) => self.ports.finished(*stream, wakers),
                 Event::Sendable(stream) => self.ports.sendable(*stream, wakers),
                 Event::Request { id, shape, .. } if shape.is_streaming() => self.open_inbound(*id),
@@ -172,6 +175,7 @@ impl Link {
             calls: Calls::default(),
             ports: Ports::default(),
             used_at: now.mono,
+            has_worked_at: Instant::FAR_FUTURE,
             is_to_go_away: false,
             // Whoever accepts has one.
             has_stream: target.is_none(),

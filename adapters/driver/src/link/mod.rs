@@ -14,7 +14,8 @@ pub(crate) mod stream_halves;
 pub(crate) mod streams;
 pub(crate) mod table;
 pub(crate) mod task;
+mod trust;
 pub(crate) mod writing;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -12,6 +12,7 @@ use chinwag_core::time::{Instant, Now};
 
 use super::calls::Calls;
 use super::handle::{Link, State};
+use crate::base::limits::WORKED_AFTER;
 use crate::base::sync::lock;
 
 /// A link's state. The machine is only reached through [`Guarded::lock`].
@@ -83,6 +84,15 @@ impl Link {
 }
 
 impl State {
+    /// The peer's hello has come, and the machine has queued what waited for it.
+    pub(super) fn connected(&mut self, now: Now) {
+        self.trouble = None;
+        self.has_worked_at = now.mono + WORKED_AFTER;
+        if self.is_to_go_away {
+            self.machine.go_away(now);
+        }
+    }
+
     /// Fails if the caller has to look for another link (docs/protocol.md §4.9.5).
     pub(super) fn admit_call(&self) -> Result<(), RequestError> {
         if self.refuses_calls { Err(RequestError::GoingAway) } else { Ok(()) }

@@ -238,7 +238,7 @@ impl Links {
                     return Verdict::Close;
                 }
             } else {
-                table.backoffs.remove(target);
+                table.backoffs.reached(target);
             }
         }
         table.of_peer.insert((peer.id, link.key), link.clone());
@@ -286,6 +286,10 @@ impl Links {
             if link.peer().is_none() && !table.is_closed {
                 self.counters.dials_failed.add(1);
                 table.backoffs.add(target, now.mono, link.trouble());
+            } else if link.state.lock().has_worked_at <= now.mono {
+                table.backoffs.worked(target);
+            } else {
+                table.backoffs.ended_early(target, now.mono);
             }
         }
         let peers = [link.peer().map(|peer| peer.id), link.target.and_then(|target| target.id)];

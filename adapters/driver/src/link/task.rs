@@ -21,6 +21,7 @@ use chinwag_core::time::{Instant, Now};
 
 use super::ending::log_end;
 use super::handle::{Link, State};
+use super::trust::TrustCheck;
 use super::writing::write;
 use crate::base::inbox::DialFailure;
 use crate::base::life::Alive;
@@ -44,6 +45,7 @@ pub(crate) struct LinkTask {
     node: Arc<NodeState>,
     links: Arc<Links>,
     receiver: Receiver,
+    trust: Option<TrustCheck>,
     /// What the machine gave out and is not written yet.
     pub(super) out: Transmit,
     pub(super) turn: FlushTurn,
@@ -106,6 +108,7 @@ impl LinkTask {
             Origin::Accepted(stream) => stream.peer_addr().ok(),
         };
         let remote = remote.map(|addr| Address::from(addr).into());
+        let trust = node.security.clone().map(TrustCheck::new);
         let io = match origin {
             Origin::Dial(not_before) => Io::Waiting(not_before),
             Origin::Accepted(stream) => Io::Open(node.accepted(stream)),
@@ -113,6 +116,7 @@ impl LinkTask {
         let task = Self {
             io,
             remote,
+            trust,
             inbound: serve.inbound(&link),
             link,
             node: node.clone(),
@@ -458,6 +462,9 @@ impl Future for LinkTask {
             }
             let mut has_progressed = this.establish(cx, now);
             let received = this.read(cx, now);
+            if let (Some(trust), Io::Open(stream)) = (&mut this.trust, &this.io) {
+                trust.run(now, &this.link, &**stream, received);
+            }
             has_progressed |= this.handle(now, received);
             let has_handled = has_progressed;
             if this.ended.is_some() && !this.is_lingering(now) {

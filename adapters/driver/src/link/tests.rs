@@ -184,7 +184,7 @@ fn addr(id: u64) -> std::net::SocketAddr {
     ([10, 0, 0, 1], u16::try_from(id).expect("a small id")).into()
 }
 
-fn request(body: &'static [u8], shape: Shape) -> Request<'static> {
+pub(crate) fn request(body: &'static [u8], shape: Shape) -> Request<'static> {
     Request {
         service: "service",
         method: "method",

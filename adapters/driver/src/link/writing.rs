@@ -91,11 +91,6 @@ impl LinkTask {
                 Flush::Nothing => {
                     self.turn = FlushTurn::Idle;
                     state.is_gossip_unflushed = false;
-                    if state.is_to_go_away {
-                        state.is_to_go_away = false;
-                        state.machine.go_away(now);
-                        return Fill::Left;
-                    }
                     return Fill::Nothing;
                 }
                 Flush::AfterTurn if self.turn != FlushTurn::Done => {

@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Code, Headers, Status};
+use chinwag_core::rpc::config::ATTACHMENTS_MAX;
+use chinwag_core::rpc::{Code, Config, Headers, Status};
 
 use crate::base::runtime::BoxFuture;
 
@@ -20,11 +21,32 @@ pub(crate) struct Response {
 
 impl From<Status> for Response {
     fn from(status: Status) -> Self {
-        Self { headers: Headers::new(), attachments: Vec::new(), result: Err(status) }
+        let mut headers = Headers::new();
+        status.add_errors_to(&mut headers).expect("they fitted into the headers of the status");
+        Self { headers, attachments: Vec::new(), result: Err(status) }
     }
 }
 
 impl Response {
+    /// The end of a handler that is dropped at its deadline.
+    pub(crate) fn late() -> Self {
+        Status::new(Code::DeadlineExceeded, "the deadline passed while the call ran").into()
+    }
+
+    /// Applies a connection's limits to the answer of a node to itself.
+    pub(crate) fn within(self, limits: &Config) -> Self {
+        let sizes = [
+            (self.len(), limits.message_len_max as usize, "bytes"),
+            (self.headers.encoded_len(), limits.headers_len_max as usize, "bytes of headers"),
+            (self.attachments.len(), ATTACHMENTS_MAX, "attachments"),
+        ];
+        let Some((len, max, unit)) = sizes.into_iter().find(|(len, max, _)| len > max) else {
+            return self;
+        };
+        let why = format!("the answer has {len} {unit}, and this node takes at most {max}");
+        Status::new(Code::TooLarge, why).having_run().into()
+    }
+
     /// Bytes of the bodies, those beside the answer included.
     #[inline]
     pub(crate) fn len(&self) -> usize {

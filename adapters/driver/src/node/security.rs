@@ -107,7 +107,7 @@ impl Security<'_> {
         let local = self.node.id();
         tracing::info!(target: "chinwag::security", %local, "nobody is heard who does not encrypt");
         // docs/protocol.md §2.10.5
-        self.renew_connections();
+        self.check_connections();
     }
 
     /// The live members that have no certificate, as they say themselves. While this node is
@@ -119,7 +119,7 @@ impl Security<'_> {
     }
 
     /// Makes and accepts connections with certificates alone from now on: the last step of giving a
-    /// running cluster certificates. Connections that there are end in good order.
+    /// running cluster certificates. Connections without one end in good order.
     ///
     /// # Errors
     /// [`RequireCertificatesError`]: some live members have no certificate yet.
@@ -149,7 +149,7 @@ impl Security<'_> {
         );
         // docs/protocol.md §5.14.7
         lock(&self.node.shared().machine).set_certified(Certified::All);
-        self.renew_connections();
+        self.check_connections();
     }
 
     /// Accepts this secret too, from now on, and says what its key is called. The same secret has
@@ -164,20 +164,25 @@ impl Security<'_> {
     }
 
     /// Uses this key from now on. Every member should have it by then; one that does not have it
-    /// does not hear this node.
+    /// does not hear this node. Connections drain and are made again under the new key, unless the
+    /// node requires certificates.
     ///
     /// # Errors
     /// [`KeyError::Unknown`].
     pub fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
+        let is_other = id != self.key_in_use();
         self.keys.use_key(id)?;
+        if is_other && self.keys.certified() != Certified::All {
+            self.renew_connections();
+        }
         // It fails only in a node that is leaving: then it does not matter any more.
         let _said = self.node.set_metadata_entry(KEY_ID_KEY, &id.to_string());
         self.log("used from now on", id);
         Ok(())
     }
 
-    /// Accepts this key no longer. Every connection drains, and is dialled again when it is needed,
-    /// so that none rests on the key.
+    /// Accepts this key no longer. From this moment a peer that has connected with it begins no
+    /// further call. Its open calls have `drain_timeout` to end.
     ///
     /// # Errors
     /// [`RemoveKeyError`]: also while a live member uses the key. Members that are away are not
@@ -199,7 +204,7 @@ impl Security<'_> {
     pub fn remove_anyway(&self, id: KeyId) -> Result<(), KeyError> {
         self.keys.remove(id)?;
         self.log("removed", id);
-        self.renew_connections();
+        self.check_connections();
         Ok(())
     }
 
@@ -226,6 +231,11 @@ impl Security<'_> {
         let shared = self.node.shared();
         let now = shared.node.runtime.now();
         shared.links.all().iter().for_each(|link| link.go_away(now));
+    }
+
+    /// Wakes every connection, so that it checks its peer again (docs/protocol.md §5.13.6).
+    fn check_connections(&self) {
+        self.node.shared().links.all().iter().for_each(|link| link.bell.ring());
     }
 
     fn log(&self, what: &str, key: KeyId) {

@@ -1,10 +1,14 @@
 //! How a call that has arrived becomes a running handler, inside of its interceptors and its span.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
+use chinwag_core::time::Instant;
 use tracing::Instrument;
 
+use crate::base::runtime::{Alarm, BoxFuture};
 use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::serve::context::{Caller, Context, InboundRequest};
@@ -23,11 +27,33 @@ pub(crate) fn begin(
     body: Bytes,
     end: Option<End>,
 ) -> HandlerFuture {
-    if shared.inbound.is_watched(None) {
-        let handling = begin_watched(shared.clone(), endpoint, caller, request, body, end);
-        return HandlerFuture::new(Box::pin(handling));
-    }
-    HandlerFuture::new(endpoint.begin(Context::new(shared.clone(), caller, request), body, end))
+    // A call's deadline is kept by whoever waits for its answer. Nobody waits for this one.
+    let own_deadline = request.deadline.filter(|_| request.is_one_way);
+    let handling = if shared.inbound.is_watched(None) {
+        Box::pin(begin_watched(shared.clone(), endpoint, caller, request, body, end))
+    } else {
+        endpoint.begin(Context::new(shared.clone(), caller, request), body, end)
+    };
+    HandlerFuture::new(match own_deadline {
+        Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
+        None => handling,
+    })
+}
+
+/// Drops the handler of a one-way message at its deadline (docs/protocol.md §5.6.1).
+fn until(
+    shared: Arc<Shared>,
+    deadline: Instant,
+    mut handling: BoxFuture<Response>,
+) -> impl Future<Output = Response> {
+    let mut alarm = None;
+    poll_fn(move |cx| {
+        if let Poll::Ready(response) = handling.as_mut().poll(cx) {
+            return Poll::Ready(response);
+        }
+        let alarm = alarm.get_or_insert_with(|| Alarm::new(&*shared.node.runtime));
+        alarm.poll(cx, Some(deadline)).map(|()| Response::late())
+    })
 }
 
 /// All of it is inside of the future whose panics become statuses.

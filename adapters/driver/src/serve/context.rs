@@ -85,7 +85,7 @@ impl Context {
     }
 
     /// When the caller stops waiting, on the runtime's monotonic clock. `None`: it waits without
-    /// end, or this is one-way.
+    /// end. The handler is dropped then, also that of a one-way message.
     pub fn deadline(&self) -> Option<Instant> {
         self.request.deadline
     }

@@ -197,7 +197,7 @@ impl InboundCalls {
         let (code, why) = if is_call && self.dying.are_too_many() {
             (Code::Overloaded, "too many cancelled handlers have not ended")
         } else if self.shared.node.life.is_leaving() {
-            (Code::Unavailable, "this node is leaving")
+            (Code::Unavailable, "the called node is leaving")
         } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
             (Code::Overloaded, why)

@@ -192,7 +192,10 @@ impl Chain {
         match self.role {
             // The interceptors first: one of them may name the trace in a header.
             Role::Outbound => {
-                let refused = |status: Status| Status::unsent(status.code, status.message);
+                let refused = |status: Status| {
+                    Status::unsent(status.code, &status.message)
+                        .with_headers(status.headers().clone())
+                };
                 let mut entered = self.pass(begun, call, Span::none()).map_err(refused)?;
                 let CallInfo { service, method, peer, deadline, .. } = entered.call;
                 let mut headers = entered.call.headers.clone();
@@ -202,7 +205,10 @@ impl Chain {
             }
             // The span first: what an interceptor logs belongs to it.
             Role::Inbound => {
-                let refused = |status: Status| Status::never_ran(status.code, status.message);
+                let refused = |status: Status| {
+                    Status::never_ran(status.code, &status.message)
+                        .with_headers(status.headers().clone())
+                };
                 let names = (call.service, call.method, call.peer);
                 let (span, trace) = trace::handler_span(&self.ids, &call.headers, names);
                 let passed = span.clone().in_scope(|| self.pass(begun, call, span));

@@ -21,6 +21,7 @@ use webpki::{
 };
 
 use super::refusal::RefusalReason;
+use super::secret::mode_of;
 use super::verifier::{Verified, Verify};
 
 /// Certificates between a member's own and a root, at most.
@@ -101,6 +102,18 @@ impl Certificates {
     pub fn revocation_lists(mut self, revoked: impl Into<PathBuf>) -> Self {
         self.revoked = Some(revoked.into());
         self
+    }
+
+    /// Warns if everybody can read or write the private key. It is not refused, because issuers
+    /// that mount such files often choose their mode.
+    pub(super) fn warn_of_open_key(&self) {
+        if let Some(mode) = mode_of(&self.key).ok().filter(|mode| mode & 0o006 != 0) {
+            tracing::warn!(
+                target: "chinwag::security",
+                "the private key in {} is open to others (mode {mode:03o}): chmod 600 it",
+                self.key.display()
+            );
+        }
     }
 
     /// Reads all files and checks the certificate as a peer would.

@@ -13,8 +13,10 @@ use chinwag_core::membership::Certified;
 use chinwag_core::seal::Mode;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
+use webpki::KeyUsage;
 
 use super::Security;
+use super::certificates::unix_time;
 use super::stream::TlsStream;
 use super::transition::{Basis, Opening};
 use crate::base::runtime::{BoxFuture, Stream};
@@ -26,6 +28,23 @@ const ALL: [Basis; 3] = [Basis::Own, Basis::Secret, Basis::Plain];
 const OWN_OR_PLAIN: [Basis; 2] = [Basis::Own, Basis::Plain];
 
 impl Security {
+    /// Returns a number that rises after every change that can withdraw trust from a peer.
+    pub(crate) fn trust_changes(&self) -> u64 {
+        self.trust_changes.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the peer of `stream` would be let in now (docs/protocol.md §5.13.6). The
+    /// handshake must be over.
+    pub(crate) fn trusts(&self, stream: &dyn Stream, is_dialed: bool) -> bool {
+        let chain: Vec<_> = stream.peer_credentials().into_iter().map(Into::into).collect();
+        let [shown, intermediates @ ..] = &chain[..] else { return self.is_transitional() };
+        let usage = if is_dialed { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
+        let now = unix_time(self.runtime.now().wall.as_nanos());
+        let set_up = self.set_up.load();
+        let mut accepted = set_up.of_secret.iter().chain([&set_up.configs]);
+        accepted.any(|configs| configs.verify.check(shown, intermediates, now, usage).is_ok())
+    }
+
     /// A stream to `addr`, where `id` is expected if it is known.
     pub(crate) fn connect(
         self: &Arc<Self>,

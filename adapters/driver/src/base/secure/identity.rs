@@ -163,6 +163,8 @@ impl ResolvesClientCert for Identities {
 pub(crate) struct Configs {
     pub(crate) dialer: Arc<ClientConfig>,
     pub(crate) acceptor: Arc<ServerConfig>,
+    /// The check of the peer that both of them make.
+    pub(super) verify: Arc<dyn Verify>,
 }
 
 impl Configs {
@@ -197,7 +199,7 @@ impl Configs {
     where
         S: ResolvesServerCert + ResolvesClientCert + 'static,
     {
-        let verifier = Arc::new(Verifier(verify));
+        let verifier = Arc::new(Verifier(verify.clone()));
         let mut dialer = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
@@ -216,6 +218,6 @@ impl Configs {
         let acceptor = Arc::new(acceptor);
         // What is wrong with it is reported here, and not when the first peer connects.
         ServerConnection::new(acceptor.clone())?;
-        Ok(Self { dialer: Arc::new(dialer), acceptor })
+        Ok(Self { dialer: Arc::new(dialer), acceptor, verify })
     }
 }

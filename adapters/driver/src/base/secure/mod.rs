@@ -56,6 +56,8 @@ pub(crate) struct Security {
     certificates: Option<Certificates>,
     id: NodeId,
     set_up: ArcSwap<SetUp>,
+    /// Rises after every change that can withdraw trust from a peer.
+    trust_changes: AtomicU64,
     refusals: Arc<Refusals>,
     /// Connections that were not encrypted, in [`Mode::Transitional`].
     plain: Arc<AtomicU64>,
@@ -162,6 +164,7 @@ impl Security {
             Some(certificates) => {
                 let credentials = certificates.load(&cluster, id, &time, &provider);
                 let credentials = credentials.map_err(Fault::Certificates)?;
+                certificates.warn_of_open_key();
                 let configs = Configs::of_certificates(&credentials, &provider, &time);
                 let of_secret = certificates.is_transitional.then(|| {
                     Configs::of_secrets(vec![identity.clone()], &provider, &time).map_err(lacks)
@@ -183,6 +186,7 @@ impl Security {
             seal: Mutex::new(seal),
             identities: Mutex::new(vec![identity]),
             set_up: ArcSwap::from_pointee(set_up),
+            trust_changes: AtomicU64::new(0),
             refusals: Arc::new(Refusals::new(id)),
             plain: Arc::default(),
             has_certificate: Mutex::default(),
@@ -200,6 +204,7 @@ impl Security {
     /// Nobody who does not encrypt is heard from now on.
     pub(crate) fn require(&self) {
         lock(&self.seal).set_mode(Mode::Required);
+        self.trust_changes.fetch_add(1, Ordering::SeqCst);
     }
 
     /// What the node says about itself, with the key that it uses (docs/protocol.md §2.10.1), and
@@ -241,6 +246,7 @@ impl Security {
         let SetUp { configs, trust, .. } = &**self.set_up.load();
         let set_up = SetUp { configs: configs.clone(), of_secret: None, trust: trust.clone() };
         self.set_up.store(Arc::new(set_up));
+        self.trust_changes.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(crate) fn encrypts(&self, id: NodeId) -> Option<bool> {
@@ -300,6 +306,7 @@ impl Security {
         lock(&self.seal).remove(id)?;
         identities.retain(|identity| identity.id != id);
         self.set_up(&identities);
+        self.trust_changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
@@ -334,6 +341,7 @@ impl Security {
         let _no_other_change = lock(&self.identities);
         let of_secret = self.set_up.load().of_secret.clone();
         self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
+        self.trust_changes.fetch_add(has_changed.into(), Ordering::SeqCst);
         Ok(has_changed)
     }
 

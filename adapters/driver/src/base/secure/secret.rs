@@ -134,12 +134,21 @@ fn of_file(path: &Path, error: io::Error) -> SecretError {
     SecretError::File { path: path.to_owned(), error }
 }
 
+/// Returns the permissions of the file behind symbolic links, as a mounted secret is one.
 #[cfg(unix)]
-fn check_mode(path: &Path) -> Result<(), SecretError> {
+pub(super) fn mode_of(path: &Path) -> io::Result<u32> {
     use std::os::unix::fs::PermissionsExt as _;
-    // The file behind symbolic links, as a mounted secret is one.
-    let metadata = fs::metadata(path).map_err(|error| of_file(path, error))?;
-    let mode = metadata.permissions().mode() & 0o777;
+    Ok(fs::metadata(path)?.permissions().mode() & 0o777)
+}
+
+/// Other systems have no such permissions, so every file counts as private.
+#[cfg(not(unix))]
+pub(super) fn mode_of(_: &Path) -> io::Result<u32> {
+    Ok(0o600)
+}
+
+fn check_mode(path: &Path) -> Result<(), SecretError> {
+    let mode = mode_of(path).map_err(|error| of_file(path, error))?;
     if mode & 0o027 != 0 {
         return Err(SecretError::Permissions { path: path.to_owned(), mode });
     }
@@ -149,11 +158,6 @@ fn check_mode(path: &Path) -> Result<(), SecretError> {
             "the secret in {} can be read by the group of the file", path.display()
         );
     }
-    Ok(())
-}
-
-#[cfg(not(unix))]
-fn check_mode(_: &Path) -> Result<(), SecretError> {
     Ok(())
 }
 

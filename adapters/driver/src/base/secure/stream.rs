@@ -217,6 +217,10 @@ impl Stream for TlsStream {
         self.inner.peer_addr()
     }
 
+    fn peer_credentials(&self) -> Vec<&[u8]> {
+        self.tls.peer_certificates().unwrap_or_default().iter().map(AsRef::as_ref).collect()
+    }
+
     fn may_be(&self, peer: NodeId) -> bool {
         let Some(checks) = &self.checks else { return true };
         let shown = self.tls.peer_certificates().and_then(|chain| chain.first());

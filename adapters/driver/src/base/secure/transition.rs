@@ -163,6 +163,10 @@ impl Stream for Opening {
     fn may_be(&self, peer: NodeId) -> bool {
         self.current().is_none_or(|stream| stream.may_be(peer))
     }
+
+    fn peer_credentials(&self) -> Vec<&[u8]> {
+        self.current().map(Stream::peer_credentials).unwrap_or_default()
+    }
 }
 
 /// A stream of which something was read, which is given out again.

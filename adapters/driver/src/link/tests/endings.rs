@@ -1,7 +1,7 @@
 //! Which connections end, and when.
 
 use super::*;
-use crate::base::limits::IDLE_MAX;
+use crate::base::limits::{BACKOFF_MAX, EARLY_ENDS_FREE, IDLE_MAX, WORKED_AFTER};
 
 /// Where the first side finds the second one.
 fn second() -> Destination {
@@ -80,4 +80,46 @@ fn s4_9_5_a_run_that_is_gone_keeps_no_other_run_out() {
     hold(links, &gone, now);
     links.peer_gone(&gone, Gone::Left, now);
     assert!(pair.call(&pair.connect(), b"echo").result.is_ok());
+}
+
+#[test]
+fn s5_9_7_connections_that_end_before_they_have_worked_back_off() {
+    for (end, is_called) in [(Link::peer_gone as fn(&Link, Now), true), (Link::go_away, false)] {
+        let pair = Pair::default();
+        let backs_off = || {
+            pair.sides[1].links.all().iter().for_each(|link| end(link, pair.runtime.now()));
+            pair.runtime.run();
+            pair.sides[0].links.is_backing_off(pair.runtime.now(), second())
+        };
+        for early_end in (0..=EARLY_ENDS_FREE).chain(0..=EARLY_ENDS_FREE) {
+            pair.connect();
+            assert_eq!(backs_off(), early_end == EARLY_ENDS_FREE);
+            if early_end < EARLY_ENDS_FREE {
+                continue;
+            }
+            pair.runtime.advance(BACKOFF_MAX);
+            let link = pair.connect();
+            if is_called {
+                assert!(pair.call(&link, b"echo").result.is_ok());
+            } else {
+                pair.runtime.advance(WORKED_AFTER);
+            }
+            assert!(!backs_off(), "one that has worked ends the count");
+        }
+    }
+}
+
+#[test]
+fn s5_13_5_a_connection_without_a_hello_goes_away_after_it() {
+    let pair = Pair::default();
+    let [near, far] = pair.sides.each_ref().map(|side| &side.links);
+    let link = near.find_or_dial(pair.runtime.now(), second()).expect("a link");
+    let call = pair.begin(&link, b"echo").expect("it waits");
+    link.go_away(pair.runtime.now());
+    pair.runtime.run();
+    let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
+    far.accept(pair.runtime.now(), Box::new(stream));
+    assert!(pair.runtime.block_on(call).1.result.is_ok(), "what waited for the hello goes first");
+    pair.runtime.run();
+    assert_eq!((near.len(), far.len()), (0, 0));
 }

@@ -42,7 +42,7 @@ impl Authority {
         Self { folder, issuer: Issuer::new(params, key) }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
@@ -74,7 +74,7 @@ impl Authority {
     }
 
     /// Writes a list of what is revoked, which is good until this year.
-    fn revoke(&self, serials: &[u64], last_year: i32) {
+    pub(crate) fn revoke(&self, serials: &[u64], last_year: i32) {
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: date_time_ymd(2001, 1, 1),

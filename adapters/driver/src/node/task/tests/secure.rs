@@ -7,6 +7,7 @@ use super::*;
 use crate::base::logged::logged;
 use crate::base::secure::Secret;
 use crate::base::secure::tests::certificates::Authority;
+use crate::link::tests::request;
 use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
 use crate::{NodeId, SecurityMode};
 
@@ -46,25 +47,95 @@ fn no_member_is_shut_out_by_mistake() {
     assert_eq!(security.mode(), SecurityMode::Required);
 }
 
-/// Whoever has a key that is removed may be about to say hello, over a connection that was accepted
-/// before.
-#[test]
-fn s5_13_5_a_connection_without_a_hello_goes_away_too() {
-    for (is_removed, count) in [(false, 1), (true, 0)] {
-        let runtime = Arc::<FakeRuntime>::default();
-        let [near, far] = [1, 2].map(|id| started_on(&runtime, id, 1, SecurityMode::Required));
+/// A change that takes the trust in node 1 away.
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    RemoveKey,
+    Revoke,
+    RequireEncryption,
+    RequireCertificates,
+}
+
+impl Change {
+    const ALL: [Self; 4] =
+        [Self::RemoveKey, Self::Revoke, Self::RequireEncryption, Self::RequireCertificates];
+
+    /// Starts node `id`. Node 2 makes the change, and goes on trusting node 3.
+    fn start(self, runtime: &Arc<FakeRuntime>, authority: &Authority, id: u16) -> Node {
+        authority.issue_in("test", id.into());
+        let own =
+            authority.certificates(&id.to_string()).revocation_lists(authority.path("revoked.pem"));
+        let start = Node::builder(u64::from(id), ([10, 0, 0, 1], id).into()).cluster("test");
+        let start = match (self, id) {
+            (Self::RequireEncryption, 1) => start,
+            (Self::RequireEncryption, _) => {
+                start.secret(secret(2)).security(SecurityMode::Transitional)
+            }
+            (Self::RemoveKey | Self::RequireCertificates, 1) => start.secret(secret(1)),
+            (Self::RemoveKey, _) => start.secret(secret(2)),
+            (Self::Revoke, _) => start.secret(secret(2)).certificates(own),
+            (Self::RequireCertificates, _) => {
+                start.secret(secret(2)).certificates(own.transitional())
+            }
+        };
+        runtime.block_on(start.start_on(runtime.clone())).expect("it starts")
+    }
+
+    /// Makes the change around the handshake of node `id`, which then sends a one-way message
+    /// before it can know of the change. Returns whether node 2 accepts that.
+    fn hears(self, id: u16, is_handshake_over: bool) -> bool {
+        let (runtime, authority) = (Arc::<FakeRuntime>::default(), Authority::new("one"));
+        authority.revoke(&[], 2_100);
+        let [near, far] = [id, 2].map(|id| self.start(&runtime, &authority, id));
+        let security = far.security().expect("it has a secret");
+        let old = security.install(&secret(1)).expect("room");
         let to = Destination::new(far.local_addr(), None);
-        near.shared().links.find_or_dial(runtime.now(), to).expect("a link");
+        let link = near.shared().links.find_or_dial(runtime.now(), to).expect("a link");
         runtime.run();
         let stream = lock(&runtime.dialed).pop().expect("it was dialled");
         far.shared().links.accept(runtime.now(), Box::new(stream));
-        if is_removed {
-            let security = far.security().expect("it has a secret");
-            let key = security.install(&secret(2)).expect("room");
-            security.remove_anyway(key).expect("not in use");
+        if is_handshake_over {
+            runtime.run();
+            assert!(link.peer().is_some(), "{self:?}: it is let in before the change");
         }
+        authority.revoke(&[1], 2_100);
+        match self {
+            Self::RemoveKey => security.remove_anyway(old).expect("not in use"),
+            Self::Revoke => assert!(security.reload_certificates().expect("the files are good")),
+            Self::RequireEncryption => security.require_anyway(),
+            Self::RequireCertificates => security.require_certificates_anyway(),
+        }
+        link.one_way(runtime.now(), request(b"", rpc::Shape::UNARY)).expect("queued");
         runtime.run();
-        assert_eq!(far.shared().links.len(), count, "{is_removed}");
+        let stays = id != 1 && !matches!(self, Self::Revoke);
+        assert_eq!(far.shared().links.len(), usize::from(stays), "{self:?}, node {id}");
+        far.stats().calls_in > 0
+    }
+}
+
+/// Also over a socket that was opened before the change and kept silent until after it.
+#[test]
+fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
+    for change in Change::ALL {
+        for is_handshake_over in [true, false] {
+            let heard = [1, 3].map(|id| change.hears(id, is_handshake_over));
+            assert_eq!(heard, [false, true], "{change:?}, {is_handshake_over}");
+        }
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn the_log_warns_of_a_private_key_that_is_open_to_others() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let authority = Authority::new("one");
+    authority.issue_in("test", 1);
+    authority.revoke(&[], 2_100);
+    for (mode, warns) in [(0o640, false), (0o644, true)] {
+        let mode = std::fs::Permissions::from_mode(mode);
+        std::fs::set_permissions(authority.path("1.key"), mode).expect("it is ours");
+        let lines = logged(|| drop(Change::Revoke.start(&Arc::default(), &authority, 1)));
+        assert_eq!(lines.iter().any(|line| line.contains("is open to others")), warns);
     }
 }
 
