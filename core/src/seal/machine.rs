@@ -269,7 +269,7 @@ impl<C: Cryptography> Seal<C> {
             }
             true
         } else {
-            self.sessions.is_recent(stamp, now.wall)
+            self.sessions.is_recent(key_id, stamp, now.wall)
         };
         // What a receiver knows goes before the rest, as the plain payload has it.
         datagram[0] &= !SEALED;
@@ -278,7 +278,7 @@ impl<C: Cryptography> Seal<C> {
         let by = SealedBy { salt, key_id, counter, stamp, sender, epoch };
         if is_proven {
             if self.sessions.get(&salt).is_none() {
-                self.begin(&by, self.sessions.floor());
+                self.begin(&by, self.sessions.floor(key_id));
             }
             self.heard(&by);
         }

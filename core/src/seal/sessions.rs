@@ -51,6 +51,11 @@ impl<C: Cryptography> Session<C> {
         self.newest = self.newest.max(stamp);
         stamp > self.floor
     }
+
+    fn note_in(&self, forgotten: &mut BTreeMap<KeyId, Timestamp>) {
+        let newest = forgotten.entry(self.key_id).or_default();
+        *newest = self.newest.max(*newest);
+    }
 }
 
 /// Sessions by salt, in two halves: when the younger half is full, the older one is forgotten. A
@@ -58,14 +63,16 @@ impl<C: Cryptography> Session<C> {
 pub(super) struct Sessions<C: Cryptography> {
     young: BTreeMap<Salt, Box<Session<C>>>,
     old: BTreeMap<Salt, Box<Session<C>>>,
-    /// Nothing that was sealed up to here opens a session by its stamp: the start of this run, and
-    /// the latest stamp of any session that was forgotten.
-    floor: Timestamp,
+    /// The start of this run.
+    started: Timestamp,
+    /// For each key, the latest stamp of any session that was forgotten. Whoever has one key must
+    /// not raise that of another. Only keys that the operator has installed get an entry.
+    forgotten: BTreeMap<KeyId, Timestamp>,
 }
 
 impl<C: Cryptography> Sessions<C> {
     pub(super) fn new(started: Timestamp) -> Self {
-        Self { young: BTreeMap::new(), old: BTreeMap::new(), floor: started }
+        Self { young: BTreeMap::new(), old: BTreeMap::new(), started, forgotten: BTreeMap::new() }
     }
 
     pub(super) fn get(&mut self, salt: &Salt) -> Option<&mut Session<C>> {
@@ -83,18 +90,19 @@ impl<C: Cryptography> Sessions<C> {
 
     /// Whether a session may begin by the stamp of its first datagram alone: what was recorded
     /// before this run, or before what is remembered, may be a replay.
-    pub(super) fn is_recent(&self, stamp: Timestamp, wall: WallTime) -> bool {
-        stamp > self.floor && stamp > Timestamp::at(wall - STAMP_AGE_MAX)
+    pub(super) fn is_recent(&self, key: KeyId, stamp: Timestamp, wall: WallTime) -> bool {
+        stamp > self.floor(key) && stamp > Timestamp::at(wall - STAMP_AGE_MAX)
     }
 
-    pub(super) fn floor(&self) -> Timestamp {
-        self.floor
+    /// Nothing that was sealed with `key` up to this stamp opens a session by its stamp.
+    pub(super) fn floor(&self, key: KeyId) -> Timestamp {
+        self.forgotten.get(&key).map_or(self.started, |&newest| newest.max(self.started))
     }
 
     pub(super) fn insert(&mut self, salt: Salt, session: Box<Session<C>>) {
         if self.young.len() >= SESSIONS_MAX / 2 {
-            for (_, forgotten) in mem::take(&mut self.old) {
-                self.floor = self.floor.max(forgotten.newest);
+            for (_, session) in mem::take(&mut self.old) {
+                session.note_in(&mut self.forgotten);
             }
             self.old = mem::take(&mut self.young);
         }
@@ -107,7 +115,7 @@ impl<C: Cryptography> Sessions<C> {
         for half in [&mut self.young, &mut self.old] {
             half.retain(|_, session| {
                 if session.key_id == id {
-                    self.floor = self.floor.max(session.newest);
+                    session.note_in(&mut self.forgotten);
                 }
                 session.key_id != id
             });

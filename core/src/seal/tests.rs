@@ -324,6 +324,19 @@ fn s2_7_a_key_that_comes_back_brings_no_replays() {
 }
 
 #[test]
+fn s2_9_3_a_stamp_under_a_removed_key_does_not_touch_other_keys() {
+    let (mut thief, mut two, mut three) = (node(1, 0), node(2, 0), node(3, 0));
+    assert!(open(&mut two, &sealed(&mut thief, 2, 1_000_000), 1).unwrap().is_proven());
+    for node in [&mut two, &mut three] {
+        let (old, new) = (node.key_in_use(), node.install(&OTHER).unwrap());
+        node.use_key(new).unwrap();
+        node.remove(old).unwrap();
+    }
+    three.handle_random(at(2), Epoch::new(1), &[9; 32]);
+    assert!(open(&mut two, &sealed(&mut three, 2, 2), 2).unwrap().is_proven());
+}
+
+#[test]
 fn s2_7_a_keyring_has_an_end() {
     let mut one = node(1, 0);
     for key in (101..).take(KEYS_MAX - 1) {

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::marker::PhantomData;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
@@ -55,10 +54,8 @@ impl About {
 /// A method as a service lists it, before there is a service to call.
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
-    offer: Offer<S>,
+    offer: fn(Arc<S>, Arc<Meter>) -> Arc<dyn Endpoint>,
 }
-
-type Offer<S> = fn(Arc<Contained<S>>, Arc<Meter>) -> Arc<dyn Endpoint>;
 
 impl<S: Service> Enrolment<S> {
     pub(crate) fn of<M: Method>() -> Self
@@ -104,26 +101,8 @@ impl<S: Service> Enrolment<S> {
     }
 }
 
-/// A service whose drop cannot unwind into the task that happens to hold it last.
-struct Contained<S>(Option<S>);
-
-impl<S> Contained<S> {
-    const fn get(&self) -> &S {
-        self.0.as_ref().expect("it is there until it is dropped")
-    }
-}
-
-impl<S> Drop for Contained<S> {
-    fn drop(&mut self) {
-        let service = self.0.take();
-        if catch_unwind(AssertUnwindSafe(|| drop(service))).is_err() {
-            tracing::error!(target: "chinwag::call", "a service panicked while it was dropped");
-        }
-    }
-}
-
 struct Offered<S, M> {
-    service: Arc<Contained<S>>,
+    service: Arc<S>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -134,7 +113,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
     fn begin(self: Arc<Self>, cx: Context, body: Bytes, _: Option<End>) -> BoxFuture<Response> {
         Box::pin(async move {
             let result = match M::Request::receive(body) {
-                Ok(request) => handled(self.service.get().handle(&cx, request).await),
+                Ok(request) => handled(self.service.handle(&cx, request).await),
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)
@@ -147,7 +126,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
 }
 
 struct Streamed<S, M> {
-    service: Arc<Contained<S>>,
+    service: Arc<S>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -162,9 +141,7 @@ impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
             let incoming = Incoming::new(end.twin(), self.about.meter.clone());
             let outgoing = Outgoing::new(end, self.about.meter.clone(), false);
             let result = match M::Request::receive(body) {
-                Ok(request) => {
-                    handled(self.service.get().handle(&cx, request, incoming, outgoing).await)
-                }
+                Ok(request) => handled(self.service.handle(&cx, request, incoming, outgoing).await),
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)
@@ -245,7 +222,7 @@ impl Registry {
         if services.contains_key(S::NAME) {
             return Err(AddServiceError::DuplicateService(S::NAME));
         }
-        let (service, meters) = (Arc::new(Contained(Some(service))), self.meters.of(S::NAME));
+        let (service, meters) = (Arc::new(service), self.meters.of(S::NAME));
         let offer = |(name, method): (&'static str, Enrolment<S>)| {
             (name, (method.offer)(service.clone(), meters.of(name).clone()))
         };
