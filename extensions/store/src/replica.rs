@@ -3,9 +3,9 @@
 mod gate;
 mod hearing;
 mod taking;
+mod tasks;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -39,7 +39,9 @@ pub(crate) struct Replica {
     node: WeakNode,
     clock: Clock,
     /// `None` once the store was closed.
-    storage: Mutex<Option<Arc<Opened>>>,
+    storage: Arc<Mutex<Option<Arc<Opened>>>>,
+    /// A read of the storage has had to wait.
+    has_read_waited: AtomicBool,
     /// Closed when the storage has been dropped.
     is_dropped: Receiver<()>,
     /// The storage has failed, and the log has said so.
@@ -115,7 +117,8 @@ impl Replica {
             counters: Counters::default(),
             node: node.downgrade(),
             clock: node.clock(),
-            storage: Mutex::new(Some(storage)),
+            storage: Arc::new(Mutex::new(Some(storage))),
+            has_read_waited: AtomicBool::new(false),
             is_dropped,
             has_failed: AtomicBool::new(false),
             is_clock_reported: AtomicBool::new(false),
@@ -260,7 +263,8 @@ impl Replica {
         keyspace: &str,
         keys: Vec<Key>,
     ) -> Result<Vec<Option<Document>>, StorageError> {
-        self.counted(self.storage()?.get(keyspace.to_owned(), keys).await)
+        let keyspace = keyspace.to_owned();
+        self.read(move |storage| storage.get(keyspace, keys)).await
     }
 
     /// The first `max` entries after `after`, in the order of their keys.
@@ -270,7 +274,8 @@ impl Replica {
         after: Option<Key>,
         max: usize,
     ) -> Result<Vec<Entry>, StorageError> {
-        self.counted(self.storage()?.scan(keyspace.to_owned(), after, max).await)
+        let keyspace = keyspace.to_owned();
+        self.read(move |storage| storage.scan(keyspace, after, max)).await
     }
 
     /// The documents of the first of `keys`, as many as fit into a message, and at least one: few
@@ -349,20 +354,6 @@ impl Replica {
     }
 
     // ---- below ----
-
-    /// Runs `work` to its end, whether or not somebody still waits for it: taking in documents is
-    /// not left half done.
-    pub(crate) async fn to_the_end<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Failure> {
-        let (sender, receiver) = async_channel::bounded(1);
-        self.node()?.spawn(async move {
-            // Fails if nobody waits any more.
-            let _ = sender.try_send(work.await);
-        });
-        receiver.recv().await.map_err(|_| Failure::Closed)
-    }
 
     /// Makes room for `keyspace` if it is not there; `false` if there are too many.
     fn make_room(&self, keyspace: &str) -> bool {

@@ -158,7 +158,9 @@ impl Sending<'_> {
             let (origin, keyspace) = (self.origin, name.to_string());
             Replicate { origin, keyspace, documents: documents.collect() }
         } else {
-            peers::greet(replica, client.peer(), self.until).await?;
+            // In a task: it locks the roster, and the user may stop polling this future.
+            let (own, peer, until) = (replica.clone(), client.peer(), self.until);
+            replica.to_the_end(async move { peers::greet(&own, peer, until).await }).await??;
             self.read_again(None).await?
         };
         let mut is_again = false;

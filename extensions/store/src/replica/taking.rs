@@ -30,6 +30,14 @@ pub(crate) enum Written<T> {
     Unsure(StorageError),
 }
 
+/// Returns the bytes of room that documents with these keys and lengths of values need.
+fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
+    let len_of = |(key, value_len): (&Key, usize)| {
+        size_of::<(Key, Document)>() + key.as_bytes().len() + value_len
+    };
+    u32::try_from(documents.map(len_of).sum::<usize>().min(TAKEN_LEN_MAX)).unwrap_or(u32::MAX)
+}
+
 impl Replica {
     /// Takes in documents of another replica (docs/store.md §5.2, §5.6), to the end even if the
     /// caller stops waiting.
@@ -41,13 +49,10 @@ impl Replica {
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Failure> {
         let value_of = |document: &(Key, Document)| document.1.value.as_ref().map_or(0, Bytes::len);
-        let room = self.room(documents.iter().map(|it| (&it.0, value_of(it)))).await?;
+        let len = room_for(documents.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
-        let taken = async move {
-            let _room = room;
-            replica.take_in(from, origin, &keyspace, documents).await
-        };
-        Ok(self.to_the_end(taken).await??)
+        let taken = async move { replica.take_in(from, origin, &keyspace, documents).await };
+        Ok(self.with_room(len, taken).await??)
     }
 
     async fn take_in(
@@ -92,29 +97,33 @@ impl Replica {
         kept: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
     ) -> Result<Written<T>, Failure> {
         let value_of = |value: &(Key, Option<Bytes>)| value.1.as_ref().map_or(0, Bytes::len);
-        let room = self.room(values.iter().map(|it| (&it.0, value_of(it)))).await?;
+        let len = room_for(values.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
-        let written = async move {
-            let _room = room;
-            replica.write_down(&keyspace, values, kept).await
-        };
-        self.to_the_end(written).await?
+        let written = async move { replica.write_down(&keyspace, values, kept).await };
+        self.with_room(len, written).await?
     }
 
-    /// Waits until there is room for documents with these keys and lengths of values (docs/store.md
-    /// §6). Whoever stops waiting has left nothing behind.
-    async fn room<'a>(
-        &self,
-        documents: impl Iterator<Item = (&'a Key, usize)>,
-    ) -> Result<OwnedSemaphorePermit, Failure> {
-        let len_of = |(key, value_len): (&Key, usize)| {
-            size_of::<(Key, Document)>() + key.as_bytes().len() + value_len
+    /// Waits until there is room for `len` bytes (docs/store.md §6), and then runs `work` to its
+    /// end. Whoever stops waiting before that has left nothing behind.
+    async fn with_room<T: Send + 'static>(
+        self: &Arc<Self>,
+        len: u32,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let holding = |room: OwnedSemaphorePermit| async move {
+            let _room = room;
+            work.await
         };
-        let len = documents.map(len_of).sum::<usize>().min(TAKEN_LEN_MAX);
-        let permits = u32::try_from(len).unwrap_or(u32::MAX);
-        let room = self.room.clone().acquire_many_owned(permits).await;
-        // Nobody closes it.
-        room.map_err(|_| Failure::Closed)
+        if let Ok(room) = self.room.clone().try_acquire_many_owned(len) {
+            return self.to_the_end(holding(room)).await;
+        }
+        // A place in the queue must not belong to a future that its owner may stop polling.
+        let replica = self.clone();
+        let queued = async move {
+            let room = replica.room.clone().acquire_many_owned(len).await;
+            replica.to_the_end(holding(room.map_err(|_| Failure::Closed)?)).await
+        };
+        self.while_wanted(Box::pin(queued)).await?
     }
 
     async fn write_down<T>(

@@ -60,3 +60,20 @@ fn a_storage_that_stalls_piles_up_nothing() {
         assert!((1..=TAKEN_LEN_MAX as u64).contains(&most), "{most} bytes");
     });
 }
+
+#[test]
+fn writes_that_nobody_polls_keep_no_room() {
+    check(0..1, |world| async move {
+        let stores = Stores::start(&world, 1, |_| MemoryStorage::new(), quick).await;
+        let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
+        let value = chinwag::Bytes::from(vec![7; VALUE_LEN_MAX]);
+        let put = |_| Box::pin(keyspace.put(1, value.clone(), Consistency::None));
+        put(0).await.expect("the store is ready");
+        let mut held: Vec<_> = (0..3 * TAKEN_LEN_MAX / VALUE_LEN_MAX).map(put).collect();
+        for put in &mut held {
+            let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
+            assert!(put.as_mut().poll(cx).is_pending());
+        }
+        put(0).await.expect("it gets its turn");
+    });
+}

@@ -166,7 +166,8 @@ fn a_store_is_closed_and_opened_again() {
     });
 }
 
-/// The same with a real file and real sockets, while the program still holds the store.
+/// The same with a real file and real sockets, while the program still holds the store, and a read
+/// that it has polled once.
 #[cfg(feature = "redb")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_free_when_shutdown_returns() {
@@ -181,7 +182,10 @@ async fn a_file_is_free_when_shutdown_returns() {
         let keyspace = store.keyspace("k").expect("a name");
         keyspace.put(run, "x", Consistency::None).await.expect("local");
         assert_eq!(store.stats().documents, run + 1);
-        stores.push(store);
+        let mut read = Box::pin(async move { keyspace.get(run, Consistency::None).await });
+        let _begun =
+            read.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+        stores.push((store, read));
         node.leave().await.expect("it is alone");
         node.shutdown().await;
     }

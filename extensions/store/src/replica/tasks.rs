@@ -1,0 +1,68 @@
+//! Work that runs in tasks of the node, so that it does not depend on a caller's future.
+
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Waker};
+
+use chinwag::runtime::BoxFuture;
+
+use super::{Failure, Replica, lock};
+use crate::any_storage::{Closed, Opened, StorageError};
+
+impl Replica {
+    /// Reads from the storage. A read that waits runs in a task of the node. If the caller's future
+    /// held the storage, its file would stay open after the node has ended.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let (storage, closed) = (self.storage.clone(), || StorageError::new(Closed));
+        let mut reading = Box::pin(async move {
+            let storage = lock(&storage).clone()?;
+            Some(read(&storage).await)
+        });
+        if !self.has_read_waited.load(Ordering::Relaxed) {
+            if let Poll::Ready(read) =
+                reading.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+            {
+                return self.counted(read.ok_or_else(closed)?);
+            }
+            self.has_read_waited.store(true, Ordering::Relaxed);
+        }
+        self.counted(self.while_wanted(reading).await.ok().flatten().ok_or_else(closed)?)
+    }
+
+    /// Runs `work` in a task of the node. It goes on if the caller's future is not polled, and ends
+    /// if that is dropped.
+    pub(super) async fn while_wanted<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (mut sender, receiver) = tokio::sync::oneshot::channel();
+        self.node()?.spawn(async move {
+            let mut work = std::pin::pin!(work);
+            let done = poll_fn(|cx| match sender.poll_closed(cx) {
+                Poll::Ready(()) => Poll::Ready(None),
+                Poll::Pending => work.as_mut().poll(cx).map(Some),
+            });
+            if let Some(done) = done.await {
+                let _wanted_or_not = sender.send(done);
+            }
+        });
+        receiver.await.map_err(|_| Failure::Closed)
+    }
+
+    /// Runs `work` to its end, whether or not somebody still waits for it: taking in documents is
+    /// not left half done.
+    pub(crate) async fn to_the_end<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (sender, receiver) = async_channel::bounded(1);
+        self.node()?.spawn(async move {
+            // Fails if nobody waits any more.
+            let _ = sender.try_send(work.await);
+        });
+        receiver.recv().await.map_err(|_| Failure::Closed)
+    }
+}
