@@ -177,8 +177,9 @@ fn s2_7_keys_change_while_anything_goes_wrong() {
             }
         }
         world.calm().converges_within(secs(120)).await;
-        // A connection that was dialled into a fault gives up after `hello_timeout`.
-        world.run_for(secs(6)).await;
+        // A connection that was dialled into a fault gives up after `hello_timeout`. One that a
+        // fault has left half open is found by its keepalive, within 40 s.
+        world.run_for(secs(46)).await;
         let nodes: Vec<Node> = (0..5).filter_map(|index| world.node(index)).collect();
         all_call_all(&nodes).await;
         for node in &nodes {

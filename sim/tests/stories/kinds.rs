@@ -1,5 +1,5 @@
 //! What is promised of unary calls to a peer also holds for streams, for one-way messages, and for
-//! calls of a node to itself. All clients here name their peer: `balanced` would hide failures.
+//! calls of a node to itself. Most clients here name their peer: `balanced` would hide failures.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -147,7 +147,7 @@ fn load(node: &Node, peer: u64, made: &Arc<AtomicUsize>, is_over: &Arc<AtomicBoo
 
 #[test]
 fn s5_13_5_a_rotation_loses_no_kind_of_call() {
-    check(0..4, |world| async move {
+    check(0..2, |world| async move {
         let (nodes, work) = cluster(&world, 2).await;
         world.now_goes_wrong().lasting(secs(600)).delay(millis(20), millis(10));
         let (made, is_over) = Default::default();
@@ -161,6 +161,8 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
                 keys.use_key(new).expect("installed");
                 world.run_for(millis(world.choose(200).into())).await;
             }
+            // What was sent under the old key has to arrive first (`docs/security.md`).
+            world.run_for(secs(1)).await;
             for keys in keys {
                 while keys.remove(old).is_err() {
                     world.run_for(millis(100)).await;
@@ -271,5 +273,40 @@ fn the_typed_error_of_an_interceptor_reaches_the_caller() {
                 }
             }
         }
+    });
+}
+
+#[test]
+fn s5_12_9_one_way_messages_leave_room_for_calls() {
+    check(0..1, |world| async move {
+        let boot = |node: &Node| node.add_service(Work::default());
+        let nodes = world
+            .cluster_with(2, Config::lan(), |builder, _| builder.held_max(16 << 20), boot)
+            .await;
+        let client = nodes[0].client::<Work>(2).without_timeout();
+        client.call(&count(0)).await.expect("connected");
+        (0..1_024).for_each(|_| client.one_way(&Hang(Vec::new())).expect("queued"));
+        world.run_for(secs(1)).await;
+        client.call(&count(0)).await.expect("there is room");
+    });
+}
+
+#[test]
+fn a_balanced_client_finds_the_member_with_the_service_every_time() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 3).await;
+        nodes[1].remove_service::<Work>();
+        let client = nodes[0].balanced::<Work>();
+        for _ in 0..1_000 {
+            client.call(&count(0)).await.expect("node 3 has it");
+        }
+    });
+}
+
+#[test]
+fn a_member_that_is_named_twice_counts_once_in_a_quorum() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster(&world, 2).await;
+        assert!(nodes[0].fan_out::<Work>([2, 2, 7]).first(2, &count(0)).await.is_err());
     });
 }

@@ -174,10 +174,10 @@ pub const SEEDS_NAMED_MAX: usize = 8;
 /// Turns a task takes before it lets others run.
 pub const TURNS_MAX: usize = 16;
 
-/// Chunks that a task sends or takes without a wait before it lets the runtime run something else.
+/// Chunks or calls that pass without a wait before their task lets the runtime run something else.
 /// Otherwise a handler that never has to wait would not be dropped at its deadline. tokio's own
 /// budget is 128 operations.
-pub const CHUNKS_PER_POLL_MAX: u32 = 64;
+pub const STREAK_MAX: u32 = 64;
 
 /// Groups in which callers are woken whose answers came together, and what a group is at least:
 /// fewer calls do not pay for a write of their own. Of 64 calls in flight, in one write or in

@@ -8,6 +8,7 @@ pub mod limits;
 pub(crate) mod logged;
 pub(crate) mod owned_task;
 pub(crate) mod pipe;
+pub(crate) mod retries;
 pub mod runtime;
 #[cfg(feature = "secure")]
 pub(crate) mod secure;
@@ -16,6 +17,7 @@ pub(crate) mod secure;
 pub(crate) mod secure;
 pub(crate) mod seeds;
 pub(crate) mod state;
+pub(crate) mod streak;
 pub(crate) mod sync;
 pub(crate) mod warned;
 pub(crate) mod watch;

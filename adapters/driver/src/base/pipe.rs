@@ -9,13 +9,12 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Held, Status, StreamError};
 
-use crate::base::limits::CHUNKS_PER_POLL_MAX;
+use crate::base::streak::Streak;
 use crate::base::sync::lock;
 
 /// What a chunk counts beside its bytes, so that empty ones are bounded too: as on the wire.
@@ -43,26 +42,6 @@ pub(crate) struct Pipe {
     state: Mutex<State>,
     pushes: Streak,
     takes: Streak,
-}
-
-/// Counts the chunks that one end has passed since it last waited.
-#[derive(Default)]
-struct Streak(AtomicU32);
-
-impl Streak {
-    /// Counts a chunk, or makes the task yield if there have been too many.
-    fn poll_extend(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.0.fetch_add(1, Ordering::Relaxed) < CHUNKS_PER_POLL_MAX {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        self.wait()
-    }
-
-    fn wait<T>(&self) -> Poll<T> {
-        self.0.store(0, Ordering::Relaxed);
-        Poll::Pending
-    }
 }
 
 #[derive(Default)]
@@ -208,6 +187,7 @@ pub(crate) fn over() -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::limits::STREAK_MAX;
 
     fn arrival() -> Arrival {
         Arrival { body: Bytes::new(), attachments: Vec::new(), held: Held::NOTHING }
@@ -219,8 +199,8 @@ mod tests {
         let cx = &mut Context::from_waker(Waker::noop());
         let (full, abandoned) = (Pipe::default(), Pipe::default());
         abandoned.abandon();
-        for turn in 1..=2 * (CHUNKS_PER_POLL_MAX + 1) {
-            let yields = turn % (CHUNKS_PER_POLL_MAX + 1) == 0;
+        for turn in 1..=2 * (STREAK_MAX + 1) {
+            let yields = turn % (STREAK_MAX + 1) == 0;
             assert_eq!(abandoned.poll_push(cx, &mut Some(arrival()), 1).is_pending(), yields);
             full.push(arrival(), &mut Vec::new()).expect("it is open");
             assert_eq!(full.poll_take(cx).is_pending(), yields);

@@ -54,6 +54,10 @@ impl Security {
         match *self {}
     }
 
+    pub(crate) fn can_upgrade(&self, _: &dyn Stream, _: NodeId) -> Option<bool> {
+        match *self {}
+    }
+
     pub(crate) fn seal(&self, _: Now, _: Epoch, _: NodeId, _: &mut Vec<u8>) -> bool {
         match *self {}
     }

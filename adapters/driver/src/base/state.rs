@@ -15,6 +15,7 @@ use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 use crate::base::secure::Security;
 use crate::base::seeds::SeedList;
+use crate::base::streak::Streak;
 use crate::base::sync::lock;
 
 /// Who a node is, what it runs on, and how far it is in its life.
@@ -40,6 +41,8 @@ pub(crate) struct NodeState {
     pub(crate) handlers: AtomicUsize,
     /// Bytes of the one-way messages of this node to itself whose handlers have not ended.
     pub(crate) local_one_ways_len: AtomicUsize,
+    /// Calls that may have ended without a wait: those that failed, and those to this node.
+    pub(crate) quick_calls: Streak,
     pub(crate) clock: Arc<SharedHlc>,
     /// Wall-clock nanoseconds at the node task's last turn.
     pub(crate) coarse_wall: AtomicU64,
@@ -95,6 +98,7 @@ impl NodeState {
             rpc,
             budget: rpc::Budget::new(held_max),
             local_one_ways_len: AtomicUsize::new(0),
+            quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
             clock,
             coarse_wall,
@@ -114,9 +118,13 @@ impl NodeState {
 
     /// Whether no further call of a peer may begin that has so many calls around it, because as
     /// many handlers wait as may (docs/protocol.md §5.12.9).
-    pub(crate) fn are_handlers_full(&self, depth: u8) -> bool {
+    pub(crate) fn are_handlers_full(&self, depth: u8, is_call: bool) -> bool {
         let max = (self.budget.max() / HANDLER_HELD).max(HANDLERS_MIN);
-        let most = if depth == 0 { max - max / 4 } else { max };
+        let most = match (is_call, depth) {
+            (false, _) => max / 2,
+            (true, 0) => max - max / 4,
+            (true, _) => max,
+        };
         self.handlers.load(Ordering::Relaxed) >= most
     }
 

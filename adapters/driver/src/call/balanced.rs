@@ -4,7 +4,6 @@
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
@@ -13,9 +12,8 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks};
 use chinwag_core::time::{Instant, nanos};
 
-use crate::base::limits::{
-    RETRIES_PERCENT, RETRIES_SAVED, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
-};
+use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
+use crate::base::retries::RetryBudget;
 use crate::base::runtime::Alarm;
 use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
@@ -38,6 +36,7 @@ use crate::serve::service::{Handler, Service};
 /// is too large. There are as many attempts as [`attempts`](Balanced::attempts) says, all of them
 /// within one deadline, and no more retries than the budget has: each call adds a fifth of one to
 /// it, so that when everything fails, the load rises by a fifth and not to a multiple.
+/// A retry is free if the member was gone, was leaving, or has no such service or method.
 ///
 /// After a member that was overloaded the call waits before it goes on, for a random part of 10 ms
 /// at first and of twice as much each time, and may then return to a member that it has tried.
@@ -48,7 +47,7 @@ pub struct Balanced<S> {
     /// Everybody, unless there is one here.
     group: Option<Group>,
     attempts: u32,
-    budget: Arc<Budget>,
+    budget: Arc<RetryBudget>,
     service: PhantomData<fn() -> S>,
 }
 
@@ -62,9 +61,14 @@ impl<S: Service> Balanced<S> {
             selector: None,
             group: None,
             attempts: RETRY_ATTEMPTS_DEFAULT,
-            budget: Arc::new(Budget::default()),
+            budget: Arc::default(),
             service: PhantomData,
         }
+    }
+
+    /// The same for a handler: all handlers of the node share one budget.
+    pub(super) fn nested(target: Target) -> Self {
+        Self { budget: target.shared.nested_retries.clone(), ..Self::new(target) }
     }
 
     /// Who chooses. Default the node's selector. One that always chooses the same for a key
@@ -107,7 +111,7 @@ impl<S: Service> Balanced<S> {
         let mut last = Status::unsent(Code::Unavailable, "there is no other member");
         while let Some(member) = self.choose_for(&last, &mut tried) {
             if attempts > 0 {
-                if !self.budget.withdraw() {
+                if is_charged(&last) && !self.budget.withdraw() {
                     shared.links.counters.retries_unaffordable.add(1);
                     break;
                 }
@@ -135,6 +139,7 @@ impl<S: Service> Balanced<S> {
                 %member, status = %last, "the call is tried on another member"
             );
         }
+        shared.node.quick_calls.extend().await;
         Err(last)
     }
 
@@ -194,37 +199,12 @@ fn is_worth_another(status: &Status, is_idempotent: bool) -> bool {
     }
 }
 
-/// What retries cost: each call puts in [`RETRIES_PERCENT`], each retry takes out 100, and at most
-/// what [`RETRIES_SAVED`] retries cost is kept. It begins full.
-#[derive(Debug)]
-struct Budget {
-    balance: AtomicU32,
-}
-
-const RETRY_COST: u32 = 100;
-const BALANCE_MAX: u32 = RETRIES_SAVED * RETRY_COST;
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self { balance: AtomicU32::new(BALANCE_MAX) }
-    }
-}
-
-impl Budget {
-    fn deposit(&self) {
-        // A full budget, which is the rule, is only read.
-        if self.balance.load(Ordering::Relaxed) < BALANCE_MAX {
-            self.update(|balance| Some((balance + RETRIES_PERCENT).min(BALANCE_MAX)));
-        }
-    }
-
-    fn withdraw(&self) -> bool {
-        self.update(|balance| balance.checked_sub(RETRY_COST))
-    }
-
-    fn update(&self, change: impl Fn(u32) -> Option<u32>) -> bool {
-        self.balance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
-    }
+/// Whether a retry after `status` is charged to the budget. It is not if the call only went to the
+/// wrong member, because that member has done no work for it and is not overloaded.
+fn is_charged(status: &Status) -> bool {
+    use Code::{PeerGone, Unavailable, UnknownMethod, UnknownService};
+    status.may_have_run()
+        || !matches!(status.code, Unavailable | PeerGone | UnknownService | UnknownMethod)
 }
 
 impl<S> Clone for Balanced<S> {
@@ -267,24 +247,6 @@ mod tests {
             let tenths = (0..200).map(|seed| nanos(backoff(overloaded, seed)) * 10 / most);
             assert!(std::collections::BTreeSet::from_iter(tenths).into_iter().eq(0..10));
         }
-    }
-
-    #[test]
-    fn the_budget_begins_full_and_lets_a_share_of_calls_be_retried() {
-        let budget = Budget::default();
-        assert_eq!((0..1_000).filter(|_| budget.withdraw()).count(), RETRIES_SAVED as usize);
-        // From then on, when every call fails and wants a retry:
-        let retries = (0..1_000).filter(|_| {
-            budget.deposit();
-            budget.withdraw()
-        });
-        assert_eq!(retries.count(), 1_000 * RETRIES_PERCENT as usize / 100);
-        (0..10_000).for_each(|_| budget.deposit());
-        assert_eq!(
-            (0..1_000).filter(|_| budget.withdraw()).count(),
-            RETRIES_SAVED as usize,
-            "no more is kept"
-        );
     }
 
     #[test]

@@ -162,7 +162,14 @@ impl<S: Service> Client<S> {
     {
         let outbound = self.outbound::<M>(request)?;
         let (fingerprint, attachments) = (M::STREAM_FINGERPRINT, attachments.to_vec());
-        stream_call::open(&self.target, OutboundRequest { fingerprint, attachments, ..outbound })
+        let opened = stream_call::open(
+            &self.target,
+            OutboundRequest { fingerprint, attachments, ..outbound },
+        );
+        if opened.is_err() {
+            self.target.shared.node.quick_calls.extend().await;
+        }
+        opened
     }
 
     pub(crate) fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {

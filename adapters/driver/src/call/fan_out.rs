@@ -1,5 +1,6 @@
 //! [`FanOut`]: one message to many members, and the first answers.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
@@ -56,16 +57,19 @@ impl<S: Service> FanOut<S> {
         target: Target,
         members: impl IntoIterator<Item = impl Into<NodeId>>,
     ) -> Self {
+        // A member that is named twice must not count twice in a quorum.
+        let mut named = BTreeSet::new();
         Self {
             target,
-            members: members.into_iter().map(Into::into).collect(),
+            members: members.into_iter().map(Into::into).filter(|id| named.insert(*id)).collect(),
             keeps_rest: false,
             service: PhantomData,
         }
     }
 
     /// Calls that are still open when the wanted answers are there go on to their end, in tasks of
-    /// their own, instead of being cancelled: for writes that all are to get.
+    /// their own, instead of being cancelled: for writes that all are to get. Dropping the future
+    /// of [`FanOut::first`] before it is done still cancels all calls.
     #[must_use]
     pub fn keep_rest(mut self) -> Self {
         self.keeps_rest = true;

@@ -11,15 +11,16 @@ use crate::serve::service::Service;
 
 impl Context {
     /// A client for nested calls. Whatever timeout it is given, its calls end when this
-    /// one does; their spans are children of the handler's.
+    /// one does; their spans are children of the handler's. Its one-way messages have this call's
+    /// deadline too: send work that may take longer through a client of [`Context::node`].
     pub fn client<S>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
     }
 
     /// [`Node::balanced`](crate::Node::balanced) for nested calls, which end as those of
-    /// [`Context::client`] do. Each has a budget for retries of its own.
+    /// [`Context::client`] do. All of them on a node share one budget for retries.
     pub fn balanced<S: Service>(&self) -> Balanced<S> {
-        Balanced::new(self.target(self.shared().node.id))
+        Balanced::nested(self.target(self.shared().node.id))
     }
 
     /// [`Node::fan_out`](crate::Node::fan_out) for nested calls, which end as those of

@@ -180,6 +180,9 @@ impl Target {
         };
         measured.end(response.error(), at);
         meter.received(response.len());
+        if response.result.is_err() || shared.node.is_at(self.peer) {
+            shared.node.quick_calls.extend().await;
+        }
         let (headers, attachments, body) = response.into_parts()?;
         Ok(ReplyParts { headers, body, attachments })
     }

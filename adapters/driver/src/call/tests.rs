@@ -1,6 +1,7 @@
 //! Calls of a node to itself, on a runtime that the test drives.
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use chinwag_core::rpc::{Code, MethodName, Status};
@@ -190,6 +191,32 @@ fn a_service_that_panics_in_its_drop_does_not_stop_the_shutdown() {
         std::future::pending::<()>().await;
     });
     runtime.run();
-    runtime.block_on(node.shutdown());
+    let shut_down = || runtime.block_on(node.shutdown());
+    assert!(catch_unwind(AssertUnwindSafe(shut_down)).is_err(), "the panic is not hidden");
+    shut_down();
     assert_eq!(Arc::strong_count(&owned), 1, "the tasks of the node have ended");
+}
+
+/// Otherwise a loop of such calls would keep its thread, and the shutdown would wait for ever.
+#[test]
+fn calls_that_end_at_once_yield_now_and_then() {
+    let runtime = Arc::<FakeRuntime>::default();
+    let start = Node::builder(1, ([127, 0, 0, 1], 1).into()).start_on(runtime.clone());
+    let node = runtime.block_on(start).expect("it starts");
+    node.add_service(Water).expect("added");
+    let ([own, absent], dive) = ([1, 2].map(|id| node.client::<Water>(id)), Dive { times: 0 });
+    for kind in 0..4 {
+        let calls = std::pin::pin!(async {
+            for _ in 0..=crate::base::limits::STREAK_MAX {
+                match kind {
+                    0 => drop(own.call(&dive).await),
+                    1 => drop(absent.call(&dive).await),
+                    2 => drop(absent.open(&Flood).await),
+                    _ => drop(node.balanced::<Water>().call(&dive).await),
+                }
+            }
+        });
+        let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(calls.poll(cx).is_pending(), "kind {kind}");
+    }
 }

@@ -18,6 +18,10 @@ pub(super) fn log_end(
     ended: Option<&CloseReason>,
     warned: &Mutex<Warned>,
 ) {
+    // The panic may be the log's own, and a second one would abort the process.
+    if std::thread::panicking() {
+        return;
+    }
     let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
     match ended {
         Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. }))

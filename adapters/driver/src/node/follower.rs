@@ -45,10 +45,20 @@ impl Follower {
 
     /// Follows the source that sends its view over `stream`, and then one source after the other.
     /// While none answers, what is known of the members stays.
-    pub(super) async fn run(mut self, mut stream: StreamCall<Follow>) {
+    pub(super) async fn run(self, stream: StreamCall<Follow>) {
+        let shared = self.shared.clone();
+        let mut following = std::pin::pin!(self.follow_all(stream));
+        poll_fn(|cx| shared.close_on_panic(|| following.as_mut().poll(cx))).await;
+    }
+
+    async fn follow_all(mut self, mut stream: StreamCall<Follow>) {
+        let runtime = self.shared.node.runtime.clone();
         loop {
+            // Sources that end their streams at once must not keep the guest busy.
+            let not_before = runtime.now().mono + BACKOFF_MIN;
             while self.hear(&mut stream).await.is_ok() {}
             drop(stream);
+            Alarm::new(&*runtime).sleep(not_before).await;
             stream = self.begin_again().await;
         }
     }

@@ -107,7 +107,7 @@ impl Security<'_> {
         let local = self.node.id();
         tracing::info!(target: "chinwag::security", %local, "nobody is heard who does not encrypt");
         // docs/protocol.md §2.10.5
-        self.check_connections();
+        self.node.shared().check_connections();
     }
 
     /// The live members that have no certificate, as they say themselves. While this node is
@@ -149,7 +149,7 @@ impl Security<'_> {
         );
         // docs/protocol.md §5.14.7
         lock(&self.node.shared().machine).set_certified(Certified::All);
-        self.check_connections();
+        self.node.shared().check_connections();
     }
 
     /// Accepts this secret too, from now on, and says what its key is called. The same secret has
@@ -204,7 +204,7 @@ impl Security<'_> {
     pub fn remove_anyway(&self, id: KeyId) -> Result<(), KeyError> {
         self.keys.remove(id)?;
         self.log("removed", id);
-        self.check_connections();
+        self.node.shared().check_connections();
         Ok(())
     }
 
@@ -231,11 +231,6 @@ impl Security<'_> {
         let shared = self.node.shared();
         let now = shared.node.runtime.now();
         shared.links.all().iter().for_each(|link| link.go_away(now));
-    }
-
-    /// Wakes every connection, so that it checks its peer again (docs/protocol.md §5.13.6).
-    fn check_connections(&self) {
-        self.node.shared().links.all().iter().for_each(|link| link.bell.ring());
     }
 
     fn log(&self, what: &str, key: KeyId) {

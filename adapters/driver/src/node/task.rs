@@ -339,6 +339,32 @@ impl NodeTask {
             _ => {}
         }
     }
+
+    fn poll_turns(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.shared.node.inbox.bell.begin(cx.waker());
+        for _ in 0..TURNS_MAX {
+            if self.shared.node.life.is_closed() {
+                // §4.15.9: nobody is refused while there are connections that have not said
+                // goodbye.
+                return if self.shared.links.len() > 0 { Poll::Pending } else { Poll::Ready(()) };
+            }
+            let now = self.shared.node.runtime.now();
+            self.shared.node.coarse_wall.store(now.wall.as_nanos(), Ordering::Relaxed);
+            let mut has_progressed = self.accept(cx, now);
+            has_progressed |= self.look_up(now);
+            has_progressed |= self.take_inbox(now);
+            has_progressed |= self.receive(cx, now);
+            has_progressed |= self.tick(cx, now);
+            self.observe(now);
+            has_progressed |= self.send(cx, now);
+            has_progressed |= self.publish(now);
+            if !has_progressed {
+                return Poll::Pending;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
 }
 
 /// Gives a datagram to the machine: opened first, where the cluster has a secret.
@@ -362,30 +388,7 @@ impl Future for NodeTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let this = &mut *self;
-        this.shared.node.inbox.bell.begin(cx.waker());
-        for _ in 0..TURNS_MAX {
-            if this.shared.node.life.is_closed() {
-                // §4.15.9: nobody is refused while there are connections that have not said
-                // goodbye.
-                return if this.shared.links.len() > 0 { Poll::Pending } else { Poll::Ready(()) };
-            }
-            let now = this.shared.node.runtime.now();
-            this.shared.node.coarse_wall.store(now.wall.as_nanos(), Ordering::Relaxed);
-            let mut has_progressed = this.accept(cx, now);
-            has_progressed |= this.look_up(now);
-            has_progressed |= this.take_inbox(now);
-            has_progressed |= this.receive(cx, now);
-            has_progressed |= this.tick(cx, now);
-            this.observe(now);
-            has_progressed |= this.send(cx, now);
-            has_progressed |= this.publish(now);
-            if !has_progressed {
-                return Poll::Pending;
-            }
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
+        self.shared.clone().close_on_panic(|| self.poll_turns(cx))
     }
 }
 

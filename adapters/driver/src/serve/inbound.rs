@@ -198,7 +198,7 @@ impl InboundCalls {
             (Code::Overloaded, "too many cancelled handlers have not ended")
         } else if self.shared.node.life.is_leaving() {
             (Code::Unavailable, "the called node is leaving")
-        } else if self.shared.node.are_handlers_full(depth) {
+        } else if self.shared.node.are_handlers_full(depth, is_call) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
             (Code::Overloaded, why)
         } else if !is_call && !self.has_room_for_one_way() {

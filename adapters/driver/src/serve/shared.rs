@@ -1,5 +1,6 @@
 //! [`Shared`]: what the handles, the node task and the handlers of one node have in common.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll};
@@ -7,11 +8,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chinwag_core::guest::View;
-use chinwag_core::membership::{Event, Member, Membership, Snapshot};
+use chinwag_core::membership::{Certified, Event, Member, Membership, Snapshot};
 use chinwag_core::select::NodeSelector;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::life::LeaveReport;
+use crate::base::retries::RetryBudget;
 use crate::base::secure::Security;
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::{Registration, lock};
@@ -46,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) inbound: Chain,
     /// What a call may take unless its client says otherwise.
     pub(crate) call_timeout: Duration,
+    /// For the balanced calls of all handlers, which make a new client for each call.
+    pub(crate) nested_retries: Arc<RetryBudget>,
     /// Callers that there have been.
     callers: AtomicU64,
     handle: OnceLock<Weak<Handle>>,
@@ -98,6 +102,7 @@ impl Shared {
             outbound,
             inbound,
             call_timeout,
+            nested_retries: Arc::default(),
             callers: AtomicU64::new(0),
             handle: OnceLock::new(),
             node,
@@ -145,6 +150,11 @@ impl Shared {
                 over.extend(self.links.hold(member));
             }
         }
+        if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty())
+            && (security.is_transitional() || security.certified() == Certified::Partly)
+        {
+            self.check_connections();
+        }
         self.board.publish(snapshot, events);
         // After that: whoever makes a call once more finds the run that is there now.
         over.iter().for_each(|link| link.peer_gone(now));
@@ -162,14 +172,31 @@ impl Shared {
         if !self.node.life.close() {
             return;
         }
-        tracing::info!(target: "chinwag::node", local = %self.node.id, "node shuts down");
         self.node.inbox.bell.ring();
         self.links.close();
         self.orphans.close();
         self.board.close();
-        self.registry.close();
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
+        // These two run user code, which may panic. Every task has been woken by now.
+        self.registry.close();
+        if !std::thread::panicking() {
+            tracing::info!(target: "chinwag::node", local = %self.node.id, "node shuts down");
+        }
+    }
+
+    /// Runs a part of a task without which the node cannot work. A panic in it, as of a subscriber
+    /// of the log, ends the node before it goes on: otherwise the view would freeze unnoticed.
+    pub(crate) fn close_on_panic<T>(&self, work: impl FnOnce() -> T) -> T {
+        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+            self.close();
+            resume_unwind(panic)
+        })
+    }
+
+    /// Wakes every connection, so that it checks its peer again (docs/protocol.md §5.13.6).
+    pub(crate) fn check_connections(&self) {
+        self.links.all().iter().for_each(|link| link.bell.ring());
     }
 
     /// Says goodbye to members and over every connection, once. Returns until when calls in flight

@@ -45,6 +45,18 @@ impl Security {
         accepted.any(|configs| configs.verify.check(shown, intermediates, now, usage).is_ok())
     }
 
+    /// Returns whether a new dial to `peer` would be better protected than `stream`, or `None` if
+    /// none can ever be (docs/protocol.md §2.10.4, §5.14.6). The handshake must be over.
+    pub(crate) fn can_upgrade(&self, stream: &dyn Stream, peer: NodeId) -> Option<bool> {
+        let Some(&shown) = stream.peer_credentials().first() else {
+            return Some(!self.bases(Some(peer)).contains(&Basis::Plain));
+        };
+        let by_secret = self.set_up.load().of_secret.as_ref()?.verify.clone();
+        // A raw key has no lifetime.
+        by_secret.check(&shown.into(), &[], unix_time(0), KeyUsage::server_auth()).ok()?;
+        Some(self.bases(Some(peer)) == [Basis::Own])
+    }
+
     /// A stream to `addr`, where `id` is expected if it is known.
     pub(crate) fn connect(
         self: &Arc<Self>,

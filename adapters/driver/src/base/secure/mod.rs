@@ -263,6 +263,8 @@ impl Security {
         if seal.poll_random(now) {
             let mut random = [0; 32];
             if let Err(error) = self.runtime.random(&mut random) {
+                // A subscriber of the log is user code.
+                drop(seal);
                 tracing::error!(
                     target: "chinwag::security", "nothing is sent without randomness: {error}"
                 );

@@ -84,3 +84,21 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     runtime.run();
     assert!(near.poll_left(cx, registration, false, true).is_ready());
 }
+
+/// The node task wakes whoever waits for a leave. A waker is user code, as a log's subscriber is.
+#[test]
+fn a_panic_in_the_node_task_ends_the_node() {
+    struct Panics;
+    impl std::task::Wake for Panics {
+        fn wake(self: Arc<Self>) {
+            panic!("as the test asks");
+        }
+    }
+    let runtime = Arc::<FakeRuntime>::default();
+    let node = node_with(&runtime, &[]);
+    let waker = Arc::new(Panics).into();
+    let mut leave = pin!(node.leave());
+    assert!(leave.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| runtime.run())).is_err());
+    assert!(node.shared().node.life.is_closed());
+}

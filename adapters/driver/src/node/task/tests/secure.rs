@@ -124,6 +124,35 @@ fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
     }
 }
 
+/// The dialler knew an earlier run of the peer, which had no secret or no certificate.
+#[test]
+fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
+    for change in [Change::RequireEncryption, Change::RequireCertificates] {
+        let (runtime, authority) = (Arc::<FakeRuntime>::default(), Authority::new("one"));
+        authority.revoke(&[], 2_100);
+        let [near, far] = [3, 2].map(|id| change.start(&runtime, &authority, id));
+        let hears_of = |member| {
+            near.shared().publish(runtime.now(), None, &[crate::Event::Updated(member)]);
+            runtime.run();
+        };
+        let dial = || {
+            let to = Destination::new(far.local_addr(), Some(far.id()));
+            let link = near.shared().links.find_or_dial(runtime.now(), to).expect("a link");
+            runtime.run();
+            let stream = lock(&runtime.dialed).pop().expect("it was dialled");
+            far.shared().links.accept(runtime.now(), Box::new(stream));
+            runtime.run();
+            link
+        };
+        hears_of(Member::new(far.id(), far.epoch(), far.local_addr()));
+        let weak = dial();
+        assert!(weak.peer().is_some() && weak.is_usable(), "{change:?}");
+        hears_of(far.members().local().clone());
+        assert!(!weak.is_usable(), "{change:?}");
+        assert!(dial().is_usable(), "{change:?}: the better one stays");
+    }
+}
+
 #[cfg(unix)]
 #[test]
 fn the_log_warns_of_a_private_key_that_is_open_to_others() {
