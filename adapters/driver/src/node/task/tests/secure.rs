@@ -124,6 +124,43 @@ fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
     }
 }
 
+/// An attacker does not wait for the node's hello, as an honest peer does.
+#[test]
+fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
+    for is_required in [false, true] {
+        let runtime = Arc::<FakeRuntime>::default();
+        let [near, far] = [1, 2].map(|id| started_on(&runtime, id, 1, SecurityMode::Transitional));
+        let now = runtime.now();
+        let machine = |side, of: &Node| {
+            let node = &of.shared().node;
+            rpc::Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now)
+        };
+        let sent_by = |machine: &mut rpc::Connection| {
+            let mut out = rpc::Transmit::new();
+            machine.poll_transmit(now, &mut out);
+            out.slices().flatten().copied().collect::<Vec<u8>>()
+        };
+        let hello = sent_by(&mut machine(rpc::Side::Acceptor, &far).0);
+        let (mut attacker, mut receiver) = machine(rpc::Side::Dialer, &near);
+        receiver.buffer()[..hello.len()].copy_from_slice(&hello);
+        attacker.handle_received(now, &mut receiver, hello.len());
+        attacker.one_way(now, request(b"", rpc::Shape::UNARY)).expect("queued");
+        let bytes = sent_by(&mut attacker);
+
+        let mut socket = runtime.block_on(runtime.connect(far.local_addr())).expect("connected");
+        let stream = lock(&runtime.dialed).pop().expect("it was dialled");
+        far.shared().links.accept(now, Box::new(stream));
+        if is_required {
+            far.security().expect("it has a secret").require_anyway();
+        }
+        let slices = [std::io::IoSlice::new(&bytes)];
+        let write = std::future::poll_fn(|cx| socket.poll_write_vectored(cx, &slices));
+        assert_eq!(runtime.block_on(write).expect("written"), bytes.len());
+        runtime.run();
+        assert_eq!(far.stats().calls_in, u64::from(!is_required));
+    }
+}
+
 /// The dialler knew an earlier run of the peer, which had no secret or no certificate.
 #[test]
 fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
