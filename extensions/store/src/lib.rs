@@ -9,55 +9,32 @@
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 
-mod any_storage;
-mod claims;
-mod config;
-mod document;
-mod error;
-mod exchange;
-mod extension;
+// The layers, lowest first, are `model`, `storage`, `roster`, `replica`, `sync` and `api`. A file
+// imports its own layer and those below it.
+mod api;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod gather;
-mod index;
-mod janitor;
-mod join;
-mod key;
-mod keyspace;
-pub mod limits;
-#[cfg(any(test, feature = "fuzzing"))]
-mod lying;
-mod memory;
-mod peers;
-mod range;
-#[cfg(feature = "redb")]
-mod redb;
-mod repair;
+mod model;
 mod replica;
 mod roster;
-mod service;
-mod shelf;
-mod spread;
-mod stats;
 mod storage;
-mod store;
-#[cfg(feature = "suite")]
-pub mod suite;
-mod votes;
-mod wire;
+mod sync;
 
-#[cfg(feature = "redb")]
-pub use self::redb::{CACHE_LEN_DEFAULT, RedbError, RedbStorage};
-pub use any_storage::StorageError;
+pub use api::extension::StoreExtension;
+pub use api::keyspace::{Keyspace, Page, Written};
+pub use api::store::Store;
 pub use chinwag::{Bytes, Consistency};
-pub use document::{Document, Entry, Version};
-pub use error::{IsKept, LimitError, ReadError, TooFew, WriteError};
-pub use extension::StoreExtension;
-pub use key::{IntoKey, Key, KeyError};
-pub use keyspace::{Keyspace, Page, Written};
-pub use memory::MemoryStorage;
-pub use repair::{Repaired, repair};
+pub use model::document::{Document, Entry, Version};
+pub use model::key::{IntoKey, Key, KeyError};
+pub use model::limits;
+pub use model::stats::Stats;
 pub use replica::OpenError;
-pub use stats::Stats;
+pub use replica::error::{IsKept, LimitError, ReadError, TooFew, WriteError};
+pub use replica::repair::{Repaired, repair};
 pub use storage::Storage;
-pub use store::Store;
+pub use storage::any::StorageError;
+pub use storage::memory::MemoryStorage;
+#[cfg(feature = "redb")]
+pub use storage::redb::{CACHE_LEN_DEFAULT, RedbError, RedbStorage};
+#[cfg(feature = "suite")]
+pub use storage::suite;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use chinwag::NodeId;
 
-use crate::limits::ROSTER_MAX;
-use crate::wire::{Origin, ReadTurn, Ticket};
+use crate::model::limits::ROSTER_MAX;
+use crate::replica::wire::{Origin, ReadTurn, Ticket};
 
 /// From which turn on messages of each node are taken. In memory alone: a process that is gone has
 /// no connection that something old could come by.

@@ -7,15 +7,16 @@ use std::time::Duration;
 use chinwag::protocol::time::{Instant, WallTime, nanos};
 use chinwag::{Node, NodeId, Status, Timestamp};
 
-use super::{Failure, Replica, lock};
-use crate::any_storage::StorageError;
-use crate::claims::Bounds;
-use crate::config::Config;
-use crate::error::WriteError;
-use crate::limits::{CLOCK_LAST, GENERATION_MAX};
-use crate::peers;
+use super::{Failure, Replica};
+use crate::model::config::Config;
+use crate::model::limits::{CLOCK_LAST, GENERATION_MAX};
+use crate::model::lock;
+use crate::replica::error::WriteError;
+use crate::replica::members;
+use crate::replica::wire::Ticket;
+use crate::roster::claims::Bounds;
 use crate::roster::{ArchivedRosterClaim, PeerRoster, Roster};
-use crate::wire::Ticket;
+use crate::storage::any::StorageError;
 
 /// The replicas that there are, live or not (docs/store.md §3.8).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -173,7 +174,7 @@ impl Replica {
     pub(crate) fn has_heard_all(&self, node: &Node) -> bool {
         let peers = self.peers();
         let votes = lock(&self.votes);
-        peers::has_met_others(node) && peers.iter().all(|peer| votes.has_heard(*peer))
+        members::has_met_others(node) && peers.iter().all(|peer| votes.has_heard(*peer))
     }
 
     /// Remembers that a node has left (docs/store.md §5.5). If the storage fails, it counts as one
@@ -274,7 +275,7 @@ mod tests {
         let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         for node in &nodes[1..=count] {
-            node.set_metadata_entry(peers::ENTRY.0, peers::ENTRY.1).expect("there is room");
+            node.set_metadata_entry(members::ENTRY.0, members::ENTRY.1).expect("there is room");
         }
         world.run_for(secs(2)).await;
         (store, nodes)

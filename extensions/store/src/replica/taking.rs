@@ -7,14 +7,15 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Failure, Gate, Replica, lock};
-use crate::any_storage::StorageError;
-use crate::claims::later;
-use crate::document::{Document, Version};
-use crate::key::Key;
-use crate::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
-use crate::shelf::Shelf;
-use crate::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
+use super::{Failure, Gate, Replica};
+use crate::model::document::{Document, Version};
+use crate::model::key::Key;
+use crate::model::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
+use crate::model::lock;
+use crate::replica::shelf::Shelf;
+use crate::replica::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
+use crate::roster::claims::later;
+use crate::storage::any::StorageError;
 
 /// What became of a write of this replica.
 pub(crate) enum Written<T> {
@@ -264,7 +265,8 @@ impl Replica {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }
-        let is_purged = |index: &mut crate::index::Index, (key, version): &(Key, Version)| {
+        let is_purged = |index: &mut crate::replica::index::Index,
+                         (key, version): &(Key, Version)| {
             index.purge(key, *version)
         };
         Ok(self.shelf(keyspace, |shelf| {

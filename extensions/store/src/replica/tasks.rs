@@ -6,8 +6,9 @@ use std::task::{Context, Poll, Waker};
 
 use chinwag::runtime::BoxFuture;
 
-use super::{Failure, Replica, lock};
-use crate::any_storage::{Closed, Opened, StorageError};
+use super::{Failure, Replica};
+use crate::model::lock;
+use crate::storage::any::{Closed, Opened, StorageError};
 
 impl Replica {
     /// Reads from the storage. A read that waits runs in a task of the node. If the caller's future

@@ -1,0 +1,5 @@
+//! The highest layer: what users hold.
+
+pub(crate) mod extension;
+pub(crate) mod keyspace;
+pub(crate) mod store;

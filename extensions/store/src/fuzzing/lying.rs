@@ -1,0 +1,352 @@
+//! [`Liar`]: a replica that lies in every field of every message (docs/store.md §6). What it says
+//! is drawn: from a seed in the tests here, from a fuzzer's bytes in the target `store_lies`.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::protocol::rng::mix;
+use chinwag::protocol::time::WallTime;
+use chinwag::{Context, Handler, Methods, Node, NodeId, Service, Status, Timestamp, View};
+
+use crate::model::lock;
+use crate::replica::OpenError;
+use crate::replica::members;
+use crate::replica::wire::{
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Named, OriginClaim, Purge, Read,
+    ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Ticket,
+};
+use crate::roster::claims::{StampClaim, later};
+use crate::roster::{AbsenceClaim, RosterClaim};
+use crate::sync::service::StoreService;
+
+#[cfg(test)]
+mod fields;
+mod honest;
+#[cfg(test)]
+mod tests;
+
+pub use honest::Honest;
+
+/// The liar speaks of as many keys, `0..KEYS`. It never deletes them.
+pub const KEYS: u64 = 6;
+/// The first of three keys that it deletes, too: whoever purges has work.
+const DELETED_KEYS: u64 = 100;
+/// Time between two of its questions.
+const QUESTION_EVERY: Duration = Duration::from_millis(40);
+const HOUR: Duration = Duration::from_secs(3_600);
+/// How long it waits for an answer.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+fn deleted_key(at: u64) -> Vec<u8> {
+    (DELETED_KEYS + at).to_be_bytes().to_vec()
+}
+
+fn is_deleted(key: &[u8]) -> bool {
+    (0..3).any(|at| key == deleted_key(at))
+}
+
+/// A replica of which every answer is drawn, and every question, too.
+#[derive(Clone)]
+struct Liar(Arc<Mutex<Lies>>);
+
+/// Draws a number below the one that it is given.
+type Draw = Box<dyn FnMut(u64) -> u64 + Send>;
+
+impl Liar {
+    /// Makes `node` a replica, as all others see it, that answers what `draw` says: a number below
+    /// the one that it is given. `honest` are those whom it asks and speaks of.
+    fn join(
+        node: &Node,
+        honest: impl IntoIterator<Item = NodeId>,
+        draw: impl FnMut(u64) -> u64 + Send + 'static,
+    ) -> Result<Self, OpenError> {
+        let honest = honest.into_iter().map(NodeId::get).collect();
+        let (wall, epoch) = (node.now().wall, node.epoch().get());
+        let lies = Lies { draw: Box::new(draw), wall, epoch, honest };
+        let liar = Self(Arc::new(Mutex::new(lies)));
+        node.add_service(liar.clone()).map_err(OpenError::Service)?;
+        node.set_metadata_entry(members::ENTRY.0, members::ENTRY.1).map_err(OpenError::Metadata)?;
+        Ok(liar)
+    }
+
+    /// Asks questions, too, from now on.
+    fn speak(&self, node: &Node) {
+        let (liar, speaker) = (self.clone(), node.clone());
+        node.spawn(async move {
+            loop {
+                speaker.sleep(QUESTION_EVERY).await;
+                liar.ask(&speaker).await;
+            }
+        });
+    }
+
+    /// Sends one message, whatever it is, to one honest replica.
+    async fn ask(&self, node: &Node) {
+        let (to, what, keyspace) = self.draw(|lies| {
+            lies.wall = node.now().wall;
+            let to = lies.index(lies.honest.len());
+            (lies.honest[to], lies.index(7), lies.keyspace())
+        });
+        let client = node.client::<StoreService>(to).timeout(PATIENCE);
+        let _answer = match what {
+            0 => client.call(&self.draw(|lies| replicate(lies, keyspace))).await.map(drop),
+            1 => {
+                let keys = self.draw(|lies| lies.some(4, Lies::named));
+                client.call(&Read { keyspace, keys }).await.map(drop)
+            }
+            2 => {
+                let roster = self.draw(Lies::roster);
+                client.call(&Roots { roster }).await.map(drop)
+            }
+            3 => {
+                let ranges = self.draw(|lies| lies.some(70, Lies::range));
+                client.call(&Compare { keyspace, ranges }).await.map(drop)
+            }
+            4 => client.call(&self.draw(|lies| fetch(lies, keyspace))).await.map(drop),
+            5 => client.call(&self.draw(|lies| confirm(lies, keyspace))).await.map(drop),
+            _ => client.call(&self.draw(|lies| purge(lies, keyspace))).await.map(drop),
+        };
+    }
+
+    /// Draws a lie, and holds nothing while it is sent.
+    fn draw<T>(&self, draw: impl FnOnce(&mut Lies) -> T) -> T {
+        draw(&mut lock(&self.0))
+    }
+}
+
+struct Lies {
+    draw: Draw,
+    wall: WallTime,
+    epoch: u64,
+    honest: Vec<u64>,
+}
+
+impl Lies {
+    fn below(&mut self, count: u64) -> u64 {
+        (self.draw)(count)
+    }
+
+    fn index(&mut self, count: usize) -> usize {
+        usize::try_from(self.below(count as u64)).unwrap_or(0)
+    }
+
+    fn small(&mut self) -> u32 {
+        u32::try_from(self.below(4)).unwrap_or(0)
+    }
+
+    fn number(&mut self) -> u64 {
+        match self.index(8) {
+            0 => 0,
+            1 => self.below(5),
+            2 => 1 << self.below(64),
+            3 => u64::MAX,
+            4 => Timestamp::MAX.get(),
+            5 => self.below(u64::MAX),
+            _ => self.stamp(),
+        }
+    }
+
+    /// A time about now, or about the bounds.
+    fn stamp(&mut self) -> u64 {
+        let ahead = [0, 1, 11, 12, 13, 23, 24, 25][self.index(8)];
+        let micros = later(self.wall, HOUR * ahead).micros();
+        (micros - self.below(2_000_000)) << Timestamp::COUNTER_BITS
+    }
+
+    fn is(&mut self) -> bool {
+        self.index(2) == 0
+    }
+
+    fn some<T>(&mut self, max: usize, one: fn(&mut Self) -> T) -> Vec<T> {
+        let count = self.index(max + 1);
+        (0..count).map(|_| one(self)).collect()
+    }
+
+    fn node(&mut self) -> u64 {
+        if self.is() { 1 + self.below(self.honest.len() as u64 + 3) } else { self.number() }
+    }
+
+    fn turn(&mut self) -> ReadTurn {
+        let epoch = if self.is() { self.epoch } else { self.number() };
+        ReadTurn { epoch, count: self.number() }
+    }
+
+    fn origin(&mut self) -> OriginClaim {
+        let ticket = Ticket { epoch: self.number(), purges: self.number() };
+        OriginClaim { turn: self.turn().into(), cleansed: self.number().into(), ticket }
+    }
+
+    fn key(&mut self) -> Vec<u8> {
+        match self.index(8) {
+            0 => Vec::new(),
+            1 => vec![7; self.index(2_000)],
+            2 => deleted_key(self.below(3)),
+            _ => self.below(KEYS).to_be_bytes().to_vec(),
+        }
+    }
+
+    fn keyspace(&mut self) -> String {
+        match self.index(8) {
+            0 => String::new(),
+            1 => "n".repeat(self.index(400)),
+            _ => "k".to_owned(),
+        }
+    }
+
+    fn version(&mut self) -> (StampClaim, u64) {
+        // Half of them are such that they are taken, and then win.
+        let stamp = if self.is() { self.stamp() } else { self.number() };
+        (stamp.into(), self.node())
+    }
+
+    /// Of one version there is one value: two of them are a lie that no replica can see
+    /// (docs/store.md §6.3). Only keys that users delete are deleted by the liar: of the others an
+    /// honest replica has something in the end.
+    fn doc(&mut self) -> Doc {
+        let raw = if self.is() { self.stamp() } else { self.number() };
+        let (key, node) = (self.key(), self.node());
+        let hash = mix(raw ^ mix(node));
+        let is_deleted = hash.is_multiple_of(4) && is_deleted(&key);
+        let value = (!is_deleted).then(|| hash.to_be_bytes().to_vec());
+        Doc { key, stamp: raw.into(), node, value }
+    }
+
+    /// A tombstone of a key that users delete.
+    fn deleted(&mut self) -> Named {
+        let named = self.named();
+        if is_deleted(&named.key) { named } else { Named { key: deleted_key(0), ..named } }
+    }
+
+    fn named(&mut self) -> Named {
+        let (stamp, node) = self.version();
+        Named { key: self.key(), stamp, node }
+    }
+
+    fn absence(&mut self) -> AbsenceClaim {
+        AbsenceClaim { generation: self.number().into(), horizon: self.number().into() }
+    }
+
+    fn roster(&mut self) -> RosterClaim {
+        if self.is() {
+            // Within all bounds, and a lie all the same.
+            let stamp = self.stamp().min(later(self.wall, HOUR).get());
+            let generation = 1 + self.below(9);
+            let lie = AbsenceClaim { generation: generation.into(), horizon: stamp.into() };
+            let members = (1..=self.honest.len() as u64 + 3).map(|id| (id, lie)).collect();
+            let (cleansed, wall) = (generation.into(), WallTime::from_nanos(self.number()).into());
+            let floor = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
+            let (left, is_cleansed) = (self.some(4, Self::node), self.is());
+            return RosterClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
+        }
+        RosterClaim {
+            members: self.some(9, |lies| (lies.node(), lies.absence())),
+            left: self.some(9, Self::node),
+            rest: self.absence(),
+            is_cleansed: self.is(),
+            cleansed: self.number().into(),
+            floor: self.number().into(),
+            wall: WallTime::from_nanos(self.number()).into(),
+        }
+    }
+
+    fn range(&mut self) -> (u8, u64) {
+        let depth = u8::try_from(self.below(20)).unwrap_or(0);
+        if self.is() { (0, 0) } else { (depth, self.number()) }
+    }
+}
+
+impl Service for Liar {
+    const NAME: &'static str = StoreService::NAME;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Replicate>().add::<Read>();
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+        methods.add::<Confirm>().add::<Purge>();
+    }
+}
+
+impl Handler<Replicate> for Liar {
+    async fn handle(&self, _: &Context, _: View<Replicate>) -> Result<ReplicateReply, Status> {
+        let mut lies = lock(&self.0);
+        let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
+        Ok(match lies.index(5) {
+            0 => ReplicateReply::Stale { ticket },
+            1 => ReplicateReply::Forgotten,
+            2 => ReplicateReply::Full,
+            _ => ReplicateReply::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
+        })
+    }
+}
+
+impl Handler<Read> for Liar {
+    async fn handle(&self, _: &Context, _: View<Read>) -> Result<ReadReply, Status> {
+        let mut lies = lock(&self.0);
+        let (origin, answered, newer) = (lies.origin(), lies.small(), lies.some(3, Lies::doc));
+        Ok(ReadReply { origin, answered, newer, older: lies.some(3, Lies::small) })
+    }
+}
+
+impl Handler<Roots> for Liar {
+    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        let mut lies = lock(&self.0);
+        let roster = lies.roster();
+        Ok(RootsReply { roster, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
+    }
+}
+
+impl Handler<Compare> for Liar {
+    async fn handle(&self, _: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+        let mut lies = lock(&self.0);
+        let mut one = |_| {
+            if lies.is() {
+                let sums = if lies.is() { 16 } else { lies.index(20) };
+                return Compared::Children((0..sums).map(|_| lies.number()).collect());
+            }
+            Compared::Listed(lies.some(9, |lies| (lies.number(), lies.number(), lies.node())))
+        };
+        Ok((0..asked.ranges.len()).map(&mut one).collect())
+    }
+}
+
+impl Handler<Fetch> for Liar {
+    async fn handle(&self, _: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
+        let mut lies = lock(&self.0);
+        let at = lies.small();
+        let more = lies.is().then(|| (at, lies.is().then(|| lies.key())));
+        Ok(Fetched { origin: lies.origin(), documents: lies.some(4, Lies::doc), more })
+    }
+}
+
+impl Handler<Confirm> for Liar {
+    async fn handle(&self, _: &Context, _: View<Confirm>) -> Result<Confirmed, Status> {
+        let mut lies = lock(&self.0);
+        let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
+        let stale = lies.is().then_some(ticket);
+        Ok(Confirmed { is_held: lies.is(), stale, origin: lies.origin(), roster: lies.roster() })
+    }
+}
+
+impl Handler<Purge> for Liar {
+    async fn handle(&self, _: &Context, _: View<Purge>) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+fn replicate(lies: &mut Lies, keyspace: String) -> Replicate {
+    Replicate { origin: lies.origin(), keyspace, documents: lies.some(4, Lies::doc) }
+}
+
+fn fetch(lies: &mut Lies, keyspace: String) -> Fetch {
+    Fetch { keyspace, ranges: lies.some(4, Lies::range), after: Some(lies.key()) }
+}
+
+fn confirm(lies: &mut Lies, keyspace: String) -> Confirm {
+    let (origin, tombstones) = (lies.origin(), lies.some(4, Lies::deleted));
+    let without = lies.some(6, |lies| (lies.node(), lies.absence()));
+    Confirm { origin, keyspace, tombstones, without }
+}
+
+fn purge(lies: &mut Lies, keyspace: String) -> Purge {
+    let tombstones = lies.some(4, Lies::named);
+    Purge { keyspace, tombstones, turns: lies.some(6, |lies| (lies.node(), lies.turn().into())) }
+}

@@ -1,0 +1,15 @@
+//! The lowest layer: documents, keys, limits, settings and counters.
+
+pub(crate) mod config;
+pub(crate) mod document;
+pub(crate) mod key;
+pub mod limits;
+pub(crate) mod range;
+pub(crate) mod stats;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No user code runs under these locks, so what they guard is whole even after a panic.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

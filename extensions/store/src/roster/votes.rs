@@ -1,0 +1,271 @@
+//! [`Votes`]: what the other replicas say that they have noted (docs/store.md §5.8), and what
+//! their clocks read (docs/store.md §2.5).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::protocol::time::{Instant, WallTime, nanos};
+use chinwag::{NodeId, Timestamp};
+
+use crate::model::limits::CLOCK_APART_MAX;
+use crate::roster::{Absence, PeerRoster};
+
+/// The latest statement of each live replica. One replica has one vote, whatever it says.
+#[derive(Debug, Default)]
+pub(crate) struct Votes {
+    by_peer: BTreeMap<NodeId, PeerRoster>,
+    /// Of each live node: whose statement may be older than its return.
+    before: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// What the clock of each read, and when. Apart from the rest, so that a replica whose own
+    /// clock is so wrong that it refuses all else that others say still learns why.
+    clocks: BTreeMap<NodeId, (Instant, WallTime)>,
+    /// When the first statement of this run came.
+    first: Option<Instant>,
+}
+
+impl Votes {
+    /// Replaces what `peer` has said.
+    pub(crate) fn hear(&mut self, peer: NodeId, heard: PeerRoster) {
+        self.before.values_mut().for_each(|peers| _ = peers.remove(&peer));
+        self.by_peer.insert(peer, heard);
+    }
+
+    /// Notes what the clock of `peer` reads.
+    pub(crate) fn hear_clock(&mut self, peer: NodeId, at: Instant, wall: WallTime) {
+        self.clocks.insert(peer, (at, wall));
+    }
+
+    /// Returns when the first statement of this run came; that is `now` if none did.
+    pub(crate) fn first_heard(&mut self, now: Instant) -> Instant {
+        *self.first.get_or_insert(now)
+    }
+
+    /// Forgets what others than `peers` have said.
+    pub(crate) fn retain(&mut self, peers: &[NodeId]) {
+        self.by_peer.retain(|peer, _| peers.contains(peer));
+        self.clocks.retain(|peer, _| peers.contains(peer));
+        self.before.retain(|node, _| peers.contains(node));
+        let said: BTreeSet<NodeId> = self.by_peer.keys().copied().collect();
+        for node in peers {
+            self.before.entry(*node).or_insert_with(|| said.clone());
+        }
+    }
+
+    /// Whatever was said of `node` until it is back is old then.
+    pub(crate) fn went(&mut self, node: NodeId) {
+        self.before.remove(&node);
+    }
+
+    /// Takes back what others have said about `node` before it came back: that it had left.
+    pub(crate) fn came_back(&mut self, node: NodeId) {
+        for heard in self.by_peer.values_mut() {
+            heard.left.remove(&node);
+        }
+    }
+
+    /// Returns the generation of its own absence that `node` says it is cleansed of.
+    pub(crate) fn cleansed(&self, node: NodeId) -> Option<u64> {
+        self.by_peer.get(&node).map(|heard| heard.cleansed)
+    }
+
+    /// Returns whether `peer` has said anything.
+    pub(crate) fn has_heard(&self, peer: NodeId) -> bool {
+        self.by_peer.contains_key(&peer)
+    }
+
+    /// Returns the nodes that at least `needed` replicas name in their rosters, and do not say to
+    /// have left.
+    pub(crate) fn named_by(&self, needed: usize) -> BTreeSet<NodeId> {
+        let all = self.by_peer.values().flat_map(|heard| heard.members.keys().copied());
+        let all: BTreeSet<NodeId> = all.collect();
+        let staying = |node: NodeId| self.naming(node) - self.leaving(node);
+        all.into_iter().filter(|node| staying(*node) >= needed).collect()
+    }
+
+    /// Returns how many name `node` in their rosters.
+    pub(crate) fn naming(&self, node: NodeId) -> usize {
+        self.by_peer.values().filter(|heard| heard.members.contains_key(&node)).count()
+    }
+
+    /// Returns how many of these say that it has left.
+    pub(crate) fn leaving(&self, node: NodeId) -> usize {
+        self.by_peer.values().filter(|heard| heard.left.contains(&node)).count()
+    }
+
+    /// Returns the greatest generation that `needed` replicas have noted for `node` or exceeded,
+    /// and the greatest horizon likewise.
+    pub(crate) fn agreed(&self, node: NodeId, needed: usize) -> Absence {
+        let (generations, horizons) = self.noted(node, |_| true);
+        let at = needed.max(1) - 1;
+        Absence {
+            generation: generations.iter().rev().nth(at).copied().unwrap_or_default(),
+            horizon: horizons.iter().rev().nth(at).copied().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the least generation and the least horizon that `needed` replicas have noted for
+    /// `node` or stayed below; `None` if fewer of those who `count` have said anything since it
+    /// came back.
+    pub(crate) fn at_most(
+        &self,
+        node: NodeId,
+        needed: usize,
+        count: impl Fn(NodeId) -> bool,
+    ) -> Option<Absence> {
+        let is_before = |peer| self.before.get(&node).is_some_and(|peers| peers.contains(&peer));
+        let is_new = |peer| count(peer) && !is_before(peer);
+        let (generations, horizons) = self.noted(node, is_new);
+        let at = needed.max(1) - 1;
+        Some(Absence { generation: *generations.get(at)?, horizon: *horizons.get(at)? })
+    }
+
+    /// Returns the generations and the horizons that those others who `count` have noted for
+    /// `node`, each in rising order.
+    fn noted(&self, node: NodeId, count: impl Fn(NodeId) -> bool) -> (Vec<u64>, Vec<Timestamp>) {
+        let voters = self.by_peer.iter().filter(|(peer, _)| **peer != node && count(**peer));
+        let absences: Vec<Absence> = voters.map(|(_, heard)| heard.absence(node)).collect();
+        let mut generations: Vec<u64> = absences.iter().map(|it| it.generation).collect();
+        let mut horizons: Vec<_> = absences.iter().map(|it| it.horizon).collect();
+        generations.sort_unstable();
+        horizons.sort_unstable();
+        (generations, horizons)
+    }
+
+    /// Returns the greatest floor that `needed` replicas have or exceed.
+    pub(crate) fn floor(&self, needed: usize) -> Timestamp {
+        let mut floors: Vec<_> = self.by_peer.values().map(|heard| heard.floor).collect();
+        floors.sort_unstable_by(|one, other| other.cmp(one));
+        floors.get(needed.max(1) - 1).copied().unwrap_or_default()
+    }
+
+    /// Returns the replicas whose clocks are further than [`CLOCK_APART_MAX`] from `wall`, if they
+    /// are more than half of those that have said anything.
+    pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {
+        let far = self.clocks.iter().filter(|(_, (at, read))| {
+            let theirs = read.as_nanos().saturating_add(nanos(now.since(*at)));
+            theirs.abs_diff(wall.as_nanos()) > nanos(CLOCK_APART_MAX)
+        });
+        let far: Vec<NodeId> = far.map(|(peer, _)| *peer).collect();
+        if far.len() * 2 > self.clocks.len() { far } else { Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heard(absence: Absence) -> PeerRoster {
+        PeerRoster { members: BTreeMap::from([(NodeId::new(7), absence)]), ..PeerRoster::default() }
+    }
+
+    fn absence(generation: u64, horizon: u64) -> Absence {
+        Absence { generation, horizon: Timestamp::from_raw(horizon) }
+    }
+
+    /// One vote each: a single replica moves nothing, however great what it says is.
+    #[test]
+    fn one_replica_has_one_vote() {
+        let mut votes = Votes::default();
+        let node = NodeId::new(7);
+        for _ in 0..5 {
+            votes.hear(NodeId::new(1), heard(absence(u64::MAX, u64::MAX)));
+        }
+        assert_eq!(votes.agreed(node, 2), Absence::default());
+        votes.hear(NodeId::new(2), heard(absence(3, 30)));
+        votes.hear(NodeId::new(3), heard(absence(2, 40)));
+        assert_eq!(votes.agreed(node, 2), absence(3, 40));
+        assert_eq!(votes.agreed(node, 3), absence(2, 30));
+        assert_eq!(votes.agreed(node, 4), Absence::default());
+        assert_eq!(votes.at_most(node, 2, |_| true), Some(absence(3, 40)));
+        assert_eq!(votes.at_most(node, 4, |_| true), None, "too few have said anything");
+        votes.hear(node, heard(absence(9, 90)));
+        assert_eq!(votes.agreed(node, 4), Absence::default(), "nobody votes on itself");
+        assert_eq!(votes.naming(node), 4);
+        votes.retain(&[NodeId::new(2)]);
+        assert_eq!((votes.naming(node), votes.agreed(node, 1)), (1, absence(3, 30)));
+    }
+
+    /// docs/store.md §5.8: what was said of a node before it came back lowers nothing.
+    #[test]
+    fn what_was_said_before_a_node_came_back_does_not_lower() {
+        let (mut votes, node) = (Votes::default(), NodeId::new(7));
+        let others = [1, 2, 3].map(NodeId::new);
+        for peer in others {
+            votes.hear(peer, heard(absence(0, 0)));
+        }
+        votes.retain(&others);
+        votes.went(node);
+        votes.retain(&[others[0], others[1], others[2], node]);
+        votes.hear(others[0], heard(absence(1, 10)));
+        assert_eq!(votes.at_most(node, 2, |_| true), None, "one has spoken since");
+        votes.hear(others[1], heard(absence(2, 5)));
+        assert_eq!(votes.at_most(node, 2, |_| true), Some(absence(2, 10)));
+        assert_eq!(votes.at_most(node, 2, |peer| peer != others[1]), None, "one does not count");
+        assert_eq!(votes.agreed(node, 2), absence(1, 5), "nothing is taken back by silence");
+    }
+
+    /// docs/store.md §3.8: what a majority says to have left is no part of the roster that a new
+    /// replica takes over.
+    #[test]
+    fn who_left_before_counts_no_more() {
+        let mut votes = Votes::default();
+        let (gone, stays) = (NodeId::new(7), NodeId::new(8));
+        let members = BTreeMap::from([(gone, Absence::default()), (stays, Absence::default())]);
+        for peer in 1..=3 {
+            let left = if peer < 3 { BTreeSet::from([gone]) } else { BTreeSet::new() };
+            votes.hear(
+                NodeId::new(peer),
+                PeerRoster { members: members.clone(), left, ..PeerRoster::default() },
+            );
+        }
+        assert_eq!((votes.naming(gone), votes.leaving(gone), votes.leaving(stays)), (3, 2, 0));
+        assert_eq!(votes.named_by(2), BTreeSet::from([stays]));
+        assert_eq!(votes.named_by(1), BTreeSet::from([gone, stays]));
+        // What was said before it came back holds no more, should it die now.
+        votes.came_back(gone);
+        assert_eq!((votes.naming(gone), votes.leaving(gone)), (3, 0));
+    }
+
+    /// docs/store.md §5.8.
+    #[test]
+    fn a_floor_is_raised_by_many() {
+        let mut votes = Votes::default();
+        for (peer, floor) in [(1, u64::MAX), (2, 5), (3, 7)] {
+            let floor = Timestamp::from_raw(floor);
+            let heard = PeerRoster { floor, ..PeerRoster::default() };
+            votes.hear(NodeId::new(peer), heard);
+        }
+        assert_eq!(votes.floor(2), Timestamp::from_raw(7));
+        assert_eq!(votes.floor(3), Timestamp::from_raw(5));
+        assert_eq!(votes.floor(4), Timestamp::default());
+    }
+
+    /// docs/store.md §2.5.
+    #[test]
+    fn a_clock_is_wrong_if_most_others_are_far_from_it() {
+        let mut votes = Votes::default();
+        let at = Instant::from_nanos(0);
+        let apart = nanos(CLOCK_APART_MAX);
+        let now = 10 * apart;
+        assert!(votes.contradicting(at, WallTime::from_nanos(now)).is_empty(), "nobody is asked");
+        for (peer, wall) in [(1, now), (2, now + apart), (3, u64::MAX), (4, 0)] {
+            votes.hear_clock(NodeId::new(peer), at, WallTime::from_nanos(wall));
+        }
+        assert!(
+            votes.contradicting(at, WallTime::from_nanos(now)).is_empty(),
+            "two of four are no majority"
+        );
+        assert!(
+            !votes.contradicting(at, WallTime::from_nanos(now - apart / 2)).is_empty(),
+            "three of four"
+        );
+        assert!(
+            !votes.contradicting(at, WallTime::from_nanos(now * 2)).is_empty(),
+            "a clock in the future"
+        );
+        let later = Instant::from_nanos(apart);
+        assert!(
+            votes.contradicting(later, WallTime::from_nanos(now + apart)).is_empty(),
+            "clocks go on"
+        );
+    }
+}

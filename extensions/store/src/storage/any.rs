@@ -1,0 +1,189 @@
+//! [`AnyStorage`]: a [`Storage`] whose type is forgotten, so that stores have no type parameter.
+
+use std::any::Any;
+use std::fmt;
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use async_channel::{Receiver, Sender};
+use chinwag::Bytes;
+use chinwag::runtime::BoxFuture;
+
+use crate::model::document::{Document, Entry, Version};
+use crate::model::key::Key;
+use crate::storage::Storage;
+
+/// What a [`Storage`] said when it failed.
+#[derive(Clone)]
+pub struct StorageError(Arc<dyn std::error::Error + Send + Sync>);
+
+impl StorageError {
+    pub(crate) fn new(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self(Arc::new(error))
+    }
+}
+
+impl fmt::Debug for StorageError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl fmt::Display for StorageError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the storage failed: {}", self.0)
+    }
+}
+
+impl std::error::Error for StorageError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&*self.0)
+    }
+}
+
+type Future<T> = BoxFuture<Result<T, StorageError>>;
+
+/// As [`Storage`], with futures that own what they need.
+pub(crate) trait AnyStorage: Send + Sync {
+    fn keyspaces(&self) -> Future<Vec<String>>;
+    fn scan(&self, keyspace: String, after: Option<Key>, max: usize) -> Future<Vec<Entry>>;
+    fn get(&self, keyspace: String, keys: Vec<Key>) -> Future<Vec<Option<Document>>>;
+    fn merge(&self, keyspace: String, documents: Vec<(Key, Document)>) -> Future<()>;
+    fn purge(&self, keyspace: String, entries: Vec<(Key, Version)>) -> Future<()>;
+    fn load_mark(&self, name: &'static str) -> Future<Option<Bytes>>;
+    fn save_mark(&self, name: &'static str, mark: Bytes) -> Future<()>;
+}
+
+/// A storage that is in use. The channel closes when the last handle has been dropped, and with it
+/// the storage, unless its owner shares it.
+pub(crate) struct Opened {
+    // Dropped before the sender.
+    storage: Arc<dyn AnyStorage>,
+    _open: Sender<()>,
+}
+
+impl Opened {
+    pub(crate) fn new(storage: Arc<dyn AnyStorage>) -> (Arc<Self>, Receiver<()>) {
+        let (sender, receiver) = async_channel::bounded(1);
+        (Arc::new(Self { storage, _open: sender }), receiver)
+    }
+}
+
+impl Deref for Opened {
+    type Target = dyn AnyStorage;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.storage
+    }
+}
+
+/// What `work` of a storage gives. A panic of it is an error, as any other failure is: the tasks of
+/// the store go on.
+fn guarded<T, E>(
+    work: impl std::future::Future<Output = Result<T, E>> + Send + 'static,
+) -> Future<T>
+where
+    E: std::error::Error + Send + Sync + 'static,
+{
+    Box::pin(async move {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
+                Ok(polled) => polled.map_err(StorageError::new),
+                // It is not polled again.
+                Err(panic) => Poll::Ready(Err(StorageError::new(Panicked(words_of(&*panic))))),
+            }
+        })
+        .await
+    })
+}
+
+fn words_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(ToString::to_string);
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
+}
+
+impl<S: Storage> AnyStorage for Arc<S> {
+    fn keyspaces(&self) -> Future<Vec<String>> {
+        let storage = self.clone();
+        guarded(async move { Storage::keyspaces(&*storage).await })
+    }
+
+    fn scan(&self, keyspace: String, after: Option<Key>, max: usize) -> Future<Vec<Entry>> {
+        let storage = self.clone();
+        guarded(async move { Storage::scan(&*storage, &keyspace, after.as_ref(), max).await })
+    }
+
+    fn get(&self, keyspace: String, keys: Vec<Key>) -> Future<Vec<Option<Document>>> {
+        let (storage, count) = (self.clone(), keys.len());
+        let documents = guarded(async move { Storage::get(&*storage, &keyspace, &keys).await });
+        Box::pin(async move {
+            let documents = documents.await?;
+            if documents.len() == count {
+                Ok(documents)
+            } else {
+                Err(StorageError::new(WrongCount))
+            }
+        })
+    }
+
+    fn merge(&self, keyspace: String, documents: Vec<(Key, Document)>) -> Future<()> {
+        let storage = self.clone();
+        guarded(async move { Storage::merge(&*storage, &keyspace, documents).await })
+    }
+
+    fn purge(&self, keyspace: String, entries: Vec<(Key, Version)>) -> Future<()> {
+        let storage = self.clone();
+        guarded(async move { Storage::purge(&*storage, &keyspace, &entries).await })
+    }
+
+    fn load_mark(&self, name: &'static str) -> Future<Option<Bytes>> {
+        let storage = self.clone();
+        guarded(async move { Storage::load_mark(&*storage, name).await })
+    }
+
+    fn save_mark(&self, name: &'static str, mark: Bytes) -> Future<()> {
+        let storage = self.clone();
+        guarded(async move { Storage::save_mark(&*storage, name, mark).await })
+    }
+}
+
+/// A storage panicked, with these words.
+#[derive(Debug)]
+struct Panicked(String);
+
+impl fmt::Display for Panicked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it panicked: {}", self.0)
+    }
+}
+
+impl std::error::Error for Panicked {}
+
+/// The store was closed.
+#[derive(Debug)]
+pub(crate) struct Closed;
+
+impl fmt::Display for Closed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the store was closed")
+    }
+}
+
+impl std::error::Error for Closed {}
+
+/// A storage gave another number of documents than it was asked for keys.
+#[derive(Debug)]
+struct WrongCount;
+
+impl fmt::Display for WrongCount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("it gave another number of documents than it was asked for keys")
+    }
+}
+
+impl std::error::Error for WrongCount {}

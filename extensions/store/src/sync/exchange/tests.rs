@@ -1,0 +1,257 @@
+use chinwag::protocol::time::WallTime;
+use chinwag::{AddServiceError, Context, Handler, Methods, Node, Service, View};
+use chinwag_sim::{check, secs};
+
+use super::*;
+use crate::replica::wire::{Compared, Doc, Fetched, OriginClaim, ReadTurn, RootsReply, Ticket};
+use crate::roster::claims::later;
+use crate::{Consistency, MemoryStorage, StoreExtension};
+
+/// How a peer answers wrongly.
+#[derive(Clone, Copy, Debug)]
+enum Lie {
+    Keyspaces,
+    Name,
+    Answers,
+    Sums,
+    Endless,
+    Entries,
+    Hashes,
+    Documents,
+    Beyond,
+    Again,
+}
+
+const LIES: [Lie; 10] = [
+    Lie::Keyspaces,
+    Lie::Name,
+    Lie::Answers,
+    Lie::Sums,
+    Lie::Endless,
+    Lie::Entries,
+    Lie::Hashes,
+    Lie::Documents,
+    Lie::Beyond,
+    Lie::Again,
+];
+
+/// Under the name of a store, one that is none.
+struct Liar(Lie);
+
+impl Service for Liar {
+    const NAME: &'static str = StoreService::NAME;
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+    }
+}
+
+impl Handler<Roots> for Liar {
+    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        let count = if matches!(self.0, Lie::Keyspaces) { 1_000 } else { 1 };
+        let name = |at: usize| {
+            if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
+        };
+        Ok(RootsReply {
+            roster: crate::roster::Roster::default().to_claim(WallTime::from_nanos(0)),
+            roots: (0..count).map(|at| (name(at), 7)).collect(),
+        })
+    }
+}
+
+impl Handler<Compare> for Liar {
+    async fn handle(&self, _: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+        Ok(match self.0 {
+            Lie::Answers => Vec::new(),
+            Lie::Sums => vec![Compared::Children(vec![1; 15]); asked.ranges.len()],
+            Lie::Endless => vec![Compared::Children(vec![1; 16]); asked.ranges.len()],
+            Lie::Entries => vec![Compared::Listed(vec![(5, 1, 1); 17]); asked.ranges.len()],
+            Lie::Hashes => {
+                let other = |start: u64| Compared::Listed(vec![(!start, 1, 1)]);
+                // Of the range of all hashes every hash is: one level down first.
+                let answer = |range: &rkyv::Archived<(u8, u64)>| {
+                    if range.0 == 0 {
+                        Compared::Children(vec![1; 16])
+                    } else {
+                        other(range.1.to_native())
+                    }
+                };
+                asked.ranges.iter().map(answer).collect()
+            }
+            _ => vec![Compared::Listed(vec![(5, 1, 1)]); asked.ranges.len()],
+        })
+    }
+}
+
+impl Handler<Fetch> for Liar {
+    async fn handle(&self, _: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
+        let stamp = if matches!(self.0, Lie::Documents) { 0_u64 } else { 5 };
+        let more = match self.0 {
+            Lie::Beyond => Some((9, None)),
+            Lie::Again => Some((0, None)),
+            _ => None,
+        };
+        let documents = vec![Doc { key: vec![1], stamp: stamp.into(), node: 1, value: None }];
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
+        let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+        Ok(Fetched { origin, documents, more })
+    }
+}
+
+/// An exchange with a peer that answers nonsense fails, soon, and leaves what is here as it is.
+#[test]
+fn a_peer_that_answers_nonsense_is_given_up() {
+    for lie in LIES {
+        check(0..1, |world| async move {
+            let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
+            nodes[1].add_service(Liar(lie)).expect("added");
+            let store = nodes[0]
+                .add_extension(StoreExtension::new(MemoryStorage::new()))
+                .await
+                .expect("it starts");
+            let keyspace = store.keyspace("k").expect("a name");
+            for key in 0..100_u64 {
+                keyspace.put(key, "to stay", Consistency::None).await.expect("local");
+            }
+            let begun = world.now();
+            let error = Exchange::run(&store.shared.replica, nodes[1].id(), secs(1))
+                .await
+                .expect_err("a lie");
+            assert!(error.message.contains("not allowed"), "{lie:?}: {error}");
+            assert!(world.now() - begun < secs(5), "{lie:?}");
+            assert_eq!(store.stats().documents, 100, "{lie:?}");
+            let is_invalid = !error.message.contains("moves nothing");
+            assert_eq!(store.stats().refused, u64::from(is_invalid), "{lie:?}: {error}");
+        });
+    }
+}
+
+/// A replica that refuses everything is due for an exchange again and again.
+struct Refusing;
+
+impl Service for Refusing {
+    const NAME: &'static str = StoreService::NAME;
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Roots>();
+    }
+}
+
+impl Handler<Roots> for Refusing {
+    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        Err(Status::new(Code::AppError, crate::sync::peers::NOT_A_REPLICA))
+    }
+}
+
+/// docs/store.md §4.3: others are compared with all the same. What only one replica was given
+/// reaches the next one.
+#[test]
+fn a_replica_that_refuses_everything_holds_up_nobody() {
+    check(0..5, |world| async move {
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
+        nodes[2].add_service(Refusing).expect("added");
+        nodes[2]
+            .set_metadata_entry(crate::replica::members::ENTRY.0, crate::replica::members::ENTRY.1)
+            .expect("room");
+        let open = async |node: &Node| {
+            let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
+            node.add_extension(extension).await.expect("it starts")
+        };
+        let (one, two) = (open(&nodes[0]).await, open(&nodes[1]).await);
+        world.run_for(secs(20)).await;
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
+        let origin =
+            OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+        let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
+        let message = Replicate { origin, keyspace: "k".into(), documents: vec![doc] };
+        nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
+        assert_eq!(one.stats().documents, 1);
+        world.run_for(secs(10)).await;
+        assert_eq!(two.stats().documents, 1, "{:?}", two.stats());
+    });
+}
+
+/// docs/store.md §2.3: a document at the end of what is allowed does not hold up those beside it.
+#[test]
+fn a_document_of_tomorrow_waits_alone() {
+    check(0..3, |world| async move {
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
+        nodes[2]
+            .set_metadata_entry(crate::replica::members::ENTRY.0, crate::replica::members::ENTRY.1)
+            .expect("room");
+        let open = async |node: &Node| {
+            let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
+            node.add_extension(extension).await.expect("it starts")
+        };
+        let one = open(&nodes[0]).await;
+        world.run_for(secs(5)).await;
+        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
+        let origin =
+            OriginClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+        let tomorrow = later(nodes[0].now().wall, crate::model::limits::STAMP_AHEAD_MAX);
+        let doc = |key: u8, stamp: u64| Doc {
+            key: vec![key],
+            stamp: stamp.into(),
+            node: 3,
+            value: Some(vec![key]),
+        };
+        let documents = vec![doc(1, 7), doc(2, tomorrow.get()), doc(3, 7)];
+        let message = Replicate { origin, keyspace: "k".into(), documents };
+        nodes[2].client::<StoreService>(1).call(&message).await.expect("taken");
+        assert_eq!(one.stats().documents, 3);
+        // This replica's clock is a little behind.
+        world.now_goes_wrong().lasting(secs(60)).clock(1, chinwag_sim::step_back(secs(30)));
+        let two = open(&nodes[1]).await;
+        world.run_for(secs(5)).await;
+        assert_eq!((two.stats().documents, two.stats().refused), (2, 0), "{:?}", two.stats());
+        world.run_for(secs(120)).await;
+        assert_eq!(two.stats().documents, 3, "its time has come");
+    });
+}
+
+/// Gives one new document an answer, after a while, and always has more.
+struct Dripping(Node);
+
+impl Service for Dripping {
+    const NAME: &'static str = StoreService::NAME;
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Roots>().add::<Fetch>();
+    }
+}
+
+impl Handler<Roots> for Dripping {
+    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        let roster = crate::roster::Roster::default().to_claim(self.0.now().wall);
+        Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
+    }
+}
+
+impl Handler<Fetch> for Dripping {
+    async fn handle(&self, _: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
+        let place = |key: Key| (hash_of(&key), key);
+        let after = asked.after.as_ref().map(|key| place(wire::key(key).expect("it was a key")));
+        let next =
+            (0..1_000_u64).map(|key| place(key.into())).filter(|it| Some(it) > after.as_ref());
+        let key = next.min().expect("there are enough").1.as_bytes().to_vec();
+        self.0.sleep(chinwag_sim::millis(50)).await;
+        let turn = ReadTurn { epoch: 1, count: 1 }.into();
+        let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+        let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
+        Ok(Fetched { origin, documents: vec![doc], more: Some((0, Some(key))) })
+    }
+}
+
+/// docs/store.md §4.5: an exchange has an end, also with a peer that always has something new.
+#[test]
+fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
+        nodes[1].add_service(Dripping(nodes[1].clone())).expect("added");
+        let extension = StoreExtension::new(MemoryStorage::new());
+        let store = nodes[0].add_extension(extension).await.expect("it starts");
+        let begun = world.now();
+        let error = Exchange::run(&store.shared.replica, nodes[1].id(), secs(1)).await;
+        assert_eq!(error.expect_err("it does not end").message, TOO_LONG);
+        let took = world.now() - begun;
+        assert!(took < secs(1) * (EXCHANGE_TIMEOUTS_MAX + 1), "{took:?}");
+        assert!(store.stats().documents > 100, "what came stays: {:?}", store.stats());
+    });
+}

@@ -1,0 +1,127 @@
+use std::sync::Mutex;
+use std::time::Duration;
+
+use chinwag::{Code, Node, NodeId, Status};
+use chinwag_sim::{World, check, millis};
+
+use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Plan, gather};
+use crate::model::lock;
+
+const PATIENCE: Duration = Duration::from_millis(10);
+
+/// What a replica does when it is asked: it answers, or fails, after so many milliseconds.
+#[derive(Clone, Copy)]
+enum Does {
+    Answers(u64),
+    Fails(u64),
+}
+
+use Does::{Answers, Fails};
+
+/// Who was asked and when, in milliseconds, and what came of it.
+struct Asked {
+    asked: Vec<(u64, u64)>,
+    gathered: Gathered<u64>,
+    took: u64,
+}
+
+impl Asked {
+    fn answered(&self) -> Vec<u64> {
+        self.gathered.answers.iter().map(|(node, _)| node.get()).collect()
+    }
+}
+
+/// Asks replicas 1, 2, … of the groups given, which do what is said.
+async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
+    let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
+    let plan = Plan { needs: needs.to_vec(), order };
+    let (asked, begun) = (Mutex::new(Vec::new()), world.now());
+    let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
+    let gathered = gather(node, &plan, PATIENCE, |id: NodeId| {
+        lock(&asked).push((id.get(), since()));
+        let (_, does) = does[usize::try_from(id.get()).expect("few") - 1];
+        let (Answers(time) | Fails(time)) = does;
+        let sleep = node.sleep(millis(time));
+        async move {
+            sleep.await;
+            match does {
+                Answers(time) => Ok(time),
+                Fails(_) => Err(Status::new(Code::AppError, "as it is asked")),
+            }
+        }
+    });
+    let gathered = gathered.await;
+    let took = since();
+    Asked { asked: asked.into_inner().expect("whole"), gathered, took }
+}
+
+/// docs/store.md §3.1, §3.9.
+#[test]
+fn another_stands_in_for_one_that_fails_or_is_slow() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let node = &nodes[0];
+        let all = |does: &[Does]| does.iter().map(|does| (0, *does)).collect::<Vec<_>>();
+
+        // Nobody is asked who is not needed.
+        let it = ask(&world, node, &[2], &all(&[Answers(3), Answers(5), Answers(1)])).await;
+        assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 0)][..], 5));
+        assert!(it.gathered.is_met && it.answered() == [1, 2]);
+
+        // One fails: the next is asked at once.
+        let it = ask(&world, node, &[2], &all(&[Fails(3), Answers(4), Fails(1), Answers(2)])).await;
+        assert_eq!(it.asked, [(1, 0), (2, 0), (3, 3), (4, 4)]);
+        assert!(it.gathered.is_met && it.answered() == [2, 4] && it.took == 6);
+        assert_eq!(it.gathered.failures.len(), 2);
+
+        // One is slow: the next is asked after a while, one more after as long, and none twice.
+        let it = ask(&world, node, &[1], &all(&[Answers(500), Answers(400), Answers(2)])).await;
+        assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 10), (3, 20)][..], 22));
+        assert!(it.gathered.is_met && it.answered() == [3]);
+
+        // One that fails late has its stand-in already.
+        let it = ask(&world, node, &[1], &all(&[Fails(12), Answers(15), Answers(1)])).await;
+        assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 10), (3, 20)][..], 21));
+
+        // Nobody is left: it says how far it got.
+        let it = ask(&world, node, &[2], &all(&[Fails(1), Answers(2), Fails(30)])).await;
+        assert_eq!((it.gathered.is_met, it.gathered.met, it.took), (false, 1, 31));
+    });
+}
+
+/// Each data centre must answer for itself.
+#[test]
+fn stand_ins_are_of_the_same_group() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(1, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
+        let does = [
+            (0, Answers(1)),
+            (1, Fails(2)),
+            (0, Answers(1)),
+            (1, Answers(90)),
+            (0, Answers(1)),
+            (1, Answers(3)),
+        ];
+        let it = ask(&world, &nodes[0], &[1, 1], &does).await;
+        assert_eq!(it.asked, [(1, 0), (2, 0), (4, 2), (6, 10)]);
+        assert!(it.gathered.is_met && it.answered() == [1, 6]);
+        let it = ask(&world, &nodes[0], &[3, 1], &does[..5]).await;
+        assert_eq!(it.asked, [(1, 0), (3, 0), (5, 0), (2, 0), (4, 2)]);
+        assert!(it.gathered.is_met && it.took == 92);
+    });
+}
+
+#[test]
+fn patience_is_what_99_of_100_answers_take() {
+    let (patience, timeout) = (Patience::default(), Duration::from_secs(5));
+    assert_eq!(patience.wait(timeout), timeout / 50, "nothing is known");
+    for _ in 0..ANSWERS_SINCE_MAX {
+        patience.note(Duration::from_micros(300));
+    }
+    assert_eq!(patience.wait(timeout), PATIENCE_LEAST);
+    for time in (1..=200).map(Duration::from_millis) {
+        patience.note(time);
+    }
+    assert_eq!(patience.wait(timeout), Duration::from_millis(198));
+    assert_eq!(patience.wait(Duration::from_millis(100)), Duration::from_millis(50));
+}

@@ -1,0 +1,241 @@
+//! [`StoreService`]: what a replica answers others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chinwag::{Code, Context, Handler, Methods, NodeId, Service, Status, Timestamp, View};
+
+use crate::model::document::Document;
+use crate::model::key::Key;
+use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, COMPARE_MAX, RANGES_MAX};
+use crate::model::range::Range;
+use crate::replica::members;
+use crate::replica::wire::{
+    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Invalid, OriginClaim, Purge,
+    Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply,
+};
+use crate::replica::{Failure, Replica};
+use crate::roster::Absence;
+use crate::roster::claims::Bounds;
+use crate::storage::any::StorageError;
+use crate::sync::peers::NOT_A_REPLICA;
+
+/// The service under which replicas find each other.
+pub(crate) struct StoreService {
+    pub(crate) replica: Arc<Replica>,
+}
+
+impl Service for StoreService {
+    const NAME: &'static str = "chinwag.store";
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Replicate>().add::<Read>();
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+        methods.add::<Confirm>().add::<Purge>();
+    }
+}
+
+impl StoreService {
+    /// Refuses callers that are no replicas by what this node's membership holds (docs/store.md
+    /// §6.1).
+    fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
+        let node = self.replica.node()?;
+        let caller = cx.caller();
+        // A guest may call itself by a member's id.
+        let is_replica = node.members().get(caller.id).is_some_and(members::is_replica);
+        if caller.is_guest || !is_replica {
+            self.replica.counters.strangers.add(1);
+            return Err(Status::new(Code::AppError, NOT_A_REPLICA));
+        }
+        Ok(Bounds::at(node.now().wall))
+    }
+}
+
+fn storage_failed(error: StorageError) -> Status {
+    Failure::Storage(error).into()
+}
+
+impl Handler<Replicate> for StoreService {
+    async fn handle(&self, cx: &Context, given: View<Replicate>) -> Result<ReplicateReply, Status> {
+        let bounds = self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
+        let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
+        let origin = self.replica.checked(given.origin.check(cx.caller().epoch))?;
+        Ok(self.replica.take(cx.caller().id, origin, keyspace, documents).await?)
+    }
+}
+
+impl Handler<Read> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<ReadReply, Status> {
+        let bounds = self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
+        self.replica.must_meet(cx.caller().id).await?;
+        let origin = self.replica.origin(None)?;
+        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        let held = |key: &Key| self.replica.index(keyspace, |index| index.version(key));
+        let (mut newer, mut older) = (Vec::new(), Vec::new());
+        for ((key, version), at) in questions.iter().zip(0_u32..) {
+            let held = held(key);
+            if held > *version {
+                newer.push((at, key.clone()));
+            } else if held < *version {
+                older.push(at);
+            }
+        }
+        let keys: Vec<Key> = newer.iter().map(|(_, key)| key.clone()).collect();
+        let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
+        // The first one that did not fit, and all after it, are not answered.
+        let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
+        older.retain(|at| *at < answered);
+        Ok(ReadReply { origin, answered, newer: Doc::all_of(&got), older })
+    }
+}
+
+impl Handler<Roots> for StoreService {
+    async fn handle(&self, cx: &Context, roots: View<Roots>) -> Result<RootsReply, Status> {
+        self.admit(cx)?;
+        let replica = &self.replica;
+        replica.listen(cx.caller().id, &roots.roster).await?;
+        let roster = replica.roster().to_claim(replica.node()?.now().wall);
+        Ok(RootsReply { roster, roots: replica.roots().into_iter().collect() })
+    }
+}
+
+impl Handler<Compare> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
+        self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let ranges = self.replica.checked(wire::ranges(&asked.ranges, COMPARE_MAX))?;
+        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        Ok(ranges.into_iter().map(|range| self.replica.contents(keyspace, range).into()).collect())
+    }
+}
+
+impl Handler<Fetch> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
+        self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
+        let after = asked.after.as_ref().map(|key| wire::key(key));
+        let after = self.replica.checked(after.transpose())?;
+        self.replica.must_meet(cx.caller().id).await?;
+        let origin = self.replica.origin(None)?;
+        self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
+        self.fetch(origin, keyspace, &ranges, after).await
+    }
+}
+
+impl StoreService {
+    async fn fetch(
+        &self,
+        origin: OriginClaim,
+        keyspace: &str,
+        ranges: &[Range],
+        mut after: Option<Key>,
+    ) -> Result<Fetched, Status> {
+        let mut fetched = Fetched { origin, documents: Vec::new(), more: None };
+        let mut len = 0;
+        for (range, at) in ranges.iter().zip(0_u32..) {
+            let room = if len < BATCH_LEN_MAX { BATCH_MAX - fetched.documents.len() } else { 0 };
+            let entries = self.replica.keys(keyspace, *range, after.as_ref(), room);
+            let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
+            let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
+            if got.len() == room || got.len() < keys.len() {
+                let last = got.last().map(|(key, _)| key).or(after.as_ref());
+                fetched.more = Some((at, last.map(|key| key.as_bytes().to_vec())));
+            }
+            let documents = self.replica.docs(&got)?;
+            len += documents.iter().map(len_of).sum::<usize>();
+            fetched.documents.extend(documents);
+            if fetched.more.is_some() {
+                break;
+            }
+            after = None;
+        }
+        Ok(fetched)
+    }
+}
+
+impl Handler<Confirm> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Confirm>) -> Result<Confirmed, Status> {
+        let bounds = self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
+        let without = self.replica.checked(wire::without(&asked.without, &bounds))?;
+        let origin = self.replica.checked(asked.origin.check(cx.caller().epoch))?;
+        let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
+        let documents =
+            tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
+        let taken =
+            self.replica.take(cx.caller().id, origin, keyspace, documents.collect()).await?;
+        // A floor in the future would take the writes of this node there. A recent horizon would
+        // make the absent node drop recent writes when it comes back.
+        let (old, roster) = (self.replica.purged_before()?, self.replica.roster());
+        let is_old = horizon <= old
+            && without
+                .iter()
+                .all(|(node, it)| it.horizon <= old.max(roster.absence(*node).horizon));
+        let is_held = matches!(taken, ReplicateReply::Kept { .. })
+            && is_old
+            && self.accept(&without, horizon).await?;
+        let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
+        // After all that: what is sent from now on is past these tombstones.
+        let origin = self.replica.origin(None)?;
+        let wall = self.replica.node()?.now().wall;
+        Ok(Confirmed { is_held, stale, origin, roster: self.replica.roster().to_claim(wall) })
+    }
+}
+
+impl StoreService {
+    /// Notes whom a purge is without, if that is right by what this replica has seen itself.
+    async fn accept(
+        &self,
+        without: &[(NodeId, Absence)],
+        horizon: Timestamp,
+    ) -> Result<bool, Status> {
+        let replica = &self.replica;
+        replica.update_away(replica.node()?.now().mono)?;
+        let gone: BTreeSet<NodeId> = without
+            .iter()
+            .map(|(node, _)| *node)
+            .filter(|node| *node != replica.me && replica.is_gone(*node))
+            .collect();
+        let accepted =
+            replica.amend(|roster| roster.accept(without, horizon, |node| gone.contains(&node)));
+        accepted.await.map_err(storage_failed)
+    }
+}
+
+impl Handler<Purge> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Purge>) -> Result<(), Status> {
+        let bounds = self.admit(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
+        let turns = self.replica.checked(wire::turns(&asked.turns))?;
+        let roster = self.replica.roster();
+        // One that has confirmed may have spoken to the janitor alone.
+        let is_known = |node| self.replica.is_live(node) || roster.members.contains_key(&node);
+        if !turns.iter().all(|(node, _)| is_known(*node)) {
+            return Err(self.replica.refuse("a node of a turn"));
+        }
+        let before = self.replica.purged_before()?;
+        if tombstones.iter().any(|(_, version)| version.stamp > before) {
+            // This clock may have been set back since it confirmed: that is no fault of the sender.
+            return Err(Invalid("the age of a tombstone").into());
+        }
+        let _count = self.replica.purge(keyspace, tombstones, turns).await?;
+        Ok(())
+    }
+}
+
+fn len_of(doc: &Doc) -> usize {
+    doc.key.len() + doc.value.as_ref().map_or(0, Vec::len)
+}
+
+fn count(len: usize) -> u32 {
+    u32::try_from(len).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests;
