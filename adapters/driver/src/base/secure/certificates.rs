@@ -16,11 +16,12 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 use webpki::{
-    CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList,
-    RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
+    EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList, VerifiedPath,
+    anchor_from_trusted_cert,
 };
 
 use super::refusal::RefusalReason;
+use super::revocation::{RevocationLists, Terms};
 use super::secret::mode_of;
 use super::verifier::{Verified, Verify};
 
@@ -96,8 +97,9 @@ impl Certificates {
         self
     }
 
-    /// A PEM file of revocation lists. With one, every issuer must have a list. A list that has
-    /// expired goes on refusing what it lists, and the log warns of it when it is read.
+    /// A PEM file of revocation lists. With one, every issuer must have a list. An issuer may have
+    /// several, and a certificate that any of them names is refused. A list that has expired goes
+    /// on refusing what it lists, and the log warns when it reads one that has no successor.
     #[must_use]
     pub fn revocation_lists(mut self, revoked: impl Into<PathBuf>) -> Self {
         self.revoked = Some(revoked.into());
@@ -128,7 +130,7 @@ impl Certificates {
         let roots: Vec<CertificateDer<'static>> = read_all(&self.roots)?;
         let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|error| of(&self.key, error))?;
         let mut files: Vec<Vec<u8>> = chain.iter().chain(&roots).map(|der| der.to_vec()).collect();
-        let mut lists = Vec::new();
+        let mut lists = RevocationLists::default();
         if let Some(path) = &self.revoked {
             for der in read_all::<CertificateRevocationListDer<'_>>(path)? {
                 let list = OwnedCertRevocationList::from_der(&der);
@@ -169,7 +171,7 @@ impl Certificates {
             KeyUsage::server_auth(),
             ExpirationPolicy::Enforce,
         );
-        let is_list_old = matches!(strict, Err(webpki::Error::CrlExpired { .. }));
+        let is_list_old = strict.is_err();
         let (certified, checks) = (Arc::new(certified), Arc::new(checks));
         Ok(Credentials { certified, checks, files, is_list_old })
     }
@@ -181,14 +183,14 @@ pub(super) struct Credentials {
     pub(super) checks: Arc<Checks>,
     /// What the files have, but for the private key, which belongs to the certificate.
     pub(super) files: Vec<Vec<u8>>,
-    /// A revocation list has expired.
+    /// Every revocation list of an issuer of this node has expired.
     pub(super) is_list_old: bool,
 }
 
 /// What a peer's certificate is held against.
 pub(super) struct Checks {
     roots: Vec<CertificateDer<'static>>,
-    lists: Vec<CertRevocationList<'static>>,
+    lists: RevocationLists,
     prefix: String,
     provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
@@ -221,15 +223,12 @@ impl Checks {
     ) -> Result<(), webpki::Error> {
         let checked = EndEntityCert::try_from(certificate)?;
         let anchors: Result<Vec<_>, _> = self.roots.iter().map(anchor_from_trusted_cert).collect();
-        let lists: Vec<&CertRevocationList<'_>> = self.lists.iter().collect();
-        let revocation = RevocationOptionsBuilder::new(&lists).ok().map(|options| {
-            let options = options.with_status_policy(UnknownStatusPolicy::Deny);
-            options.with_expiration_policy(of_lists).build()
-        });
         let algorithms = self.provider.signature_verification_algorithms.all;
         let anchors = anchors?;
+        let terms = Terms { algorithms, now, usage, expired_lists: of_lists };
+        let lists = |path: &VerifiedPath<'_>| self.lists.check(path, terms);
         checked
-            .verify_for_usage(algorithms, &anchors, intermediates, now, usage, revocation, None)
+            .verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, Some(&lists))
             .map(drop)
     }
 }

@@ -9,6 +9,7 @@ pub mod fuzzing;
 mod identity;
 mod read_ahead;
 mod refusal;
+mod revocation;
 mod secret;
 mod stream;
 mod transition;

@@ -75,6 +75,11 @@ impl Authority {
 
     /// Writes a list of what is revoked, which is good until this year.
     pub(crate) fn revoke(&self, serials: &[u64], last_year: i32) {
+        fs::write(self.path("revoked.pem"), self.list(serials, last_year)).expect("written");
+    }
+
+    /// Returns such a list as PEM.
+    fn list(&self, serials: &[u64], last_year: i32) -> String {
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: date_time_ymd(2001, 1, 1),
@@ -89,8 +94,7 @@ impl Authority {
             revoked_certs: serials.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).expect("signed").pem().expect("as PEM");
-        fs::write(self.path("revoked.pem"), list).expect("written");
+        list.signed_by(&self.issuer).expect("signed").pem().expect("as PEM")
     }
 
     pub(crate) fn certificates(&self, name: &str) -> Certificates {
@@ -189,6 +193,48 @@ fn s5_14_2_who_is_not_let_in() {
     assert!(send(&mut connect(&late, &authority.security(2)), b"hello").is_ok());
     let said = says(&send(&mut connect(&late, &authority.security(3)), b"hello"));
     assert!(said.contains("the certificate is revoked"), "{said}");
+}
+
+fn is_revoked(careful: &Security, other: &Security) -> bool {
+    let said = says(&send(&mut connect(other, careful), b"hello"));
+    assert!(said == "let in" || said.contains("the certificate is revoked"), "{said}");
+    said != "let in"
+}
+
+#[test]
+fn s5_14_2_every_list_of_an_issuer_counts() {
+    let authority = Authority::new("one");
+    (1..=4).for_each(|id| authority.issue_to(id));
+    let (old, new) = (authority.list(&[3], 2_001), authority.list(&[2], 2_100));
+    for lists in [[&*old, &*new], [&*new, &*old]] {
+        authority.revoke(&[], 2_100);
+        let careful = authority.careful(1);
+        assert!(!is_revoked(&careful, &authority.security(2)));
+        fs::write(authority.path("revoked.pem"), lists.concat()).expect("written");
+        assert!(matches!(careful.reload_certificates(), Ok(true)));
+        let revoked = [2, 3, 4].map(|id| is_revoked(&careful, &authority.security(id)));
+        assert_eq!(revoked, [true, true, false]);
+    }
+}
+
+/// A root that is replaced often keeps its name.
+#[test]
+fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
+    let (old, new) = (Authority::new("one"), Authority::new("one"));
+    let read = |of: &Authority| fs::read_to_string(of.path("roots.pem")).expect("read");
+    let roots = read(&old) + &read(&new);
+    for authority in [&old, &new] {
+        (1..=3).for_each(|id| authority.issue_to(id));
+        fs::write(authority.path("roots.pem"), &roots).expect("written");
+    }
+    let lists = old.list(&[2], 2_100) + &new.list(&[3], 2_100);
+    fs::write(old.path("revoked.pem"), lists).expect("written");
+    let careful = old.careful(1);
+    let revoked = |of: &Authority| [2, 3].map(|id| is_revoked(&careful, &of.security(id)));
+    assert_eq!([revoked(&old), revoked(&new)], [[true, false], [false, true]]);
+    // The list of the one does not stand in for that of the other.
+    old.revoke(&[], 2_100);
+    assert!(send(&mut connect(&new.security(2), &old.careful(1)), b"hello").is_err());
 }
 
 /// Who is refused hears why, and counts it, also where its own part of the handshake was done.
