@@ -90,7 +90,11 @@ impl Preset {
 
 /// Reads and writes a configuration, each field as the type beside it.
 macro_rules! fields {
-    ($config:ty, $([preset: $preset:ty],)? $($field:ident: $kind:ty,)*) => {
+    (
+        $config:ty, (deprecated: $($old:ident),*), $([preset: $preset:ty],)?
+        $($field:ident: $kind:ty,)*
+    ) => {
+        #[expect(deprecated, reason = "a file holds their successors")]
         const _: () = {
             #[derive(Deserialize)]
             #[serde(deny_unknown_fields)]
@@ -104,13 +108,13 @@ macro_rules! fields {
                     let given = Given::deserialize(from)?;
                     let base = Self::default();
                     $(let base = <$preset>::or(given.preset, base);)?
-                    Ok(Self { $($field: given.$field.map_or(base.$field, Into::into),)* })
+                    Ok(Self { $($field: given.$field.map_or(base.$field, Into::into),)* ..base })
                 }
             }
 
             impl Serialize for $config {
                 fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                    let Self { $($field,)* } = self;
+                    let Self { $($field,)* $($old: _,)* } = &self.clone().modernized();
                     let count = [$(stringify!($field)),*].len();
                     let mut fields = to.serialize_struct("Config", count)?;
                     $(fields.serialize_field(
@@ -126,6 +130,7 @@ macro_rules! fields {
 
 fields! {
     membership::Config,
+    (deprecated: suspicion_mult, told_deaths_doubted),
     [preset: Preset],
     cluster: String,
     planes: Planes,
@@ -166,6 +171,7 @@ fields! {
 
 fields! {
     rpc::Config,
+    (deprecated: data_window, data_window_max, request_window, request_window_max),
     in_flight_max: u32,
     message_len_max: u32,
     headers_len_max: u32,

@@ -31,7 +31,7 @@
 //! | `event` | further fields |
 //! |---|---|
 //! | `joined`, `suspected`, `recovered`, `died`, `left`, `updated` | `id`, `epoch`, `incarnation`, `addr`, `data_center`: the member as it is after the change; `died` also has `cause` and `observers` |
-//! | `conflict` | `id`, and where its two claimants are: `known`, `other` |
+//! | `conflict` | `id`, and where its two claimants are: `known`, and `other` or `addr` |
 //! | `waiting` | `addr`: an earlier run of this node was there, and does not answer |
 //! | `unreached` | `addr`: others do not reach this node there, where it says it is |
 //! | `unreachable` | as `joined`: the member lives, and its host refuses connections |
@@ -39,6 +39,7 @@
 //! | `quarantined` | `cause`: this node has taken itself out, because its link is bad |
 //! | `readmitted` | |
 //! | `foreign` | `addr`, `cluster`: a node of another cluster talks to this one, or was talked to; the name is null if it is not known |
+//! | `too_old` | `addr`: a node there runs a release that cannot form a cluster with this one |
 //! | `lost` | `count`: events shed because nobody read stdout |
 //! | `broadcast`, `message` | `from`, `text` |
 //!

@@ -379,8 +379,9 @@ impl Story {
     /// Events fold to the snapshot, and the twin's are the same.
     fn check_events(&mut self) {
         let (own, others) = (events(&mut self.node), events(&mut self.twin));
-        let is_common =
-            |event: &&Event| !matches!(event, Event::ForeignCluster { .. } | Event::Lost(_));
+        let is_common = |event: &&Event| {
+            !matches!(event, Event::ForeignCluster { .. } | Event::TooOld { .. } | Event::Lost(_))
+        };
         let has_lost = own.iter().chain(&others).any(|event| matches!(event, Event::Lost(_)));
         if has_lost {
             self.folded = self

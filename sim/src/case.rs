@@ -22,6 +22,8 @@ use crate::trace::timeline::{Heading, page};
 const RUNS_MAX: usize = 600;
 /// A cluster of fewer is none.
 const NODES_MIN: usize = 2;
+/// The release of this build, as a tape records it.
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const SECOND: u64 = 1_000_000_000;
 
 /// A scenario whose faults are written out, with its choices if they are, too.
@@ -340,6 +342,9 @@ pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Ca
 struct CaseText {
     /// Of this format.
     version: u32,
+    /// The release that wrote the tape. The first two releases did not record it.
+    #[serde(default)]
+    release: Option<String>,
     #[serde(default, skip_serializing_if = "text::is_default")]
     level: Level,
     preset: String,
@@ -371,6 +376,7 @@ impl Case {
             &self.scenario;
         let file = CaseText {
             version: 1,
+            release: Some(RELEASE.to_owned()),
             level: *level,
             preset: preset.to_owned(),
             swim: config.awareness_max == 0,
@@ -426,6 +432,19 @@ impl Case {
         };
         Ok((Self { scenario, tape }, name))
     }
+}
+
+/// Returns a warning if another release wrote this tape, whose run was therefore another one.
+pub fn release_warning(tape: &str) -> Option<String> {
+    let writer = match serde_json::from_str::<CaseText>(tape).ok()?.release {
+        Some(release) if release == RELEASE => return None,
+        Some(release) => format!("release {release}"),
+        None => "an earlier release".to_owned(),
+    };
+    Some(format!(
+        "the tape was written by {writer}, and this is {RELEASE}: the faults are the same, but the \
+         run can differ, and a failure may not come again"
+    ))
 }
 
 /// Where the files of a failure are.

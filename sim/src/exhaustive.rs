@@ -221,7 +221,7 @@ impl ClusterFindings {
             "suspicions": search.suspicions, "states": self.state_count(),
             "states_by_depth": self.states,
             "steps": self.steps, "merged": self.merged, "cut": self.cut, "healed": self.healed,
-            "emitted": emitted,
+            "emitted": emitted, "told": emitted,
             "is_complete": self.is_complete, "wall_s": wall_s,
             "invariants": if self.failure.is_none() { &INVARIANTS[..] } else { &[] },
             "failure": self.failure.as_ref().map(|failure| json!({

@@ -50,6 +50,11 @@ pub trait Model: 'static {
     }
 }
 
+/// Another name of [`Completion`].
+#[doc(hidden)]
+#[deprecated(note = "use `Completion`")]
+pub type Outcome<A> = Completion<A>;
+
 /// The way in which an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion<A> {

@@ -419,8 +419,8 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
             "healed_max_s": nanos(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
             "faults": found.applied, "fault_seeds": found.applied_seeds,
-            "events_emitted": found.emitted, "unreached": unreached,
-            "failures": failures,
+            "events_emitted": found.emitted, "events_told": found.emitted,
+            "unreached": unreached, "failures": failures,
         });
         println!("{report}");
         return;
@@ -443,7 +443,11 @@ fn replay_command(args: &ReplayArgs) -> Result<bool, String> {
         Case::new(&args::parse_token(&args.what)?.0)
     } else {
         let path = Path::new(&args.what);
-        Case::parse(&read(path)?).map_err(|wrong| format!("{}: {wrong}", path.display()))?.0
+        let tape = read(path)?;
+        if let Some(warning) = case::release_warning(&tape) {
+            eprintln!("warning: {}: {warning}", path.display());
+        }
+        Case::parse(&tape).map_err(|wrong| format!("{}: {wrong}", path.display()))?.0
     };
     case.scenario.story_lines = args.lines;
     case.scenario.traces = args.keep.is_wanted();

@@ -25,6 +25,11 @@ const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
 /// which chance they meet.
 const LINKS_MAX: usize = 1 << 22;
 
+/// Another name of [`FaultCounts`].
+#[doc(hidden)]
+#[deprecated(note = "use `FaultCounts`")]
+pub type Struck = FaultCounts;
+
 /// What becomes of one copy of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {

@@ -122,6 +122,11 @@ impl fmt::Display for Failure {
     }
 }
 
+/// Another name of [`RunOutcome`].
+#[doc(hidden)]
+#[deprecated(note = "use `RunOutcome`")]
+pub type Outcome = RunOutcome;
+
 /// The results of a run.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
@@ -331,7 +336,8 @@ impl RunOutcome {
         let emitted = EVENT_NAMES
             .iter()
             .zip(self.tally.emitted)
-            .map(|(name, count)| ((*name).to_owned(), json!(count)));
+            .map(|(name, count)| ((*name).to_owned(), json!(count)))
+            .collect::<Value>();
         let of = |pick: fn(&Detection) -> Option<u64>| {
             let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
             values.sort_unstable();
@@ -362,7 +368,8 @@ impl RunOutcome {
             "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
             "bytes_per_node_s":
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
-            "events_emitted": Value::Object(emitted.collect()),
+            "events_emitted": emitted,
+            "events_told": emitted,
             "calls": self.calls.as_ref().map(Calls::report),
             "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({

@@ -179,6 +179,9 @@ pub use node::guest::{Guest, GuestBuilder};
 pub use node::handle::{LeaveError, Node};
 pub use node::identity::Identity;
 pub use node::on;
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs name it here")]
+pub use node::on::NodeOn;
 #[cfg(feature = "secure")]
 pub use node::security::{RemoveKeyError, RequireCertificatesError, RequireError, Security};
 pub use node::start_error::StartError;

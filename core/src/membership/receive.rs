@@ -89,6 +89,9 @@ impl Membership {
     fn receive(&mut self, now: Now, reply: Destination, plane: Plane, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         let header = match Header::decode(&mut reader) {
+            _ if datagram::is_too_old(bytes, self.fence) => {
+                return self.hear_too_old(now, reply.addr);
+            }
             Ok(header) => header,
             Err(HeaderError::Malformed) => return self.out.stats.malformed += 1,
             Err(HeaderError::ForeignVersion) => return self.out.stats.foreign_version += 1,
@@ -366,6 +369,20 @@ impl Membership {
 
     fn hear_foreigner(&mut self, now: Now, from: SocketAddr, cluster: Option<&str>) {
         self.out.stats.foreign_cluster += 1;
+        if self.is_new_foreigner(now, from, cluster) {
+            self.out.emit(Event::ForeignCluster { from, cluster: cluster.map(Arc::from) });
+        }
+    }
+
+    fn hear_too_old(&mut self, now: Now, from: SocketAddr) {
+        self.out.stats.foreign_version += 1;
+        if self.is_new_foreigner(now, from, None) {
+            self.out.emit(Event::TooOld { from });
+        }
+    }
+
+    /// Remembers a node that this one cannot talk to. Returns whether to report it.
+    fn is_new_foreigner(&mut self, now: Now, from: SocketAddr, cluster: Option<&str>) -> bool {
         // A dialler's port is new every time, so streams are told apart by the name.
         let is_known = self.foreign.iter().any(|(addr, name, _)| match cluster {
             Some(cluster) => name.as_deref() == Some(cluster),
@@ -374,10 +391,10 @@ impl Membership {
         if self.foreign.len() == FOREIGN_MAX && !is_known {
             self.foreign.retain(|(.., reported)| now.mono.since(*reported) < CONFLICT_QUIET);
         }
-        if self.foreign.len() < FOREIGN_MAX && !is_known {
-            let cluster: Option<Arc<str>> = cluster.map(Arc::from);
-            self.foreign.push((from, cluster.clone(), now.mono));
-            self.out.emit(Event::ForeignCluster { from, cluster });
+        let is_new = self.foreign.len() < FOREIGN_MAX && !is_known;
+        if is_new {
+            self.foreign.push((from, cluster.map(Arc::from), now.mono));
         }
+        is_new
     }
 }

@@ -182,11 +182,30 @@ pub struct Config {
     /// [`STREAM_VERSION_MIN`](super::STREAM_VERSION_MIN).
     pub version_min: u8,
     /// The highest stream version spoken. Default
-    /// [`STREAM_VERSION_MAX`](super::STREAM_VERSION_MAX).
+    /// [`STREAM_VERSION_MAX`](super::STREAM_VERSION_MAX). [`Config::validate`] refuses a version
+    /// that this build does not speak; a bare connection offers it, for tests of the negotiation.
     pub version_max: u8,
+
+    /// If changed, `stream_pool_max` is at least this.
+    #[doc(hidden)]
+    #[deprecated(note = "set `stream_pool_max`")]
+    pub data_window: u32,
+    /// If changed, it takes the place of `stream_pool_max`.
+    #[doc(hidden)]
+    #[deprecated(note = "set `stream_pool_max`")]
+    pub data_window_max: u32,
+    /// If changed, `request_budget` is at least this.
+    #[doc(hidden)]
+    #[deprecated(note = "set `request_budget`")]
+    pub request_window: u32,
+    /// If changed, it takes the place of `request_budget`, within the range of that field.
+    #[doc(hidden)]
+    #[deprecated(note = "set `request_budget`")]
+    pub request_window_max: u32,
 }
 
 impl Default for Config {
+    #[expect(deprecated, reason = "every field needs a value")]
     fn default() -> Self {
         Self {
             in_flight_max: 1_024,
@@ -218,6 +237,10 @@ impl Default for Config {
             drain_timeout: Duration::from_secs(30),
             version_min: super::STREAM_VERSION_MIN,
             version_max: super::STREAM_VERSION_MAX,
+            data_window: 4 * 1024 * 1024,
+            data_window_max: 16 * 1024 * 1024,
+            request_window: 1024 * 1024,
+            request_window_max: 16 * 1024 * 1024,
         }
     }
 }
@@ -229,6 +252,7 @@ impl Config {
     /// The name of the first field that is not.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let c = self.clamped();
+        let spoken = super::STREAM_VERSION_MIN..=super::STREAM_VERSION_MAX;
         let checks = [
             ("in_flight_max", c.in_flight_max == self.in_flight_max),
             ("message_len_max", c.message_len_max == self.message_len_max),
@@ -257,7 +281,8 @@ impl Config {
             ("keepalive_idle", c.keepalive_idle == self.keepalive_idle),
             ("keepalive_timeout", c.keepalive_timeout == self.keepalive_timeout),
             ("drain_timeout", c.drain_timeout == self.drain_timeout),
-            ("version_max", c.version_max == self.version_max),
+            ("version_min", spoken.contains(&self.version_min)),
+            ("version_max", c.version_max == self.version_max && spoken.contains(&c.version_max)),
         ];
         match checks.iter().find(|(_, is_in_range)| !is_in_range) {
             Some(&(field, _)) => Err(ConfigError { field }),
@@ -269,13 +294,14 @@ impl Config {
     /// (`docs/protocol.md` §5.7.7). What the node's own application asked to send comes beside it.
     pub fn held_max(&self) -> usize {
         let of = |bytes: u32| bytes as usize;
+        let Self { request_budget, stream_pool_max, .. } = self.modernized();
         let third_more = |bytes: usize| bytes + bytes / 3;
         let small = 16 * 1024 + of(self.headers_len_max) + 1024;
         let largest = of(self.message_len_max) + 208;
         third_more(
-            of(self.request_budget)
+            of(request_budget)
                 + of(self.stream_reserve_max)
-                + of(self.stream_pool_max)
+                + of(stream_pool_max)
                 + of(self.response_window_max)
                 + largest,
         ) + usize::from(LANES) * largest
@@ -285,6 +311,28 @@ impl Config {
             + POOL_LEN_MAX
             + self.recv_len
             + small
+    }
+
+    /// Returns the same configuration, with the deprecated fields moved into their successors.
+    #[expect(deprecated, reason = "this gives the fields their effect")]
+    pub(crate) fn modernized(&self) -> Self {
+        let Self { data_window, data_window_max, request_window, request_window_max, .. } =
+            Self::default();
+        let changed = |given: u32, default: u32| (given != default).then_some(given);
+        let pool = changed(self.data_window_max, data_window_max).unwrap_or(self.stream_pool_max);
+        let budget =
+            changed(self.request_window_max, request_window_max).unwrap_or(self.request_budget);
+        let moved = Self {
+            stream_pool_max: pool.max(changed(self.data_window, data_window).unwrap_or(0)),
+            request_budget: budget.max(changed(self.request_window, request_window).unwrap_or(0)),
+            data_window,
+            data_window_max,
+            request_window,
+            request_window_max,
+            ..self.clone()
+        };
+        let Self { stream_pool_max, request_budget, .. } = moved.clamped();
+        Self { stream_pool_max, request_budget, ..moved }
     }
 
     /// This configuration with every value moved into its range. Timers are at least 1 ms, so that
@@ -324,8 +372,8 @@ impl Config {
             keepalive_idle: at_least(self.keepalive_idle),
             keepalive_timeout: at_least(self.keepalive_timeout),
             drain_timeout: at_least(self.drain_timeout),
-            version_min: self.version_min,
             version_max: self.version_max.max(self.version_min),
+            ..self.clone()
         }
     }
 }
@@ -339,7 +387,12 @@ pub struct ConfigError {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rpc: `{}` is out of its range", self.field)
+        write!(f, "rpc: `{}` is out of its range", self.field)?;
+        if self.field.starts_with("version_") {
+            let (min, max) = (super::STREAM_VERSION_MIN, super::STREAM_VERSION_MAX);
+            write!(f, ": this build speaks the versions {min} to {max}")?;
+        }
+        Ok(())
     }
 }
 

@@ -113,7 +113,8 @@ impl Connection {
         clock: Arc<SharedHlc>,
         now: Now,
     ) -> (Self, Receiver) {
-        let config = if config.validate().is_ok() { config } else { Arc::new(config.clamped()) };
+        let effective = config.modernized().clamped();
+        let config = if effective == *config { config } else { Arc::new(effective) };
         let mut outbox = Outbox::default();
         outbox.raw(&hello.encode(&config));
         let receiver = Receiver::new(&config);

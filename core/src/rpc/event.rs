@@ -48,6 +48,13 @@ pub struct CallId {
 }
 
 impl CallId {
+    /// Returns a number that no other open call of the connection has.
+    #[doc(hidden)]
+    #[deprecated(note = "use the `CallId` itself as a key, or `slot`")]
+    pub const fn get(self) -> u32 {
+        self.serial
+    }
+
     /// The slot: a small dense index of at most one open call at a time, of those that wait for
     /// room too. A driver can keep its wakers in a plain table by it.
     pub const fn slot(self) -> usize {
@@ -257,6 +264,8 @@ pub enum CloseReason {
     Drained,
     /// A go-away was given, and calls were still open when its time was over.
     DrainTimeout,
+    /// The peer runs a release whose wire format no later one speaks (`docs/upgrading.md`).
+    TooOld,
 }
 
 impl fmt::Display for CloseReason {
@@ -284,6 +293,10 @@ impl fmt::Display for CloseReason {
             Self::PeerGone => f.write_str("the peer is gone"),
             Self::Drained => f.write_str("drained after a go-away"),
             Self::DrainTimeout => f.write_str("not drained in time after a go-away"),
+            Self::TooOld => f.write_str(
+                "the peer runs a release that is too old to form a cluster with this one: stop all \
+                 nodes of that release, and upgrade them",
+            ),
         }
     }
 }
@@ -324,6 +337,10 @@ pub enum RequestError {
     GoingAway,
     /// The connection has ended.
     Closed,
+    /// Never returned: a call that finds no free slot waits for one.
+    #[doc(hidden)]
+    #[deprecated(note = "never returned; see `Full`")]
+    Overloaded,
 }
 
 impl fmt::Display for RequestError {
@@ -345,6 +362,8 @@ impl fmt::Display for RequestError {
             Self::TooManyMethods => "the peer's table of method names is full",
             Self::GoingAway => "the connection is going away",
             Self::Closed => "the connection has ended",
+            #[expect(deprecated, reason = "every variant has a text")]
+            Self::Overloaded => "too many calls are open",
         })
     }
 }

@@ -168,6 +168,9 @@ impl Hello {
                 theirs: theirs.cluster,
             });
         }
+        if theirs.is_too_old {
+            return Err(CloseReason::TooOld);
+        }
         let version = config.version_max.min(theirs.version_max);
         if version < config.version_min.max(theirs.version_min) {
             return Err(CloseReason::Version {
@@ -193,6 +196,8 @@ struct Payload {
     fence: Fence,
     epoch: u64,
     cluster: String,
+    /// Whether release f4f2c7d wrote it, which also calls its format version 1.
+    is_too_old: bool,
     /// What it says of the peer. No version is agreed on yet.
     peer: PeerHello,
 }
@@ -220,8 +225,10 @@ impl Payload {
             request_budget: r.u32()?,
             is_guest: r.u32()? & IS_GUEST != 0,
         };
-        r.take(8)?;
+        // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
+        let is_too_old = r.u32()? != 0;
+        r.take(4)?;
         let cluster = String::from_utf8_lossy(r.take(usize::from(name_len))?).into_owned();
-        Some(Self { version_min, version_max, format, fence, epoch, cluster, peer })
+        Some(Self { version_min, version_max, format, fence, epoch, cluster, is_too_old, peer })
     }
 }

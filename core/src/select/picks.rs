@@ -1,7 +1,8 @@
 //! [`Picks`]: the members that a selector chose.
 
+use alloc::vec::Vec;
 use core::fmt;
-use core::ops::Deref;
+use core::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 
@@ -56,6 +57,37 @@ impl Picks {
 
     /// The members, to be put into another order.
     pub fn as_mut_slice(&mut self) -> &mut [NodeId] {
+        &mut self.members
+    }
+
+    /// Returns the members as a slice.
+    pub fn as_slice(&self) -> &[NodeId] {
+        &self.members
+    }
+
+    /// Keeps the members for which `keeps` returns true, in their order.
+    pub fn retain(&mut self, keeps: impl FnMut(&mut NodeId) -> bool) {
+        self.members.retain(keeps);
+    }
+
+    /// Removes the last member and returns it.
+    pub fn pop(&mut self) -> Option<NodeId> {
+        self.members.pop()
+    }
+
+    /// Adds members at the end.
+    pub fn extend_from_slice(&mut self, members: &[NodeId]) {
+        self.members.extend_from_slice(members);
+    }
+
+    /// Returns the members as a vector.
+    pub fn into_vec(self) -> Vec<NodeId> {
+        self.members.into_vec()
+    }
+}
+
+impl DerefMut for Picks {
+    fn deref_mut(&mut self) -> &mut [NodeId] {
         &mut self.members
     }
 }

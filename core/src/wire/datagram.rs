@@ -75,6 +75,13 @@ impl Header {
     }
 }
 
+/// Whether release f4f2c7d wrote this payload for the cluster of `fence`. That release also calls
+/// its format version 1, and has a zero byte before the fence.
+pub(crate) fn is_too_old(payload: &[u8], fence: Fence) -> bool {
+    let mut reader = Reader::new(payload);
+    reader.array() == Some([1, 0]) && reader.u64() == Some(fence.get())
+}
+
 /// Bytes of a [`Run`] in a message.
 pub(crate) const RUN_LEN: usize = 14;
 

@@ -70,9 +70,9 @@ pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
         let name = event.name();
         let fields = match event {
             Event::Conflict { id, known, other } => {
-                json!({ "id": id.get(), "known": known.to_string(), "other": other.to_string() })
+                json!({ "id": id.get(), "known": known, "other": other, "addr": other })
             }
-            Event::Waiting { addr } | Event::Unreached { addr } => {
+            Event::Waiting { addr } | Event::Unreached { addr } | Event::TooOld { from: addr } => {
                 json!({ "addr": addr.to_string() })
             }
             Event::Isolated | Event::Evicted | Event::Readmitted => json!({}),

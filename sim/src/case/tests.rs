@@ -84,3 +84,17 @@ fn files_that_are_no_case_are_refused() {
     }
     assert!(Case::parse("").is_err());
 }
+
+#[test]
+fn a_tape_of_another_release_is_read_with_a_warning() {
+    let own = Case::new(&Scenario::default()).to_json("lan");
+    assert_eq!(release_warning(&own), None);
+    let field = format!("\"release\": \"{RELEASE}\",");
+    for (other, named) in [("\"release\": \"0.0.7\",", "release 0.0.7"), ("", "an earlier release")]
+    {
+        let tape = own.replace(&field, other);
+        assert!(Case::parse(&tape).is_ok(), "{tape}");
+        let warning = release_warning(&tape).expect("another release");
+        assert!(warning.contains(named) && warning.contains(RELEASE), "{warning}");
+    }
+}

@@ -52,6 +52,11 @@ pub enum Belief {
     Left,
 }
 
+/// Another name of [`RecordKind`].
+#[doc(hidden)]
+#[deprecated(note = "use `RecordKind`")]
+pub type What = RecordKind;
+
 /// The kinds of records; in JSON the name stands under `kind`, in lower case, and its fields beside
 /// it.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -8,6 +8,11 @@ use std::time::Duration;
 /// process. 64 is the limit Cap'n Proto ships.
 pub const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
+/// The most calls that can be let wait for room on one connection.
+#[doc(hidden)]
+#[deprecated(note = "see `rpc::Config::waiting_calls_max`")]
+pub const CALLS_WAITING_MAX: usize = 1 << 20;
+
 /// Events a [`Watch`](crate::Watch) holds for a reader that is behind; further ones are counted and
 /// reported as `Lost`. A thousand joins at once, and still below 200 KiB.
 pub const WATCH_EVENTS_MAX: usize = 1_024;

@@ -24,9 +24,11 @@ pub(super) fn log_end(
     }
     let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
     match ended {
-        Some(reason @ (CloseReason::Version { .. } | CloseReason::Format { .. }))
-            if lock(warned).is_news(remote, &reason.to_string()) =>
-        {
+        Some(
+            reason @ (CloseReason::Version { .. }
+            | CloseReason::Format { .. }
+            | CloseReason::TooOld),
+        ) if lock(warned).is_news(remote, &reason.to_string()) => {
             let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
             tracing::warn!(
                 target: "chinwag::link",

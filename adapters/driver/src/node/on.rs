@@ -86,3 +86,8 @@ impl<R: Ambient> Guest<R> {
         GuestBuilder::new(seeds)
     }
 }
+
+/// Another name of [`Node`].
+#[doc(hidden)]
+#[deprecated(note = "use `on::Node`")]
+pub type NodeOn<R> = Node<R>;

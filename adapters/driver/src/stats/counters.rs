@@ -80,6 +80,15 @@ pub enum Role {
     Inbound,
 }
 
+#[doc(hidden)]
+#[expect(non_upper_case_globals, reason = "they stand for variants")]
+impl Role {
+    #[deprecated(note = "use `Role::Outbound`")]
+    pub const Caller: Self = Self::Outbound;
+    #[deprecated(note = "use `Role::Inbound`")]
+    pub const Callee: Self = Self::Inbound;
+}
+
 /// What one method has counted, of outbound or of inbound calls. Calls of a node to itself count as
 /// both.
 #[derive(Clone, Debug)]

@@ -214,7 +214,20 @@ pub struct Config {
     pub leave_acks: usize,
     /// A leave completes after this time in any case. Default 5 s.
     pub leave_timeout: Duration,
+
+    /// Any value but 4 takes the place of `pause_forgiven`: a suspicion then lasts at least this
+    /// many probe intervals.
+    #[doc(hidden)]
+    #[deprecated(note = "set `pause_forgiven`")]
+    pub suspicion_mult: u32,
+    /// False switches `second_hand_deaths_doubted` off.
+    #[doc(hidden)]
+    #[deprecated(note = "set `second_hand_deaths_doubted`")]
+    pub told_deaths_doubted: bool,
 }
+
+/// The value of `Config::suspicion_mult` that leaves `pause_forgiven` in force.
+const SUSPICION_MULT_DEFAULT: u32 = 4;
 
 /// The cluster name of the presets: a stand-in, for nodes on loopback. A cluster that others can
 /// reach chooses a name of its own.
@@ -228,6 +241,7 @@ impl Default for Config {
 
 impl Config {
     /// For nodes on one local network, or in one data centre.
+    #[expect(deprecated, reason = "every field needs a value")]
     pub fn lan() -> Self {
         Self {
             cluster: CLUSTER_DEFAULT.into(),
@@ -265,6 +279,8 @@ impl Config {
             tombstones_max: 4_096,
             leave_acks: 3,
             leave_timeout: Duration::from_secs(5),
+            suspicion_mult: SUSPICION_MULT_DEFAULT,
+            told_deaths_doubted: true,
         }
     }
 
@@ -363,7 +379,29 @@ impl Config {
     /// back in the last moment to read what waits and to answer.
     pub fn suspicion_min(&self) -> Duration {
         let answers_within = self.probe_timeout_max / 2;
-        self.pause_forgiven.saturating_add(answers_within).saturating_sub(self.verdict_after())
+        self.pause().saturating_add(answers_within).saturating_sub(self.verdict_after())
+    }
+
+    /// The pause that is forgiven: `pause_forgiven`, unless `suspicion_mult` was changed.
+    #[expect(deprecated, reason = "this gives the field its effect")]
+    fn pause(&self) -> Duration {
+        if self.suspicion_mult == SUSPICION_MULT_DEFAULT {
+            return self.pause_forgiven;
+        }
+        let suspicion = self.probe_interval.saturating_mul(self.suspicion_mult);
+        suspicion.saturating_add(self.verdict_after()).saturating_sub(self.probe_timeout_max / 2)
+    }
+
+    /// Returns the same configuration, with the deprecated fields moved into their successors.
+    #[expect(deprecated, reason = "this gives the fields their effect")]
+    pub(crate) fn modernized(self) -> Self {
+        Self {
+            pause_forgiven: self.pause(),
+            second_hand_deaths_doubted: self.second_hand_deaths_doubted && self.told_deaths_doubted,
+            suspicion_mult: SUSPICION_MULT_DEFAULT,
+            told_deaths_doubted: true,
+            ..self
+        }
     }
 
     /// Checks what the machine relies on.
@@ -430,7 +468,8 @@ impl Config {
     }
 
     /// The rules about time, as [`sizes_rules`](Self::sizes_rules).
-    fn timing_rules(&self) -> [(bool, &'static str, &'static str); 8] {
+    #[expect(deprecated, reason = "`suspicion_mult` has a range")]
+    fn timing_rules(&self) -> [(bool, &'static str, &'static str); 9] {
         // Defect D13 of other implementations: a timeout past the interval, silently accepted.
         let round = self.probe_timeout_max.saturating_mul(2);
         [
@@ -450,8 +489,9 @@ impl Config {
                 "must be at most an hour",
             ),
             (self.awareness_max <= 64, "awareness_max", "must be at most 64"),
+            ((1..=1_000).contains(&self.suspicion_mult), "suspicion_mult", "must be 1 to 1,000"),
             (
-                self.pause_forgiven >= self.verdict_after(),
+                self.pause() >= self.verdict_after(),
                 "pause_forgiven",
                 "must be at least as long as a probe: twice probe_timeout_max",
             ),

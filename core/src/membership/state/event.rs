@@ -119,6 +119,12 @@ pub enum Event {
         /// Acknowledgements that were wanted.
         needed: u32,
     },
+    /// A node of this cluster runs a release whose wire format no later one speaks, and is ignored
+    /// (`docs/upgrading.md`). Emitted once per address, for a bounded number of them.
+    TooOld {
+        /// The address of that node.
+        from: SocketAddr,
+    },
 }
 
 impl Event {
@@ -145,6 +151,7 @@ impl Event {
             Self::Broadcast { .. } => "broadcast",
             Self::Message { .. } => "message",
             Self::LeaveCompleted { .. } => "leave_completed",
+            Self::TooOld { .. } => "too_old",
         }
     }
 

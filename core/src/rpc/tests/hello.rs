@@ -128,6 +128,8 @@ fn s5_1_4_each_mismatch_is_named() {
     let reason = CloseReason::Format { ours: archive_format(), theirs: archive_format() ^ 1 };
     assert_eq!(refusal(&hello(2), &config, |bytes| bytes[18] ^= 1), Some(reason));
 
+    assert_eq!(refusal(&hello(2), &config, |bytes| bytes[16 + 74] = 16), Some(CloseReason::TooOld));
+
     let is_protocol = |reason| matches!(reason, Some(CloseReason::Protocol(_)));
     assert!(is_protocol(
         refusal(&hello(2), &config, |bytes| bytes[8..12].copy_from_slice(&1_025u32.to_le_bytes()))
@@ -162,6 +164,29 @@ fn s5_1_4_the_highest_common_version_is_used() {
             assert_eq!(side.peer().map(|peer| peer.version), Some(agreed));
         }
     }
+}
+
+#[test]
+fn a_version_that_the_build_does_not_speak_is_refused() {
+    let later = Config { version_max: STREAM_VERSION_MAX + 1, ..Config::default() };
+    let error = later.validate().expect_err("not spoken");
+    assert_eq!(error.field, "version_max");
+    assert!(alloc::format!("{error}").contains("this build speaks"), "{error}");
+    let earlier = Config { version_min: 0, ..Config::default() };
+    assert_eq!(earlier.validate().map_err(|error| error.field), Err("version_min"));
+}
+
+#[test]
+#[expect(deprecated, reason = "they are what is tested")]
+fn deprecated_windows_take_effect_when_they_are_changed() {
+    assert_eq!(Config::default().modernized(), Config::default());
+    let old = Config { data_window: 48 << 20, request_window_max: 256 << 20, ..Config::default() };
+    assert_eq!(old.validate(), Ok(()));
+    let new = Config { stream_pool_max: 48 << 20, request_budget: 256 << 20, ..Config::default() };
+    assert_eq!(old.modernized(), new);
+    let mut pair = Pair::with(old, Config::default());
+    pair.pump();
+    assert_eq!(pair.b.peer().map(|peer| peer.request_budget), Some(256 << 20));
 }
 
 #[test]

@@ -27,6 +27,10 @@ pub enum LimitError {
     Keyspace(usize),
     /// There are [`KEYSPACES_MAX`] keyspaces.
     Keyspaces,
+    /// Never returned: a full roster refuses no operation.
+    #[doc(hidden)]
+    #[deprecated(note = "never returned")]
+    Roster,
 }
 
 impl fmt::Display for LimitError {
@@ -42,6 +46,8 @@ impl fmt::Display for LimitError {
                 write!(f, "the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {len}")
             }
             Self::Keyspaces => write!(f, "there are {KEYSPACES_MAX} keyspaces"),
+            #[expect(deprecated, reason = "every variant has a text")]
+            Self::Roster => f.write_str("the roster is full of live nodes"),
         }
     }
 }
