@@ -44,6 +44,10 @@ impl Runtime for Counted {
         }));
     }
 
+    fn is_here(&self) -> bool {
+        self.runtime.is_here()
+    }
+
     fn now(&self) -> Now {
         self.runtime.now()
     }

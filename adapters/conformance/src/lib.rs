@@ -32,10 +32,11 @@
 //! | for | see |
 //! |---|---|
 //! | what a runtime has to do, method by method | [`chinwag::runtime`] |
-//! | the cases of that contract | [`timers`], [`tasks`], [`udp`], [`tcp`], [`names`] |
+//! | the cases of that contract | [`timers`], [`tasks`], [`udp`], [`tcp`], [`names`], [`threads`] |
 //! | how nodes start, meet and end | [`membership`], [`leaving`], [`life`] |
 //! | what nodes do for each other | [`calls`], [`clients`], [`streams`], [`room`], [`services`] |
 //! | who calls members and is none | [`guests`] |
+//! | what libraries get from a node | [`libraries`] |
 //! | where features meet | [`corners`] |
 //! | one case alone | [`run`] |
 //!
@@ -61,6 +62,7 @@ pub mod counted;
 mod flows;
 pub mod guests;
 pub mod leaving;
+pub mod libraries;
 pub mod life;
 pub mod membership;
 pub mod names;
@@ -70,6 +72,7 @@ pub mod services;
 pub mod streams;
 pub mod tasks;
 pub mod tcp;
+pub mod threads;
 pub mod timers;
 pub mod tools;
 pub mod udp;
@@ -205,6 +208,13 @@ macro_rules! suite {
                 a_name_that_is_none_fails
                 a_dropped_look_up_harms_nothing
             }
+            threads {
+                time_and_tasks_work_on_any_thread
+                a_timer_moves_between_threads
+                sockets_are_bound_and_dropped_on_any_thread
+                a_node_is_used_from_a_second_thread
+                services_stay_where_the_runtime_is
+            }
             membership {
                 three_nodes_see_each_other_and_call_both_ways
                 a_node_that_is_dropped_is_found_dead
@@ -295,6 +305,12 @@ macro_rules! suite {
                 a_node_leaves_nothing_behind
                 connections_are_limited_and_those_there_are_go_on
                 a_start_that_cannot_work_says_why
+            }
+            libraries {
+                handlers_and_tasks_find_their_node
+                the_runtime_of_a_node_does_not_keep_it_alive
+                a_task_has_a_result_or_a_reason
+                a_timeout_gives_up_and_a_sleep_moves
             }
         }
     };

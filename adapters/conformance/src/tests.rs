@@ -9,6 +9,8 @@ fn every_case_is_in_the_suite() {
         ("udp", include_str!("udp.rs")),
         ("tcp", include_str!("tcp.rs")),
         ("names", include_str!("names.rs")),
+        ("threads", include_str!("threads.rs")),
+        ("libraries", include_str!("libraries.rs")),
         ("membership", include_str!("membership.rs")),
         ("calls", include_str!("calls.rs")),
         ("clients", include_str!("clients.rs")),

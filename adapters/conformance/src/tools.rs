@@ -137,6 +137,23 @@ pub fn poll_and_drop<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
+/// Runs `work` on a thread that no runtime knows, and waits for it.
+pub fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let done = std::thread::scope(|scope| scope.spawn(work).join());
+    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Awaits `future` with each of its polls on a new thread that no runtime knows. The calling thread
+/// waits meanwhile, so this also works where time is simulated.
+pub async fn elsewhere<T: Send>(future: impl Future<Output = T> + Send) -> T {
+    let mut future = pin!(future);
+    poll_fn(|cx| {
+        let (future, waker) = (future.as_mut(), cx.waker());
+        on_another_thread(|| poll_with(waker, |cx| future.poll(cx)))
+    })
+    .await
+}
+
 /// A datagram into `buf`. Errors, which concern earlier datagrams, are passed over.
 pub async fn receive(socket: &mut dyn UdpSocket, buf: &mut [u8]) -> (usize, SocketAddr) {
     loop {

@@ -80,6 +80,7 @@
 //! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`] |
 //! | counters, and metrics for Prometheus | [`Node::stats`], [`Stats`], [`Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
+//! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
 //! | a runtime of your own | [`Runtime`], [`runtime`] |
 //!
 //! Guides: [services and calls][rpc], [running nodes][operations],
@@ -153,6 +154,7 @@ pub use rkyv;
 pub use rustls;
 
 pub use base::life::LeaveReport;
+pub use base::node_runtime::{self, NodeRuntime};
 pub use base::runtime::{Ambient, Runtime};
 #[cfg(feature = "secure")]
 pub use base::secure::{CertificateFault, Certificates, RefusalReason, Secret, SecretError};

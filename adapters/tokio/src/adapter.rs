@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ pub struct Tokio {
     handle: Handle,
     origin: tokio::time::Instant,
     wall: Arc<WallClock>,
+    /// The runtime has shut down. tokio has no way to ask, and its timers panic from then on.
+    has_ended: Arc<AtomicBool>,
 }
 
 impl Tokio {
@@ -35,7 +38,7 @@ impl Tokio {
             let _entered = handle.enter();
             tokio::time::Instant::now()
         };
-        Self { handle, origin, wall: Arc::default() }
+        Self { handle, origin, wall: Arc::default(), has_ended: Arc::default() }
     }
 }
 
@@ -97,7 +100,11 @@ impl Runtime for Tokio {
     }
 
     fn spawn(&self, task: BoxFuture<()>) {
-        self.handle.spawn(task);
+        self.handle.spawn(Task {
+            future: task,
+            is_waiting: true,
+            has_ended: self.has_ended.clone(),
+        });
     }
 
     fn timer(&self) -> Box<dyn Timer> {
@@ -138,6 +145,33 @@ impl Runtime for Tokio {
     }
 }
 
+/// A task that notices the end of the runtime, which alone drops a task that still waits.
+struct Task {
+    future: BoxFuture<()>,
+    is_waiting: bool,
+    has_ended: Arc<AtomicBool>,
+}
+
+impl Future for Task {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        // It stays false if the poll panics.
+        self.is_waiting = false;
+        let polled = self.future.as_mut().poll(cx);
+        self.is_waiting = polled.is_pending();
+        polled
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            self.has_ended.store(true, Ordering::SeqCst);
+        }
+    }
+}
+
 /// One tokio `Sleep`, moved rather than made anew. It exists once it has been armed.
 struct TokioTimer {
     runtime: Tokio,
@@ -165,10 +199,15 @@ impl Timer for TokioTimer {
     }
 
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        match &mut self.sleep {
-            Some(sleep) => sleep.as_mut().poll(cx),
-            None => Poll::Pending,
+        let Some(sleep) = &mut self.sleep else { return Poll::Pending };
+        if self.runtime.has_ended.load(Ordering::SeqCst) {
+            return Poll::Ready(());
         }
+        // A runtime that had no task of ours when it ended shows that by its panic only.
+        catch_unwind(AssertUnwindSafe(|| sleep.as_mut().poll(cx))).unwrap_or_else(|_| {
+            self.runtime.has_ended.store(true, Ordering::SeqCst);
+            Poll::Ready(())
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Wake, Waker};
+use std::thread::{self, ThreadId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -43,6 +44,10 @@ pub(crate) enum Fault {
     NoAddresses,
     AnyName,
     DroppedLookupHangs,
+    SpawnsAtHomeOnly,
+    TimersAtHomeOnly,
+    BindsAtHomeOnly,
+    IsNowhere,
 }
 
 /// What the parts of one broken runtime share.
@@ -52,11 +57,18 @@ pub(crate) struct Shared {
     pub(crate) is_stuck: AtomicBool,
     pub(crate) count: AtomicU64,
     pub(crate) timers: AtomicU64,
+    /// The thread of the executor.
+    pub(crate) home: ThreadId,
 }
 
 impl Shared {
     pub(crate) fn has(&self, fault: Fault) -> bool {
         self.fault == fault
+    }
+
+    /// With `fault` it panics on another thread, as a thread-local runtime does.
+    pub(crate) fn needs_home(&self, fault: Fault) {
+        assert!(!self.has(fault) || thread::current().id() == self.home, "not in a runtime");
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use chinwag_conformance::{Host, names, run_within, tasks, tcp, timers, udp};
+use chinwag_conformance::{Host, names, run_within, tasks, tcp, threads, timers, udp};
 
 use fault::Fault;
 use runtime::Broken;
@@ -103,6 +103,14 @@ faults! {
     a_name_for_everything: AnyName is caught by names::a_name_that_is_none_fails;
     a_look_up_that_must_not_be_dropped: DroppedLookupHangs
         is caught by names::a_dropped_look_up_harms_nothing;
+
+    a_spawn_of_one_thread: SpawnsAtHomeOnly is caught by threads::time_and_tasks_work_on_any_thread;
+    a_timer_of_one_thread: TimersAtHomeOnly is caught by threads::a_timer_moves_between_threads;
+    a_bind_of_one_thread: BindsAtHomeOnly
+        is caught by threads::sockets_are_bound_and_dropped_on_any_thread;
+    a_node_of_one_thread: TimersAtHomeOnly
+        is caught by threads::a_node_is_used_from_a_second_thread;
+    a_runtime_that_is_nowhere: IsNowhere is caught by threads::services_stay_where_the_runtime_is;
 }
 
 /// What breaks a runtime is not what it is wrapped in.
@@ -115,7 +123,7 @@ mod without_a_fault {
 fn every_case_of_the_contract_catches_something() {
     let suite = include_str!("../../src/lib.rs");
     let mut cases = BTreeSet::new();
-    for part in ["timers", "tasks", "udp", "tcp", "names"] {
+    for part in ["timers", "tasks", "udp", "tcp", "names", "threads"] {
         let listed =
             suite.split_once(&format!("            {part} {{")).expect("the part is listed").1;
         let listed = listed.split_once('}').expect("its end").0.split_whitespace();

@@ -36,6 +36,7 @@ impl Broken {
             is_stuck: AtomicBool::new(false),
             count: AtomicU64::new(0),
             timers: AtomicU64::new(0),
+            home: std::thread::current().id(),
         };
         let runtime = Faulty { inner: Smol::on(executor.clone()), shared: Arc::new(shared) };
         Self { executor, runtime }
@@ -109,7 +110,12 @@ impl Runtime for Faulty {
         self.inner.seed()
     }
 
+    fn is_here(&self) -> bool {
+        !self.shared.has(Fault::IsNowhere) && std::thread::current().id() == self.shared.home
+    }
+
     fn spawn(&self, mut task: BoxFuture<()>) {
+        self.shared.needs_home(Fault::SpawnsAtHomeOnly);
         if self.shared.has(Fault::ForgetsTasksOfTasks) && IS_IN_TASK.get() {
             return;
         }
@@ -133,6 +139,7 @@ impl Runtime for Faulty {
     }
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
+        self.shared.needs_home(Fault::BindsAtHomeOnly);
         let (inner, shared) = (self.inner.clone(), self.shared.clone());
         Box::pin(async move {
             let bound = match inner.bind_udp(addr).await {
@@ -278,6 +285,7 @@ impl Timer for FaultyTimer {
     }
 
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.runtime.shared.needs_home(Fault::TimersAtHomeOnly);
         let fault = self.runtime.shared.fault;
         let is_dead = match fault {
             Fault::FiresOnce => self.has_fired,

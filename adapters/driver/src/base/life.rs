@@ -1,7 +1,7 @@
 //! [`Life`]: how far a node is on its way from its start to its end, and who waits for that.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 
 use chinwag_core::time::Instant;
@@ -14,6 +14,8 @@ pub(crate) struct Life {
     /// The node has begun to leave, and takes no new calls.
     is_leaving: AtomicBool,
     is_closed: AtomicBool,
+    /// Set before `is_closed`, unless the node is shut down or dropped.
+    ending: OnceLock<Ending>,
     leave: Mutex<Leave>,
     /// Tasks of the node that have not ended.
     tasks: AtomicUsize,
@@ -23,6 +25,15 @@ pub(crate) struct Life {
     pub(crate) enders: WaitList,
     /// Tasks that end with the node ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
     pub(crate) owned: WaitList,
+}
+
+/// A way in which a node ends without a goodbye to its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// By [`Node::abort`](crate::Node::abort).
+    Aborted,
+    /// Its runtime has dropped its tasks.
+    RuntimeEnded,
 }
 
 #[derive(Default)]
@@ -63,6 +74,27 @@ impl Life {
     #[must_use]
     pub(crate) fn close(&self) -> bool {
         !self.is_closed.swap(true, Ordering::SeqCst)
+    }
+
+    /// Records how the node is about to end, unless it has ended.
+    pub(crate) fn set_ending(&self, ending: Ending) {
+        if !self.is_closed() {
+            self.ending.get_or_init(|| ending);
+        }
+    }
+
+    /// Whether the node ends without a goodbye to its peers.
+    pub(crate) fn ends_abruptly(&self) -> bool {
+        self.ending.get().is_some()
+    }
+
+    /// The text for an operation that fails because the node has ended.
+    pub(crate) fn why_closed(&self) -> &'static str {
+        match self.ending.get() {
+            None => "this node has shut down",
+            Some(Ending::Aborted) => "this node has shut down: it was aborted",
+            Some(Ending::RuntimeEnded) => "this node has shut down: its runtime has ended",
+        }
     }
 
     /// Begins a leave that waits for calls in flight until `drain_until`. Returns until when the

@@ -6,10 +6,13 @@ pub(crate) mod life;
 pub mod limits;
 #[cfg(test)]
 pub(crate) mod logged;
+pub mod node_runtime;
 pub(crate) mod owned_task;
 pub(crate) mod pipe;
+pub(crate) mod resident;
 pub(crate) mod retries;
 pub mod runtime;
+pub(crate) mod scope;
 #[cfg(feature = "secure")]
 pub(crate) mod secure;
 #[cfg(not(feature = "secure"))]

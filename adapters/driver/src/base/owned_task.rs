@@ -6,8 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use crate::base::life::Alive;
+use crate::base::life::{Alive, Life};
 use crate::base::runtime::BoxFuture;
+use crate::base::scope::{Scope, Scoped};
 use crate::base::state::NodeState;
 
 /// A future that is dropped when its node ends, at the wait that it is in. [`Node::shutdown`]
@@ -20,7 +21,7 @@ pub(crate) struct OwnedTask {
     /// The place in the list that the node's end wakes, and the waker that is there. The end comes
     /// once, so the place needs no renewal while the waker stays the same.
     key: Option<(u64, Waker)>,
-    node: Arc<NodeState>,
+    life: Arc<Life>,
     _alive: Alive,
 }
 
@@ -28,13 +29,16 @@ impl OwnedTask {
     /// Runs `future` on the node's runtime until it is done or the node has ended.
     #[track_caller]
     pub(crate) fn spawn(node: &Arc<NodeState>, future: BoxFuture<()>) {
-        let task = Self {
-            future: Some(future),
-            key: None,
-            node: node.clone(),
-            _alive: Alive::new(&node.life),
-        };
-        node.runtime.spawn_from(Box::pin(task), Location::caller());
+        Self::spawn_on(&node.tasks, future);
+    }
+
+    /// The same, for a caller that has only the node's scope.
+    #[track_caller]
+    pub(crate) fn spawn_on(scope: &Arc<Scope>, future: BoxFuture<()>) {
+        let life = scope.life.clone();
+        let task = Self { future: Some(future), key: None, _alive: Alive::new(&life), life };
+        let task = Scoped::new(scope.clone(), task);
+        scope.runtime.spawn_from(Box::pin(task), Location::caller());
     }
 
     /// Has the node's end wake the task that `waker` belongs to.
@@ -43,7 +47,7 @@ impl OwnedTask {
             return;
         }
         let key = self.key.take().map(|(key, _)| key);
-        let key = self.node.life.owned.insert(key, waker);
+        let key = self.life.owned.insert(key, waker);
         self.key = Some((key, waker.clone()));
     }
 }
@@ -54,7 +58,7 @@ impl Future for OwnedTask {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         // Registered before the node is looked at, so that its end is not missed.
         self.register(cx.waker());
-        if self.node.life.is_closed() {
+        if self.life.is_closed() {
             self.future = None;
             return Poll::Ready(());
         }
@@ -68,7 +72,7 @@ impl Future for OwnedTask {
 impl Drop for OwnedTask {
     fn drop(&mut self) {
         if let Some((key, _)) = self.key.take() {
-            self.node.life.owned.remove(key);
+            self.life.owned.remove(key);
         }
     }
 }

@@ -20,14 +20,28 @@
 //!   but never from inside the `poll_*` call that was given it: chinwag calls them holding a lock.
 //! * **Non-blocking.** No method blocks its thread. `bind_udp`, `listen`, `connect` and `lookup`
 //!   may suspend.
-//! * **Ending.** Dropping a socket closes it and frees its port before the drop returns. Dropping
-//!   the future of `connect` or `lookup` abandons the attempt. Dropping a [`Timer`] disarms it.
+//! * **Ending.** Dropping a socket closes it. Once the drop has returned, this runtime's `bind_udp`
+//!   and `listen` get its port; they may wait for the system to release it. Dropping the future of
+//!   `connect` or `lookup` abandons the attempt. Dropping a [`Timer`] disarms it.
 //! * **Errors** are [`io::Error`]s. A socket that has returned an error may be polled again, and
 //!   may fail again.
 //! * **No delay.** Streams have `TCP_NODELAY` on, those accepted as well as those dialled. (One
 //!   side without it meets delayed acknowledgements: 44 ms a call.)
 //! * **Tasks.** A spawned task runs until it returns. If it panics, it ends alone. Tasks may run in
-//!   parallel.
+//!   parallel. A runtime that ends drops its tasks, and those that are spawned later: that is how
+//!   its nodes learn of it. Its timers then keep working or expire at once, and do not panic.
+//!
+//! # Which thread calls what
+//!
+//! A [`Node`](crate::Node) may be used on any thread, also on one that no runtime knows.
+//!
+//! | what | where |
+//! |---|---|
+//! | every method of [`Runtime`] | any thread |
+//! | a [`Timer`]: reset, polled, dropped | any thread, and it may move between threads |
+//! | the futures of `bind_udp` and `listen`; `local_addr` and the drop of their sockets | any thread |
+//! | `poll_*` of sockets and streams, and the futures of `connect` and `lookup` | in spawned tasks |
+//! | handlers, and the drop of services | in spawned tasks, or where [`Runtime::is_here`] is true |
 
 #[cfg(test)]
 pub(crate) mod fake;
@@ -86,6 +100,14 @@ pub trait Runtime: Send + Sync + 'static {
     fn spawn_from(&self, task: BoxFuture<()>, place: &'static Location<'static>) {
         let _ = place;
         self.spawn(task);
+    }
+
+    /// Returns whether handlers may be polled, and services dropped, on the calling thread now.
+    /// Where it is false, the node does both in a spawned task. The default is true; a runtime with
+    /// a thread per core returns true on its own thread only. A runtime that wraps another one
+    /// passes the question on.
+    fn is_here(&self) -> bool {
+        true
     }
 
     /// A new timer, not armed.
@@ -165,7 +187,9 @@ pub trait UdpSocket: Send {
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 
-    /// Sends one datagram. Ready with `Ok` says that it was handed on, not that it arrived.
+    /// Sends one datagram. Ready with `Ok` says that it was handed on, not that it arrived. After
+    /// [`Poll::Pending`] the next call has the same datagram and address, so an implementation may
+    /// begin to send in one call and return the result in a later one.
     fn poll_send_to(
         &mut self,
         cx: &mut Context<'_>,

@@ -13,6 +13,7 @@ use crate::base::inbox::Inbox;
 use crate::base::life::Life;
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
+use crate::base::scope::Scope;
 use crate::base::secure::Security;
 use crate::base::seeds::SeedList;
 use crate::base::streak::Streak;
@@ -21,6 +22,8 @@ use crate::base::sync::lock;
 /// Who a node is, what it runs on, and how far it is in its life.
 pub(crate) struct NodeState {
     pub(crate) runtime: Arc<dyn Runtime>,
+    /// Every task is spawned through this, so that users' code in it finds its node.
+    pub(crate) tasks: Arc<Scope>,
     pub(crate) id: NodeId,
     /// This run of the node. It moves when the cluster knows a later run of the same id.
     epoch: AtomicU64,
@@ -86,7 +89,9 @@ impl NodeState {
             held_max,
         } = parts;
         let coarse_wall = AtomicU64::new(runtime.now().wall.as_nanos());
+        let life = Arc::<Life>::default();
         Self {
+            tasks: Scope::new(runtime.clone(), life.clone(), id),
             runtime,
             id,
             epoch: AtomicU64::new(epoch.get()),
@@ -104,7 +109,7 @@ impl NodeState {
             coarse_wall,
             seeds: Mutex::new(seeds),
             inbox: Inbox::default(),
-            life: Arc::default(),
+            life,
         }
     }
 

@@ -323,7 +323,7 @@ impl fmt::Display for WaitError {
                 "the view did not satisfy the condition in time; if a member is missing, the log \
                  says what came of each seed"
             }
-            Self::Closed => "the node ended",
+            Self::Closed => "the node ended: it was shut down, or its runtime has ended",
         })
     }
 }

@@ -311,6 +311,9 @@ impl Target {
 
     /// The connection to the peer: the one there is, or a new one to where membership says it is.
     fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
+        if self.shared.node.life.is_closed() {
+            return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
+        }
         if let Some(link) = self.shared.links.find(self.peer) {
             return Ok(link);
         }
@@ -327,7 +330,7 @@ impl Target {
             return Err(Status::unsent(Code::Unavailable, why));
         }
         self.shared.links.find_or_dial(now, to).map_err(|error| match error {
-            NoLink::Closed => Status::unsent(Code::Unavailable, "this node has shut down"),
+            NoLink::Closed => Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()),
             NoLink::TooMany => {
                 let why = "this node has as many connections as it may (`connections_max`)";
                 Status::unsent(Code::Overloaded, why)
@@ -404,8 +407,9 @@ impl Target {
         let measured = Measured::begin(&meter, runtime, now.mono);
         // One that waits is polled again as soon as it is a task, and then with that one's waker.
         let polled = match InPlace::enter() {
-            Some(_here) if !is_long => {
-                Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()))
+            Some(_here) if !is_long && runtime.is_here() => {
+                let cx = &mut Context::from_waker(Waker::noop());
+                self.shared.node.tasks.enter(|| Pin::new(&mut future).poll(cx))
             }
             _ => Poll::Pending,
         };
@@ -458,7 +462,7 @@ impl Target {
     ) -> Result<LocalHandler, Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
-            return Err(Status::unsent(Code::Unavailable, "this node has shut down"));
+            return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
         }
         // In the order of a connection's checks: what is too large is so whatever the deadline.
         self.check_local(request)?;

@@ -139,7 +139,7 @@ impl LinkTask {
             has_finished: false,
             _alive: Alive::new(&node.life),
         };
-        node.runtime.spawn(Box::pin(task));
+        node.tasks.spawn_driver(task);
     }
 
     /// Gets closer to an open stream. The machine's time for the peer's hello bounds all of it.
@@ -378,6 +378,9 @@ impl LinkTask {
     /// What can still be written without waiting: a go-away when the node ends, the reason of a
     /// refusal when the peer does not fit (docs/protocol.md §5.1.5).
     fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
+        if self.node.life.ends_abruptly() {
+            return;
+        }
         if self.ended.is_none() {
             self.link.state.lock().machine.go_away(now);
         }

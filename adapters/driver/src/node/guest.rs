@@ -14,6 +14,7 @@ use chinwag_core::rpc::{self, Headers, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::Now;
 
+use crate::base::node_runtime::NodeRuntime;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::{Ambient, Runtime};
 #[cfg(feature = "secure")]
@@ -36,6 +37,7 @@ use crate::node::security::Security;
 use crate::node::start::Place;
 use crate::node::start_error::StartError;
 use crate::serve::service::Service;
+use crate::serve::shared::EndsWithRuntime;
 use crate::stats::counters::{Role, Stats};
 use crate::stats::interceptor::Interceptor;
 
@@ -232,6 +234,11 @@ impl Guest {
         self.node.security()
     }
 
+    /// Returns the guest's time, tasks and randomness, as [`Node::runtime`].
+    pub fn runtime(&self) -> NodeRuntime {
+        self.node.runtime()
+    }
+
     /// Runs a task until it is done or the guest ends, as [`Node::spawn`].
     #[track_caller]
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -359,7 +366,12 @@ impl<R> GuestBuilder<R> {
         let guest = Guest::new(Node::new(shared.clone()));
         let mut follower = Follower::new(shared.clone());
         let stream = follower.begin().await?;
-        OwnedTask::spawn(&shared.node, Box::pin(follower.run(stream)));
+        let ends = EndsWithRuntime(shared.clone());
+        let follow = async move {
+            let _ends = ends;
+            follower.run(stream).await;
+        };
+        OwnedTask::spawn(&shared.node, Box::pin(follow));
         Ok(guest)
     }
 }

@@ -11,9 +11,11 @@ use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topolo
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::debug_as_display;
-use crate::base::life::LeaveReport;
+use crate::base::life::{Ending, LeaveReport};
+use crate::base::node_runtime::NodeRuntime;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
+use crate::base::scope::Scope;
 use crate::base::sync::lock;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
@@ -38,7 +40,7 @@ use crate::stats::view::ViewStats;
 ///
 /// Dropping the last clone ends the node at once: its sockets close, its tasks end, and the others
 /// find out by themselves. [`Node::leave`] first, to go in good order. Clients, clocks and watches
-/// do not keep the node alive.
+/// do not keep the node alive. The node also ends when the async runtime that it runs on does.
 #[derive(Clone)]
 pub struct Node {
     handle: Arc<Handle>,
@@ -50,6 +52,14 @@ impl Node {
     /// `Node` of an adapter crate has a `builder` that ends with `start()`.
     pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<OnRuntime> {
         Builder::new(id, listen)
+    }
+
+    /// Returns the node whose handler or task calls this, wherever
+    /// [`NodeRuntime::try_current`] finds a runtime. Returns `None` elsewhere, on a guest, and once
+    /// the node has ended. The result keeps the node alive, so do not store it in a service.
+    pub fn current() -> Option<Self> {
+        let scope = Scope::current().filter(|scope| !scope.life.is_closed())?;
+        scope.handle().map(Self::from_handle)
     }
 
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
@@ -199,6 +209,11 @@ impl Node {
         Clock::new(self.shared().node.clone())
     }
 
+    /// Returns the node's time, tasks and randomness, in a handle that does not keep it alive.
+    pub fn runtime(&self) -> NodeRuntime {
+        NodeRuntime::new(&self.shared().node.tasks)
+    }
+
     /// The runtime's clocks.
     pub fn now(&self) -> Now {
         self.shared().node.runtime.now()
@@ -219,8 +234,7 @@ impl Node {
 
     /// [`Node::sleep`] to a point on the monotonic clock.
     pub fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + use<> {
-        let mut alarm = Alarm::new(&*self.shared().node.runtime);
-        poll_fn(move |cx| alarm.poll(cx, Some(deadline)))
+        self.runtime().sleep_until(deadline)
     }
 
     /// Adds an extension and gives what it gives.
@@ -231,7 +245,7 @@ impl Node {
         &self,
         extension: E,
     ) -> Result<E::Output, E::Error> {
-        extension.init(self).await
+        self.runtime().scope(async move { extension.init(self).await }).await
     }
 
     /// Returns the node's counters.
@@ -284,8 +298,9 @@ impl Node {
         let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
         let mut registration = shared.node.life.leavers.registration();
         poll_fn(|cx| {
-            let is_time_up = alarm.poll(cx, Some(until)).is_ready();
-            let awaits_peers = peers_alarm.poll(cx, Some(peers_until)).is_pending();
+            // A closed node polls no timer: its runtime may have ended.
+            let is_time_up = shared.node.life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
+            let awaits_peers = !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
             shared.poll_left(cx, &mut registration, is_time_up, awaits_peers)
         })
         .await
@@ -305,6 +320,20 @@ impl Node {
         let mut registration = shared.node.life.enders.registration();
         poll_fn(|cx| shared.node.life.poll_ended(cx, &mut registration)).await;
     }
+
+    /// Ends the node as `kill -9` ends a process, for tests of failover. Nothing more is sent: its
+    /// connections break without a goodbye and its port refuses new ones, so the others report it
+    /// dead with [`Cause::Refused`](crate::Cause::Refused). After [`Node::shutdown`] they find out
+    /// only by its silence.
+    ///
+    /// It returns at once; call `shutdown` afterwards to wait until the port is free. Unlike a
+    /// kill, it runs the `Drop` of services and tasks. The simulator's disk shows what a process
+    /// loses without that.
+    pub fn abort(&self) {
+        let shared = self.shared();
+        shared.node.life.set_ending(Ending::Aborted);
+        shared.close();
+    }
 }
 
 impl Context {
@@ -312,6 +341,11 @@ impl Context {
     /// service.
     pub fn node(&self) -> Option<Node> {
         self.shared().handle().map(Node::from_handle)
+    }
+
+    /// Returns the time, tasks and randomness of the node that runs the handler.
+    pub fn runtime(&self) -> NodeRuntime {
+        NodeRuntime::new(&self.shared().node.tasks)
     }
 }
 
@@ -333,7 +367,10 @@ debug_as_display!(LeaveError);
 
 impl fmt::Display for LeaveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the node ended before its leave was complete")
+        f.write_str(
+            "the node ended before its leave was complete: it was shut down, or its runtime has \
+             ended",
+        )
     }
 }
 

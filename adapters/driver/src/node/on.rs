@@ -77,6 +77,11 @@ impl<R: Ambient> Node<R> {
     pub fn builder(id: impl Into<Identity>, listen: SocketAddr) -> Builder<R> {
         Builder::new(id, listen)
     }
+
+    /// As [`chinwag::Node::current`](crate::Node::current).
+    pub fn current() -> Option<Self> {
+        handle::Node::current().map(Self::from)
+    }
 }
 
 impl<R: Ambient> Guest<R> {

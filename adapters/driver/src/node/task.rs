@@ -26,7 +26,7 @@ use crate::base::sync::lock;
 use crate::node::dial;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
-use crate::serve::shared::Shared;
+use crate::serve::shared::{EndsWithRuntime, Shared};
 
 /// What a node is bound to.
 pub(crate) struct Sockets {
@@ -55,6 +55,7 @@ pub(crate) struct NodeTask {
     accept_at: Option<Instant>,
     events: Vec<Event>,
     published: u64,
+    _ends: EndsWithRuntime,
     _alive: Alive,
 }
 
@@ -75,9 +76,10 @@ impl NodeTask {
             accept_at: None,
             events: Vec::new(),
             published: shared.board.members().version(),
+            _ends: EndsWithRuntime(shared.clone()),
             _alive: Alive::new(&shared.node.life),
         };
-        shared.node.runtime.spawn(Box::pin(task));
+        shared.node.tasks.spawn_driver(task);
     }
 
     fn accept(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
@@ -346,7 +348,8 @@ impl NodeTask {
             if self.shared.node.life.is_closed() {
                 // §4.15.9: nobody is refused while there are connections that have not said
                 // goodbye.
-                return if self.shared.links.len() > 0 { Poll::Pending } else { Poll::Ready(()) };
+                let waits = self.shared.links.len() > 0 && !self.shared.node.life.ends_abruptly();
+                return if waits { Poll::Pending } else { Poll::Ready(()) };
             }
             let now = self.shared.node.runtime.now();
             self.shared.node.coarse_wall.store(now.wall.as_nanos(), Ordering::Relaxed);

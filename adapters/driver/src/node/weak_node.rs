@@ -3,8 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use chinwag_core::id::NodeId;
-
+use crate::base::node_runtime::NodeRuntime;
 use crate::node::handle::Node;
 use crate::serve::shared::Shared;
 
@@ -15,14 +14,19 @@ use crate::serve::shared::Shared;
 /// bound.
 #[derive(Clone)]
 pub struct WeakNode {
-    id: NodeId,
+    runtime: NodeRuntime,
     /// Weak, because interceptors, selectors and providers of the node may hold a `WeakNode`.
     shared: Weak<Shared>,
 }
 
 impl WeakNode {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        Self { id: shared.node.id, shared: Arc::downgrade(shared) }
+        Self { runtime: NodeRuntime::new(&shared.node.tasks), shared: Arc::downgrade(shared) }
+    }
+
+    /// Returns the node's time, tasks and randomness, as [`Node::runtime`].
+    pub fn runtime(&self) -> NodeRuntime {
+        self.runtime.clone()
     }
 
     /// The node; `None` once it has ended, by the drop of its last handle or by [`Node::shutdown`].
@@ -34,6 +38,6 @@ impl WeakNode {
 
 impl fmt::Debug for WeakNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WeakNode").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("WeakNode").field("id", &self.runtime.id()).finish_non_exhaustive()
     }
 }

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use chinwag_core::rpc::{Code, Fingerprint, MethodName, Shape, Status};
 
 use crate::base::limits::VALIDATED_IN_PLACE_MAX;
+use crate::base::resident::Resident;
 use crate::base::runtime::BoxFuture;
+use crate::base::scope::Scope;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Response;
@@ -54,7 +56,7 @@ impl About {
 /// A method as a service lists it, before there is a service to call.
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
-    offer: fn(Arc<S>, Arc<Meter>) -> Arc<dyn Endpoint>,
+    offer: fn(Arc<Resident<S>>, Arc<Meter>) -> Arc<dyn Endpoint>,
 }
 
 impl<S: Service> Enrolment<S> {
@@ -102,7 +104,7 @@ impl<S: Service> Enrolment<S> {
 }
 
 struct Offered<S, M> {
-    service: Arc<S>,
+    service: Arc<Resident<S>>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -126,7 +128,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
 }
 
 struct Streamed<S, M> {
-    service: Arc<S>,
+    service: Arc<Resident<S>>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -209,10 +211,17 @@ pub(crate) struct Registry {
     /// Held while the table is replaced. True once the node has ended.
     writer: Mutex<bool>,
     meters: Meters,
+    /// Where the services are dropped.
+    home: Option<Arc<Scope>>,
 }
 
 impl Registry {
+    pub(crate) fn on(home: Arc<Scope>) -> Self {
+        Self { home: Some(home), ..Self::default() }
+    }
+
     pub(crate) fn add<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
+        let service = Resident::new(service, self.home.clone());
         let methods = Methods::<S>::of_service()?;
         let writer = lock(&self.writer);
         if *writer {

@@ -12,7 +12,7 @@ use chinwag_core::membership::{Certified, Event, Member, Membership, Snapshot};
 use chinwag_core::select::NodeSelector;
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::life::LeaveReport;
+use crate::base::life::{Ending, LeaveReport};
 use crate::base::retries::RetryBudget;
 use crate::base::secure::Security;
 use crate::base::state::{NodeParts, NodeState};
@@ -66,6 +66,17 @@ impl Drop for Handle {
     }
 }
 
+/// Held by the one task that lasts as long as the node. If that task is dropped earlier, the
+/// runtime has ended, and the node ends with it.
+pub(crate) struct EndsWithRuntime(pub(crate) Arc<Shared>);
+
+impl Drop for EndsWithRuntime {
+    fn drop(&mut self) {
+        self.0.node.life.set_ending(Ending::RuntimeEnded);
+        self.0.close();
+    }
+}
+
 /// What [`Shared::new`] is given.
 pub(crate) struct Parts {
     pub(crate) node: NodeParts,
@@ -83,7 +94,7 @@ impl Shared {
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
         let (outbound, inbound) = (chain(Role::Outbound), chain(Role::Inbound));
-        let registry = Registry::default();
+        let registry = Registry::on(node.tasks.clone());
         if !node.is_guest {
             registry.add(Guests).expect("it is the first service");
         }
@@ -114,6 +125,9 @@ impl Shared {
         let handle = Arc::new(Handle { shared: self });
         let bound = handle.shared.handle.set(Arc::downgrade(&handle));
         debug_assert!(bound.is_ok(), "a node has one handle, made once");
+        if !handle.shared.node.is_guest {
+            handle.shared.node.tasks.set_handle(&handle);
+        }
         handle
     }
 

@@ -133,7 +133,7 @@ impl HandlerTask {
             shared: shared.clone(),
             _alive: Alive::new(&shared.node.life),
         };
-        shared.node.runtime.spawn(Box::pin(task));
+        shared.node.tasks.spawn_driver(task);
         running
     }
 }

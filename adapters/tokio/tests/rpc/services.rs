@@ -125,3 +125,99 @@ fn removing_a_service_removes_that_service() {
         assert_eq!(ask(&adder, Sum(1)).await, Ok("adder sum 1".into()));
     });
 }
+
+/// Nodes whose runtime is dropped before them, and a node that is aborted.
+mod endings {
+    use std::sync::Arc;
+
+    use chinwag_conformance::probe::{Echo, Hang, PATIENCE, Probe, sees};
+    use chinwag_tokio::node_runtime::JoinError;
+    use chinwag_tokio::protocol::rpc;
+    use chinwag_tokio::{
+        AddServiceError, Cause, Event, Guest, LeaveError, Node, Status, WaitError,
+    };
+    use tokio::runtime::{Builder, Runtime};
+
+    use crate::common::{in_time, start};
+
+    fn runtime(threads: usize) -> Runtime {
+        let runtime = match threads {
+            0 => Builder::new_current_thread().enable_all().build(),
+            _ => Builder::new_multi_thread().worker_threads(threads).enable_all().build(),
+        };
+        runtime.expect("a runtime")
+    }
+
+    #[track_caller]
+    fn blames_the_runtime<T>(result: Result<T, Status>) {
+        let status = result.err().expect("it fails");
+        assert!(status.to_string().contains("its runtime has ended"), "{status}");
+    }
+
+    #[test]
+    fn every_operation_ends_once_the_runtime_has() {
+        for threads in [0, 2] {
+            let (first, probe) = (runtime(threads), Probe::default());
+            let (one, two, guest) = first.block_on(async {
+                let one = start(1, &[], rpc::Config::default()).await;
+                let two = start(2, &[&one], rpc::Config::default()).await;
+                one.add_service(probe.clone()).expect("added");
+                sees(&one, 1).await;
+                let guest = Guest::builder([one.local_addr().to_string()]).cluster("test");
+                (one, two, guest.connect().await.expect("connected"))
+            });
+            let (mut watch, mut guests) = (one.watch(), guest.watch());
+            let task = one.runtime().spawn(std::future::pending::<()>());
+            drop(first);
+            assert_eq!(Arc::strong_count(&probe.begun), 1, "the service is dropped");
+            runtime(0).block_on(in_time(async {
+                while watch.next().await.is_some() || guests.next().await.is_some() {}
+                assert_eq!(task.await, Err(JoinError::NodeEnded));
+                assert_eq!(one.wait_for(|_| false, PATIENCE).await.err(), Some(WaitError::Closed));
+                let waited = guest.wait_for(|_| false, PATIENCE).await;
+                assert_eq!(waited.err(), Some(WaitError::Closed));
+                assert_eq!(one.leave().await, Err(LeaveError));
+                assert_eq!(one.add_service(Probe::default()), Err(AddServiceError::Closed));
+                let echo = Echo { text: "anybody?".into() };
+                for peer in [1, 2] {
+                    blames_the_runtime(one.client::<Probe>(peer).call(&echo).await);
+                    blames_the_runtime(one.client::<Probe>(peer).one_way(&Hang));
+                }
+                blames_the_runtime(one.balanced::<Probe>().call(&echo).await);
+                blames_the_runtime(guest.client::<Probe>(1).call(&echo).await);
+                assert!(one.set_advertised(two.local_addr()).await.is_err());
+                one.sleep(100 * PATIENCE).await;
+                one.shutdown().await;
+                guest.shutdown().await;
+            }));
+        }
+    }
+
+    #[test]
+    fn an_aborted_node_is_found_dead_by_its_refusals() {
+        runtime(0).block_on(in_time(async {
+            let mut nodes: Vec<Node> = Vec::new();
+            for id in 1..=3 {
+                let seeds = nodes.iter().map(|node| node.local_addr().to_string());
+                let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seeds);
+                nodes.push(node.start().await.expect("starts"));
+            }
+            nodes[2].add_service(Probe::default()).expect("added");
+            let echo = Echo { text: "hello".into() };
+            for node in &nodes {
+                sees(node, 2).await;
+                node.client::<Probe>(3).call(&echo).await.expect("answered");
+            }
+            let mut watch = nodes[0].watch();
+            nodes[2].abort();
+            let status = nodes[2].client::<Probe>(1).call(&echo).await.err().expect("it fails");
+            assert!(status.to_string().contains("aborted"), "{status}");
+            loop {
+                if let Event::Died(member) = watch.next().await.expect("node 1 runs") {
+                    assert_eq!(member.death.as_ref().map(|death| death.cause), Some(Cause::Refused));
+                    break;
+                }
+            }
+        }));
+    }
+}

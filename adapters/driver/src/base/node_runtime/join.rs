@@ -1,0 +1,136 @@
+//! [`JoinHandle`]: the result of a task.
+
+use std::fmt;
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use crate::base::debug_as_display;
+use crate::base::sync::{Bell, lock};
+
+/// The result of a task of [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is ready once the
+/// task has ended and has been dropped. Dropping the handle leaves the task running.
+pub struct JoinHandle<T> {
+    joined: Arc<Joined<T>>,
+}
+
+struct Joined<T> {
+    result: Mutex<Option<Result<T, JoinError>>>,
+    is_finished: AtomicBool,
+    is_aborted: AtomicBool,
+    task: Bell,
+    waiter: Bell,
+}
+
+impl<T> JoinHandle<T> {
+    /// Has the task dropped at the `.await` where it waits, unless it has ended.
+    pub fn abort(&self) {
+        self.joined.is_aborted.store(true, Ordering::SeqCst);
+        self.joined.task.ring();
+    }
+
+    /// Returns whether the task has ended.
+    pub fn is_finished(&self) -> bool {
+        self.joined.is_finished.load(Ordering::SeqCst)
+    }
+}
+
+impl<T> Future for JoinHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.joined.waiter.begin(cx.waker());
+        if !self.is_finished() {
+            return Poll::Pending;
+        }
+        let result = lock(&self.joined.result).take();
+        Poll::Ready(result.expect("a `JoinHandle` is not polled after it was ready"))
+    }
+}
+
+impl<T> fmt::Debug for JoinHandle<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JoinHandle").field("is_finished", &self.is_finished()).finish()
+    }
+}
+
+/// The reason why a task has no result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// [`JoinHandle::abort`] was called.
+    Aborted,
+    /// The task panicked.
+    Panicked,
+    /// The node ended first.
+    NodeEnded,
+}
+
+debug_as_display!(JoinError);
+
+impl fmt::Display for JoinError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Aborted => "the task was aborted",
+            Self::Panicked => "the task panicked",
+            Self::NodeEnded => "the node ended before the task did",
+        })
+    }
+}
+
+impl std::error::Error for JoinError {}
+
+/// Returns the task that runs `future`, and the handle for its result.
+pub(super) fn joinable<F: Future>(future: F) -> (Task<F>, JoinHandle<F::Output>) {
+    let joined = Arc::new(Joined {
+        result: Mutex::new(None),
+        is_finished: AtomicBool::new(false),
+        is_aborted: AtomicBool::new(false),
+        task: Bell::default(),
+        waiter: Bell::default(),
+    });
+    (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined })
+}
+
+/// The fields are dropped in this order, so the waiter finds free what the future held.
+pub(super) struct Task<F: Future> {
+    future: Pin<Box<F>>,
+    finish: Finish<F::Output>,
+}
+
+impl<F: Future> Future for Task<F> {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Self { future, finish: Finish(joined) } = &mut *self;
+        joined.task.begin(cx.waker());
+        let result = if joined.is_aborted.load(Ordering::SeqCst) {
+            Err(JoinError::Aborted)
+        } else {
+            match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
+                Ok(output) => Ok(std::task::ready!(output)),
+                Err(panic) => {
+                    *lock(&joined.result) = Some(Err(JoinError::Panicked));
+                    // The runtime sees the panic too, so a simulation fails.
+                    resume_unwind(panic);
+                }
+            }
+        };
+        *lock(&joined.result) = Some(result);
+        Poll::Ready(())
+    }
+}
+
+/// Wakes the waiter when it is dropped.
+struct Finish<T>(Arc<Joined<T>>);
+
+impl<T> Drop for Finish<T> {
+    fn drop(&mut self) {
+        lock(&self.0.result).get_or_insert(Err(JoinError::NodeEnded));
+        self.0.is_finished.store(true, Ordering::SeqCst);
+        self.0.waiter.ring();
+    }
+}

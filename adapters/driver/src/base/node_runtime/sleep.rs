@@ -1,0 +1,97 @@
+//! [`Sleep`] and [`Timeout`]: waits on a node's clock.
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use chinwag_core::time::Instant;
+
+use crate::base::debug_as_display;
+use crate::base::runtime::{Alarm, Runtime};
+
+/// The future of [`NodeRuntime::sleep`](super::NodeRuntime::sleep).
+#[must_use = "a future does nothing unless it is awaited"]
+pub struct Sleep {
+    /// Never locked. The mutex makes the future `Sync`, which libraries ask for.
+    alarm: Mutex<Alarm>,
+    deadline: Instant,
+}
+
+impl Sleep {
+    pub(super) fn new(runtime: &dyn Runtime, deadline: Instant) -> Self {
+        Self { alarm: Mutex::new(Alarm::new(runtime)), deadline }
+    }
+
+    /// Returns the point on the monotonic clock at which the wait ends.
+    pub fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Moves the end of the wait, also after it has passed. It takes effect at the next poll.
+    pub fn reset(&mut self, deadline: Instant) {
+        self.deadline = deadline;
+    }
+}
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let deadline = self.deadline;
+        self.alarm.get_mut().unwrap_or_else(PoisonError::into_inner).poll(cx, Some(deadline))
+    }
+}
+
+impl fmt::Debug for Sleep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sleep").field("deadline", &self.deadline).finish_non_exhaustive()
+    }
+}
+
+/// The future of [`NodeRuntime::timeout`](super::NodeRuntime::timeout). A result that is ready at
+/// the deadline is returned.
+#[must_use = "a future does nothing unless it is awaited"]
+pub struct Timeout<F> {
+    sleep: Sleep,
+    future: Pin<Box<F>>,
+}
+
+impl<F> Timeout<F> {
+    pub(super) fn new(sleep: Sleep, future: F) -> Self {
+        Self { sleep, future: Box::pin(future) }
+    }
+}
+
+impl<F: Future> Future for Timeout<F> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        match self.future.as_mut().poll(cx) {
+            Poll::Ready(output) => Poll::Ready(Ok(output)),
+            Poll::Pending => Pin::new(&mut self.sleep).poll(cx).map(|()| Err(Elapsed)),
+        }
+    }
+}
+
+impl<F> fmt::Debug for Timeout<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Timeout").field("deadline", &self.sleep.deadline).finish_non_exhaustive()
+    }
+}
+
+/// The time of a [`Timeout`] ran out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Elapsed;
+
+debug_as_display!(Elapsed);
+
+impl fmt::Display for Elapsed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the time ran out")
+    }
+}
+
+impl std::error::Error for Elapsed {}

@@ -1,0 +1,110 @@
+//! [`Scope`]: the node that a task belongs to, and the one whose code a thread runs at the moment.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Context, Poll};
+
+use chinwag_core::id::NodeId;
+
+use crate::base::life::Life;
+use crate::base::runtime::Runtime;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Scope>>> = const { RefCell::new(None) };
+}
+
+/// What a task knows of its node. It holds nothing of the user's, so anything may hold it.
+pub(crate) struct Scope {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) life: Arc<Life>,
+    pub(crate) id: NodeId,
+    /// The node's handle, whose type belongs to a higher layer. A guest has none.
+    handle: OnceLock<Weak<dyn Any + Send + Sync>>,
+}
+
+impl Scope {
+    pub(crate) fn new(runtime: Arc<dyn Runtime>, life: Arc<Life>, id: NodeId) -> Arc<Self> {
+        Arc::new(Self { runtime, life, id, handle: OnceLock::new() })
+    }
+
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+
+    /// Runs `work` with this scope as the current one.
+    pub(crate) fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        enter(&mut Some(self.clone()), work)
+    }
+
+    /// Runs a task of the driver, which watches for the node's end by itself.
+    #[track_caller]
+    pub(crate) fn spawn_driver(
+        self: &Arc<Self>,
+        task: impl Future<Output = ()> + Send + Unpin + 'static,
+    ) {
+        self.runtime.spawn(Box::pin(Scoped::new(self.clone(), task)));
+    }
+
+    pub(crate) fn set_handle<T: Any + Send + Sync>(&self, handle: &Arc<T>) {
+        self.handle.get_or_init(|| Arc::<T>::downgrade(handle));
+    }
+
+    pub(crate) fn handle<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        self.handle.get()?.upgrade()?.downcast().ok()
+    }
+}
+
+/// Runs `work` with the contents of `slot` as the current scope. The value moves there and back,
+/// so a poll does not write to a reference count that all cores share.
+fn enter<T>(slot: &mut Option<Arc<Scope>>, work: impl FnOnce() -> T) -> T {
+    struct Entered<'a>(&'a mut Option<Arc<Scope>>);
+
+    impl Entered<'_> {
+        fn swap(&mut self) {
+            // A thread that is ending may still drop tasks. They see no current scope.
+            _ = CURRENT.try_with(|current| std::mem::swap(&mut *current.borrow_mut(), self.0));
+        }
+    }
+
+    impl Drop for Entered<'_> {
+        fn drop(&mut self) {
+            self.swap();
+        }
+    }
+
+    let mut entered = Entered(slot);
+    entered.swap();
+    work()
+}
+
+/// A future that is polled and dropped with its node's scope as the current one.
+pub(crate) struct Scoped<F> {
+    scope: Option<Arc<Scope>>,
+    /// `None` only during the drop.
+    future: Option<F>,
+}
+
+impl<F> Scoped<F> {
+    pub(crate) fn new(scope: Arc<Scope>, future: F) -> Self {
+        Self { scope: Some(scope), future: Some(future) }
+    }
+}
+
+impl<F: Future + Unpin> Future for Scoped<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { scope, future } = &mut *self;
+        let future = future.as_mut().expect("only the drop takes the future");
+        enter(scope, || Pin::new(future).poll(cx))
+    }
+}
+
+impl<F> Drop for Scoped<F> {
+    fn drop(&mut self) {
+        enter(&mut self.scope, || self.future = None);
+    }
+}
