@@ -132,20 +132,28 @@ where
 ///
 /// # Panics
 /// If the case fails, or is not done in time. Its thread is left behind then.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a case that hangs is given up on from outside of its runtime"
-)]
 pub fn run_within<H, C>(limit: Duration, make: impl FnOnce() -> H + Send + 'static, case: C)
 where
     H: Host + 'static,
     C: AsyncFnOnce(&dyn Host) + Send + 'static,
 {
+    let work = move || {
+        let host = make();
+        host.block_on(Box::pin(case(&host)));
+    };
+    on_a_thread(limit, Box::new(work));
+}
+
+/// Not generic, so that it is compiled once and not for every case.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a case that hangs is given up on from outside of its runtime"
+)]
+fn on_a_thread(limit: Duration, work: Box<dyn FnOnce() + Send>) {
     let (done, is_done) = mpsc::channel::<()>();
     let thread = std::thread::spawn(move || {
         let _dropped_at_the_end = done;
-        let host = make();
-        host.block_on(Box::pin(case(&host)));
+        work();
     });
     // Nothing is ever sent: the other end is dropped, by a panic too.
     if is_done.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout) {
