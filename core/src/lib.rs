@@ -53,6 +53,7 @@
 //!   guest::View              who the members are, sent by one        one a guest
 //!   seal::Seal               encrypts datagrams, refuses replays     one a node with a secret
 //!   select                   which members to talk to                over an immutable Topology
+//!   layout                   what a message type is made of          one a type
 //!   wire                     what it all looks like as bytes
 //! ```
 //!
@@ -83,6 +84,7 @@ pub mod address;
 pub mod clock;
 pub mod guest;
 pub mod id;
+pub mod layout;
 pub mod membership;
 pub mod rng;
 pub mod rpc;

@@ -137,6 +137,7 @@ pub use bytes::Bytes;
 pub use chinwag_core as protocol;
 pub use chinwag_core::clock::{ParseTimestampError, Stamp, Timestamp};
 pub use chinwag_core::id::{Epoch, Incarnation, NodeId};
+pub use chinwag_core::layout::{Layout, TypeLayout};
 pub use chinwag_core::membership::{
     AdvertiseError, BroadcastError, Cause, Config, Death, Event, EvictError, GoneMember, Member,
     Metadata, MetadataError, Planes, SendError, Snapshot, State,
@@ -170,7 +171,10 @@ pub use call::stream_call::{CallReader, StreamCall};
 pub use chinwag_core::seal::Mode as SecurityMode;
 pub use chinwag_core::seal::{KeyError, KeyId};
 pub use link::stream_halves::{Chunk, Incoming, Outgoing};
-pub use message::method::{Body, Message, Method, Never, Payload, Raw, Received, Streaming};
+pub use message::layouts::Layouts;
+pub use message::method::{
+    Body, Described, Message, Method, Never, Payload, Raw, Received, Streaming,
+};
 pub use message::view::{Malformed, View};
 pub use node::builder::{Builder, OnRuntime};
 pub use node::clock::Clock;

@@ -18,8 +18,10 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Code, Headers, HeadersError, Status};
 use crate::id::{fnv1a, fnv1a_from};
+use crate::layout::{LayoutHash, TypeLayout};
 
-/// What the keys of headers begin with that carry an error.
+/// What the keys of headers begin with that carry an error. The header with just this key has the
+/// hash of the error's deep layout, so every node that passes the error on passes its hash on too.
 const PREFIX: &str = "error.";
 
 /// How deeply an error's pointers may nest: as deeply as those of any message.
@@ -73,6 +75,17 @@ pub trait AppError:
     /// Its name on the wire, at most 249 bytes: never taken from the type, which may move. An error
     /// whose layout changes needs another one if size and alignment of its archive stay the same.
     const NAME: &'static str;
+
+    /// Its deep layout: `Some(TypeLayout::of::<Self>())` for a type that derives
+    /// [`Layout`](crate::layout::Layout). Where both ends have one and they differ,
+    /// [`Status::app_error`] returns `None`. Default: none.
+    const LAYOUT: Option<TypeLayout> = None;
+
+    /// The hash of [`AppError::LAYOUT`]. `#[message]` replaces this with one that keeps the result.
+    #[doc(hidden)]
+    fn layout_hash() -> Option<LayoutHash> {
+        Self::LAYOUT.map(TypeLayout::hash)
+    }
 }
 
 impl<E: AppError> From<E> for Status {
@@ -86,7 +99,12 @@ impl<E: AppError> From<E> for Status {
         };
         let mut value = layout::<E>().to_le_bytes().to_vec();
         value.extend_from_slice(&bytes);
-        match Headers::new().with(&key::<E>(), &value) {
+        let headers = Headers::new().with(&key::<E>(), &value);
+        let headers = match E::layout_hash() {
+            Some(hash) => headers.and_then(|headers| headers.with(PREFIX, &hash.to_bytes())),
+            None => headers,
+        };
+        match headers {
             Ok(headers) => Self::new(Code::AppError, error.to_string()).with_headers(headers),
             Err(why) => Self::new(
                 Code::TooLarge,
@@ -102,7 +120,9 @@ impl Status {
     /// well.
     pub fn app_error<E: AppError>(&self) -> Option<E> {
         let (known, bytes) = self.headers().get(&key::<E>())?.split_first_chunk::<4>()?;
-        if u32::from_le_bytes(*known) != layout::<E>() {
+        let deep = self.headers().get(PREFIX).and_then(LayoutHash::from_bytes);
+        let differs = deep.zip(E::layout_hash()).is_some_and(|(theirs, own)| theirs != own);
+        if differs || u32::from_le_bytes(*known) != layout::<E>() {
             return None;
         }
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());

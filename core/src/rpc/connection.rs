@@ -10,6 +10,7 @@ use super::charges::Charges;
 use super::config::Config;
 use super::deadlines::Deadlines;
 use super::event::{CallId, CloseReason, Event, Flush};
+use super::fingerprint::LayoutHashes;
 use super::flows::Flows;
 use super::frame::{FrameHeader, Kind};
 use super::go_away::GoAway;
@@ -331,6 +332,12 @@ impl Connection {
     /// The method that the peer calls by this number.
     pub fn method(&self, method_id: u16) -> Option<MethodName<'_>> {
         self.methods.name_of(method_id)
+    }
+
+    /// The deep layouts that the peer sent with that method. Refuse the call if any is
+    /// [differing](LayoutHashes::differing).
+    pub fn method_layouts(&self, method_id: u16) -> LayoutHashes {
+        self.methods.layouts_of(method_id)
     }
 
     /// Calls made here that are open, those that wait for room too.

@@ -9,35 +9,13 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::body::Body;
+pub use super::fingerprint::Fingerprint;
 use super::headers::Headers;
 use super::hello::PeerHello;
 use super::status::Status;
 use super::stream::{Held, Shape, StreamRef};
 use crate::clock::Timestamp;
 use crate::time::Instant;
-
-/// The hash of a method's request and reply layout: both ends must hold the same for a call to be
-/// dispatched.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Fingerprint(u64);
-
-impl Fingerprint {
-    /// The fingerprint with this value.
-    pub const fn new(raw: u64) -> Self {
-        Self(raw)
-    }
-
-    /// Returns the fingerprint as a number.
-    pub const fn get(self) -> u64 {
-        self.0
-    }
-}
-
-impl fmt::Debug for Fingerprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Fingerprint({:016x})", self.0)
-    }
-}
 
 /// A call made over this connection, from when it was made, also while it waits for room. Never
 /// given out twice by a connection, up to 2^32 calls.

@@ -8,6 +8,7 @@ use hashbrown::HashTable;
 
 use super::config::NAME_LEN_MAX;
 use super::event::{Fingerprint, Request, RequestError};
+use super::fingerprint::LayoutHashes;
 use super::frame::{FrameHeader, Kind};
 use super::outbox::Outbox;
 use crate::id::{fnv1a, fnv1a_from};
@@ -33,6 +34,7 @@ impl Method {
             out.push(u8::try_from(name.len()).expect("names are checked before they are interned"));
             out.extend_from_slice(name.as_bytes());
         }
+        self.fingerprint.layouts().encode(out);
     }
 
     /// The method in an `Intern` frame's body.
@@ -44,7 +46,9 @@ impl Method {
             let name = core::str::from_utf8(rest.take(usize::from(len))?).ok()?;
             (!name.is_empty()).then(|| Box::<str>::from(name))
         };
-        Some(Self { service: name()?, method: name()?, fingerprint })
+        let (service, method) = (name()?, name()?);
+        let fingerprint = fingerprint.with_layouts(LayoutHashes::decode(rest.rest()));
+        Some(Self { service, method, fingerprint })
     }
 }
 
@@ -127,7 +131,12 @@ impl Methods {
     /// The method that the peer has defined by this id.
     pub(super) fn name_of(&self, id: u16) -> Option<MethodName<'_>> {
         let Method { service, method, fingerprint } = self.theirs.get(usize::from(id))?;
-        Some(MethodName { service, method, fingerprint: *fingerprint })
+        Some(MethodName { service, method, fingerprint: Fingerprint::new(fingerprint.get()) })
+    }
+
+    /// The deep layouts of that method.
+    pub(super) fn layouts_of(&self, id: u16) -> LayoutHashes {
+        self.theirs.get(usize::from(id)).map_or(LayoutHashes::NONE, |it| it.fingerprint.layouts())
     }
 }
 

@@ -51,6 +51,7 @@ mod deadlines;
 mod dispatch;
 mod event;
 mod fast_path;
+mod fingerprint;
 mod flows;
 mod frame;
 mod go_away;
@@ -86,6 +87,7 @@ pub use event::{
     CallId, CloseReason, Event, Fingerprint, Flush, GossipError, InboundId, Request, RequestError,
     RespondError,
 };
+pub use fingerprint::{CallPart, LayoutHashes};
 pub use headers::{Headers, HeadersError};
 pub use hello::{Hello, MAGIC, PeerHello, STREAM_VERSION_MAX, STREAM_VERSION_MIN, archive_format};
 pub use methods::MethodName;

@@ -19,7 +19,7 @@ use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
 use crate::call::target::Target;
-use crate::message::method::{Message, Received};
+use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 
 /// Calls to the service `S` of any member; see [`Node::balanced`](crate::Node::balanced). Clones
@@ -102,7 +102,21 @@ impl<S: Service> Balanced<S> {
     where
         S: Handler<M>,
     {
-        let outbound = outbound::<S, M>(message, self.target.options.headers.clone())?;
+        self.call_method::<M>(message).await
+    }
+
+    /// [`Balanced::call`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn call_method<M: Method>(
+        &self,
+        request: &M::Request,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        let outbound = outbound::<S, M>(request, self.target.options.headers.clone())?;
         let shared = &self.target.shared;
         let deadline = self.target.deadline(shared.node.runtime.now().mono);
         self.budget.deposit();
@@ -131,7 +145,7 @@ impl<S: Service> Balanced<S> {
                 Ok(arrived) => return receive::<M>(arrived.body),
                 Err(status) => status,
             };
-            if attempts >= self.attempts || !is_worth_another(&last, <M as Message>::IDEMPOTENT) {
+            if attempts >= self.attempts || !is_worth_another(&last, M::IDEMPOTENT) {
                 break;
             }
             tracing::debug!(

@@ -10,7 +10,9 @@ use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 use crate::call::options::call_options;
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, ReplyParts, Target};
-use crate::message::method::{Body, Message, Method, Raw, Received, Streaming};
+use crate::message::method::{
+    Body, Message, Method, Raw, Received, Streaming, call_fingerprint, stream_fingerprint,
+};
 use crate::serve::service::{Handler, Service, StreamHandler};
 
 /// Calls to the service `S` of one member. Cheap to make, to clone and to change; it holds no
@@ -50,6 +52,21 @@ impl<S: Service> Client<S> {
         S: Handler<M>,
     {
         let arrived = self.target.send(self.outbound::<M>(message)?).await?;
+        receive::<M>(arrived.body)
+    }
+
+    /// [`Client::call`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn call_method<M: Method>(
+        &self,
+        request: &M::Request,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        let arrived = self.target.send(self.outbound::<M>(request)?).await?;
         receive::<M>(arrived.body)
     }
 
@@ -161,7 +178,7 @@ impl<S: Service> Client<S> {
         S: StreamHandler<M>,
     {
         let outbound = self.outbound::<M>(request)?;
-        let (fingerprint, attachments) = (M::STREAM_FINGERPRINT, attachments.to_vec());
+        let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec());
         let opened = stream_call::open(
             &self.target,
             OutboundRequest { fingerprint, attachments, ..outbound },
@@ -255,7 +272,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
         Ok(body) => Ok(OutboundRequest {
             service: S::NAME,
             method: M::NAME,
-            fingerprint: M::FINGERPRINT,
+            fingerprint: call_fingerprint::<M>(),
             headers,
             body,
             attachments: Vec::new(),

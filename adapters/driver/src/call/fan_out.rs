@@ -92,8 +92,23 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
+        self.first_method::<M>(needed, message).await
+    }
+
+    /// [`FanOut::first`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`FanOut::first`].
+    pub async fn first_method<M: Method>(
+        &self,
+        needed: usize,
+        request: &M::Request,
+    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
+    where
+        S: Handler<M>,
+    {
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
-        let mut calls = match self.begin::<M>(message) {
+        let mut calls = match self.begin_method::<M>(request) {
             Ok(calls) => calls,
             Err(status) => {
                 error.failures =
@@ -123,12 +138,23 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
+        self.begin_method::<M>(message)
+    }
+
+    /// [`FanOut::begin`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`FanOut::begin`].
+    pub fn begin_method<M: Method>(&self, request: &M::Request) -> Result<Calls<M>, Status>
+    where
+        S: Handler<M>,
+    {
         let mut target = self.target.clone();
         if let Some(deadline) = target.deadline(target.shared.node.runtime.now().mono) {
             // One deadline for all of them, also for those that are added later.
             target.end_all_at(Some(deadline));
         }
-        let outbound = outbound::<S, M>(message, target.options.headers.clone())?;
+        let outbound = outbound::<S, M>(request, target.options.headers.clone())?;
         let mut calls = Calls { target, outbound, open: Vec::new(), method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));
         Ok(calls)

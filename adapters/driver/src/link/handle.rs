@@ -351,6 +351,7 @@ impl Link {
     pub(crate) fn method(&self, method_id: u16) -> Option<PeerMethod> {
         let state = self.state.lock();
         let MethodName { service, method, fingerprint } = state.machine.method(method_id)?;
+        let fingerprint = fingerprint.with_layouts(state.machine.method_layouts(method_id));
         Some(PeerMethod { service: service.into(), method: method.into(), fingerprint })
     }
 

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use chinwag_core::id::{fnv1a, fnv1a_from};
+use chinwag_core::layout::{Layout, TypeLayout};
 use chinwag_core::rng::mix;
 use chinwag_core::rpc::{Fingerprint, Shape};
 use rkyv::api::high::{HighSerializer, HighValidator};
@@ -13,6 +14,7 @@ use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Archived, Serialize};
 
+use crate::message::layouts::Layouts;
 use crate::message::view::{ALIGN, Malformed, View};
 
 /// What a message's body can be: any [`Payload`], which is received as a [`View`] of it, or
@@ -32,6 +34,10 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     /// Whether what comes is validated: raw bytes are not.
     #[doc(hidden)]
     const IS_VALIDATED: bool = true;
+
+    /// The deep layout that the body has whether or not its method declares one: its codec.
+    #[doc(hidden)]
+    const CODEC: Option<TypeLayout> = None;
 
     /// The bytes that travel.
     #[doc(hidden)]
@@ -109,6 +115,27 @@ impl From<Vec<u8>> for Raw {
     }
 }
 
+/// A [`Body`] that [`Layouts::of`] can describe: all but the rkyv types without a [`Layout`].
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a body with a known layout",
+    label = "this type cannot be sent",
+    note = "put `#[message]` on it, and on the types of its fields",
+    note = "wrap a serde type in `Json` or `Cbor`, a prost type in `Proto`, and bytes in `Raw`"
+)]
+pub trait Described: Body {
+    /// The layout, unless the body is untyped.
+    #[doc(hidden)]
+    const DEEP: Option<TypeLayout> = Self::CODEC;
+}
+
+impl<T: Payload + Archive<Archived: Layout>> Described for T {
+    const DEEP: Option<TypeLayout> = Some(TypeLayout::of::<T>());
+}
+
+impl Described for Raw {}
+
+impl Described for Never {}
+
 mod sealed {
     pub trait Sealed {}
     impl<T: super::Payload> Sealed for T {}
@@ -156,12 +183,17 @@ pub trait Message: Payload + Sized {
     const NAME: &'static str;
 
     /// A hash of the name and of the archived layouts of request and reply. It travels with every
-    /// call, so that two builds that disagree get a `SchemaMismatch` instead of garbage. rkyv
-    /// gives no hash of the fields: a change that keeps size and alignment (renaming a field,
-    /// swapping two of one type) needs another `NAME`. The upper 32 bits stand for the request and
+    /// call, so that two builds that disagree get a `SchemaMismatch` instead of garbage. It sees
+    /// only size and alignment of the outermost types; [`Message::LAYOUTS`] sees the rest.
+    /// The upper 32 bits stand for the request and
     /// the lower 32 for the reply, so that a failed call says which of them differs; keep to that
     /// where you write one down.
     const FINGERPRINT: Fingerprint = Fingerprint::new(fingerprint::<Self, Self::Reply>(Self::NAME));
+
+    /// The deep layouts of the call's parts: [`Layouts::of`], or [`Layouts::of_stream`] for a
+    /// method that streams. `#[message]` sets them. Default: none, and then a change that keeps the
+    /// fingerprint is read as other data.
+    const LAYOUTS: Layouts = Layouts::NONE;
 
     /// Whether handling it twice is as good as once. Such calls may be retried although the first
     /// attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
@@ -196,6 +228,9 @@ pub trait Method: 'static {
     const FINGERPRINT: Fingerprint =
         Fingerprint::new(fingerprint::<Self::Request, Self::Reply>(Self::NAME));
 
+    /// As [`Message::LAYOUTS`].
+    const LAYOUTS: Layouts = Layouts::NONE;
+
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
 }
@@ -205,6 +240,7 @@ impl<M: Message> Method for M {
     type Reply = M::Reply;
     const NAME: &'static str = <M as Message>::NAME;
     const FINGERPRINT: Fingerprint = <M as Message>::FINGERPRINT;
+    const LAYOUTS: Layouts = <M as Message>::LAYOUTS;
     const IDEMPOTENT: bool = <M as Message>::IDEMPOTENT;
 }
 
@@ -255,6 +291,46 @@ pub trait Streaming: Method {
     /// The directions in which the call carries chunks.
     #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
+}
+
+impl Layouts {
+    /// Returns the layouts of the request and the reply of `M`.
+    pub const fn of<M: Method<Request: Described, Reply: Described>>() -> Self {
+        Self { request: M::Request::DEEP, reply: M::Reply::DEEP, ..Self::NONE }
+    }
+
+    /// Returns the layouts of the request, the reply and the chunks of `M`.
+    pub const fn of_stream<M>() -> Self
+    where
+        M: Streaming<Request: Described, Reply: Described, In: Described, Out: Described>,
+    {
+        Self { incoming: M::In::DEEP, outgoing: M::Out::DEEP, ..Self::of::<M>() }
+    }
+
+    /// What `M` declares, and the codecs of its bodies.
+    pub(crate) const fn in_call<M: Method>() -> Self {
+        M::LAYOUTS.or(Self { request: M::Request::CODEC, reply: M::Reply::CODEC, ..Self::NONE })
+    }
+
+    /// The same with the codecs of its chunks.
+    pub(crate) const fn in_stream<M: Streaming>() -> Self {
+        let chunks = Self { incoming: M::In::CODEC, outgoing: M::Out::CODEC, ..Self::NONE };
+        Self::in_call::<M>().or(chunks)
+    }
+}
+
+/// The fingerprint of a call of `M`, with the hashes of its deep layouts.
+#[inline]
+pub(crate) fn call_fingerprint<M: Method>() -> Fingerprint {
+    if const { Layouts::in_call::<M>().is_empty() } {
+        return M::FINGERPRINT;
+    }
+    const { &Layouts::in_call::<M>() }.stamp::<M>(M::FINGERPRINT)
+}
+
+/// The same for a call that streams.
+pub(crate) fn stream_fingerprint<M: Streaming>() -> Fingerprint {
+    Layouts::in_stream::<M>().stamp::<fn(M)>(M::STREAM_FINGERPRINT)
 }
 
 /// The fingerprint of the method `name` whose request and reply are [`Raw`].

@@ -2,5 +2,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod archive;
+pub(crate) mod layouts;
 pub(crate) mod method;
+pub(crate) mod mismatch;
 pub(crate) mod view;

@@ -18,7 +18,8 @@ use crate::base::scope::Scope;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Response;
-use crate::message::method::{Body, Method, Streaming};
+use crate::message::method::{Body, Method, Streaming, call_fingerprint, stream_fingerprint};
+use crate::message::mismatch;
 use crate::message::view::Malformed;
 use crate::serve::context::Context;
 use crate::serve::pace::Pace;
@@ -39,6 +40,8 @@ pub(crate) struct About {
     pub(crate) service: &'static str,
     pub(crate) method: &'static str,
     pub(crate) fingerprint: Fingerprint,
+    /// As [`Service::IS_STRICT`].
+    is_strict: bool,
     pub(crate) meter: Arc<Meter>,
     /// Whether the handler may run in the task of its connection.
     pub(crate) pace: Pace,
@@ -71,7 +74,8 @@ impl<S: Service> Enrolment<S> {
                     shape: Shape::UNARY,
                     service: S::NAME,
                     method: M::NAME,
-                    fingerprint: M::FINGERPRINT,
+                    fingerprint: call_fingerprint::<M>(),
+                    is_strict: S::IS_STRICT,
                     meter,
                     pace: Pace::new(<S as Handler<M>>::IS_LONG),
                     is_validated: M::Request::IS_VALIDATED,
@@ -92,7 +96,8 @@ impl<S: Service> Enrolment<S> {
                     shape: M::SHAPE,
                     service: S::NAME,
                     method: M::NAME,
-                    fingerprint: M::STREAM_FINGERPRINT,
+                    fingerprint: stream_fingerprint::<M>(),
+                    is_strict: S::IS_STRICT,
                     meter,
                     pace: Pace::new(<S as StreamHandler<M>>::IS_LONG),
                     is_validated: M::Request::IS_VALIDATED,
@@ -153,23 +158,6 @@ impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
     fn about(&self) -> &About {
         &self.about
     }
-}
-
-/// The caller and this node have another layout of one method. The upper half of a fingerprint
-/// stands for the request, the lower half for the reply.
-fn not_same(call: MethodName<'_>, own: Fingerprint) -> Status {
-    let MethodName { service, method, fingerprint } = call;
-    let (theirs, own) = (fingerprint.get(), own.get());
-    let has = match (theirs >> 32 == own >> 32, theirs << 32 == own << 32) {
-        (false, true) => "the request has",
-        (true, false) => "the reply has",
-        _ => "the request and the reply have",
-    };
-    let text = format!(
-        "{has} another layout at the caller than at the called node, in {service}.{method}: build \
-         both from the same types (fingerprints {theirs:016x} and {own:016x})"
-    );
-    Status::new(Code::SchemaMismatch, text)
 }
 
 fn not_received(malformed: &Malformed) -> Status {
@@ -289,10 +277,8 @@ impl Registry {
             );
             return Err(Status::new(Code::UnknownMethod, text));
         };
-        let own = endpoint.about().fingerprint;
-        if own != call.fingerprint {
-            return Err(not_same(call, own));
-        }
+        let About { fingerprint, is_strict, .. } = *endpoint.about();
+        mismatch::check(call, fingerprint, is_strict)?;
         Ok(endpoint.clone())
     }
 
@@ -337,6 +323,7 @@ impl MethodCache {
     ) -> Result<Arc<dyn Endpoint>, Status> {
         let place = usize::from(id);
         let endpoint = registry.find(call)?;
+        mismatch::log_unchecked(call, endpoint.about().fingerprint);
         if self.methods.len() <= place {
             self.methods.resize(place + 1, None);
         }

@@ -48,6 +48,11 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// The service's name on the wire, 1 to 255 bytes. One node has one service of a name.
     const NAME: &'static str;
 
+    /// Whether to refuse callers that do not send the deep [`Layouts`](crate::Layouts) which a
+    /// method has here. Default `false`: such a call runs if its fingerprint is right, so that
+    /// nodes can adopt layouts one at a time.
+    const IS_STRICT: bool = false;
+
     /// Names the methods: one [`Methods::add`] for each message the service handles.
     fn methods(methods: &mut Methods<Self>);
 }

@@ -1,0 +1,132 @@
+//! [`Layouts`]: the deep layouts that a method declares, and their hashes, computed once.
+
+use std::any::TypeId;
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
+use std::sync::OnceLock;
+
+use chinwag_core::layout::TypeLayout;
+use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
+
+/// The deep layouts of the parts of a method: the value of
+/// [`Message::LAYOUTS`](crate::Message::LAYOUTS).
+///
+/// If caller and handler both know the layout of a part and it differs at any depth, the call
+/// fails as [`SchemaMismatch`](crate::Code::SchemaMismatch) and does not run.
+///
+/// ```
+/// use chinwag::{Layout, Layouts, Message};
+///
+/// #[derive(rkyv::Archive, rkyv::Serialize)]
+/// #[rkyv(derive(Layout))]
+/// struct Average { readings: Vec<f64> }
+///
+/// impl Message for Average {
+///     type Reply = f64;
+///     const NAME: &'static str = "average";
+///     const LAYOUTS: Layouts = Layouts::of::<Self>();
+/// }
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Layouts {
+    pub(super) request: Option<TypeLayout>,
+    pub(super) reply: Option<TypeLayout>,
+    pub(super) incoming: Option<TypeLayout>,
+    pub(super) outgoing: Option<TypeLayout>,
+    pub(super) error: Option<TypeLayout>,
+}
+
+impl Layouts {
+    /// No layouts: only the method's [`Fingerprint`] is compared.
+    pub const NONE: Self =
+        Self { request: None, reply: None, incoming: None, outgoing: None, error: None };
+
+    /// Adds the layout of the error that the handler returns, if it has an [`AppError::LAYOUT`].
+    #[must_use]
+    pub const fn with_error<E: AppError>(self) -> Self {
+        Self { error: E::LAYOUT, ..self }
+    }
+
+    /// Fills the parts that are not known with those of `other`.
+    pub(super) const fn or(self, other: Self) -> Self {
+        const fn or(one: Option<TypeLayout>, other: Option<TypeLayout>) -> Option<TypeLayout> {
+            if one.is_some() { one } else { other }
+        }
+        Self {
+            request: or(self.request, other.request),
+            reply: or(self.reply, other.reply),
+            incoming: or(self.incoming, other.incoming),
+            outgoing: or(self.outgoing, other.outgoing),
+            error: or(self.error, other.error),
+        }
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        let Self { request, reply, incoming, outgoing, error } = self;
+        matches!((request, reply, incoming, outgoing, error), (None, None, None, None, None))
+    }
+
+    pub(crate) fn parts(self) -> [(CallPart, Option<TypeLayout>); 5] {
+        [
+            (CallPart::Request, self.request),
+            (CallPart::Reply, self.reply),
+            (CallPart::In, self.incoming),
+            (CallPart::Out, self.outgoing),
+            (CallPart::Error, self.error),
+        ]
+    }
+
+    /// Returns `fingerprint` with the hashes of these layouts, which must be the same in every
+    /// call with the same `Key`.
+    #[inline]
+    pub(super) fn stamp<Key: 'static>(&self, fingerprint: Fingerprint) -> Fingerprint {
+        fingerprint.with_layouts(self.hashes(TypeId::of::<Key>()))
+    }
+
+    /// Rust has no generic statics, so the hashes are in a table for the whole process. It only
+    /// grows, by one entry for each type, and a look-up takes no lock.
+    #[inline]
+    pub(super) fn hashes(&self, key: TypeId) -> LayoutHashes {
+        static TABLE: [OnceLock<Box<Entry>>; BUCKETS] = [const { OnceLock::new() }; BUCKETS];
+        let bucket = BuildHasherDefault::<LastByte>::new().hash_one(key).to_le_bytes()[0];
+        let mut slot = &TABLE[usize::from(bucket)];
+        loop {
+            let entry = slot.get().map_or_else(|| self.enter(key, slot), |entry| entry);
+            if entry.key == key {
+                return entry.hashes;
+            }
+            slot = &entry.next;
+        }
+    }
+
+    /// Describing a type is user code, so it runs before the slot is locked.
+    #[cold]
+    fn enter<'a>(&self, key: TypeId, slot: &'a OnceLock<Box<Entry>>) -> &'a Entry {
+        let known = self.parts().into_iter().filter_map(|(part, layout)| Some((part, layout?)));
+        let hashes = known.fold(LayoutHashes::NONE, |all, (part, it)| all.with(part, it.hash()));
+        slot.get_or_init(|| Box::new(Entry { key, hashes, next: OnceLock::new() }))
+    }
+}
+
+const BUCKETS: usize = 256;
+
+struct Entry {
+    key: TypeId,
+    hashes: LayoutHashes,
+    next: OnceLock<Box<Self>>,
+}
+
+/// A `TypeId` is a hash already, so any byte of it will do.
+#[derive(Default)]
+struct LastByte(u8);
+
+impl Hasher for LastByte {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.last().copied().unwrap_or(self.0);
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0.into()
+    }
+}
