@@ -12,10 +12,15 @@ permissions:
 jobs:
   publish:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    # The checks, and ten minutes for each new crate after the fifth. A job that stops halfway can
+    # be run again.
+    timeout-minutes: 300
     environment: release
     steps:
       - uses: actions/checkout@v4
+        with:
+          # `.ci/compat` builds the last release from the history.
+          fetch-depth: 0
       - name: Toolchains
         run: .github/toolchains stable oldest
       - name: Tools
