@@ -154,6 +154,7 @@ impl Connection {
         if self.is_closed() {
             return;
         }
+        let reason = self.away.explain(reason);
         let mut slot = 0;
         while let Some((call, open)) = self.calls.end_any(slot) {
             slot = call.slot() + 1;

@@ -158,12 +158,7 @@ impl Connection {
                     self.stats.pings_merged += 1;
                 }
             }
-            Kind::GoAway => {
-                if !core::mem::replace(&mut self.away.has_peer, true) {
-                    self.events.push_back(Event::GoAway);
-                }
-                self.go_away(now);
-            }
+            Kind::GoAway => self.on_go_away(now, header),
         }
         self.stats.frames_in += 1;
         Ok(Verdict::Skip)

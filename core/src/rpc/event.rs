@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::body::Body;
 pub use super::fingerprint::Fingerprint;
+use super::go_away::Distrust;
 use super::headers::Headers;
 use super::hello::PeerHello;
 use super::status::Status;
@@ -244,6 +245,10 @@ pub enum CloseReason {
     DrainTimeout,
     /// The peer runs a release whose wire format no later one speaks (`docs/upgrading.md`).
     TooOld,
+    /// This side no longer trusts the peer, and calls were still open when their time was over.
+    PeerUntrusted(Distrust),
+    /// The peer no longer trusts this side, and calls were still open when their time was over.
+    LocalUntrusted(Distrust),
 }
 
 impl fmt::Display for CloseReason {
@@ -275,6 +280,8 @@ impl fmt::Display for CloseReason {
                 "the peer runs a release that is too old to form a cluster with this one: stop all \
                  nodes of that release, and upgrade them",
             ),
+            Self::PeerUntrusted(why) => write!(f, "the peer is no longer trusted: {why}"),
+            Self::LocalUntrusted(why) => write!(f, "the peer no longer trusts this node: {why}"),
         }
     }
 }

@@ -88,6 +88,7 @@ pub use event::{
     RespondError,
 };
 pub use fingerprint::{CallPart, LayoutHashes};
+pub use go_away::Distrust;
 pub use headers::{Headers, HeadersError};
 pub use hello::{Hello, MAGIC, PeerHello, STREAM_VERSION_MAX, STREAM_VERSION_MIN, archive_format};
 pub use methods::MethodName;

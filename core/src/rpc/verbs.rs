@@ -20,7 +20,7 @@ use super::outbound::is_expired;
 use super::status::{Code, Status};
 use super::stream::{Held, HeldKind, Shape, StreamError, StreamRef, Streams};
 use super::trash::Trash;
-use crate::time::{Instant, Now};
+use crate::time::Now;
 
 impl Connection {
     // ---- calls ----
@@ -291,33 +291,6 @@ impl Connection {
     }
 
     // ---- the connection ----
-
-    /// Makes no new calls, asks the peer to do the same, lets the open ones finish, then closes
-    /// (§5.9). Calls that the peer has sent meanwhile are handled. A second call changes nothing.
-    pub fn go_away(&mut self, now: Now) {
-        if self.is_closed() || self.away.since.is_some() {
-            return;
-        }
-        self.away.since = Some(now.mono);
-        // None may begin any more: they are safe to be made elsewhere.
-        while let Some(call) = self.room.pop_overdue(Instant::FAR_FUTURE, &self.calls) {
-            self.end_call(call, Code::Unavailable, "the connection is going away");
-        }
-        let (gossip, one_ways) = self.room.take_early();
-        self.stats.gossip_dropped += gossip.len() as u64;
-        self.stats.one_way_dropped += one_ways.len() as u64;
-        one_ways.into_iter().for_each(|waited| waited.discard(&mut self.outbox.trash));
-        if matches!(self.phase, Phase::Open(_)) {
-            self.away.send(&self.flows, &mut self.outbox);
-        }
-    }
-
-    /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
-    /// moment on (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
-    pub fn shut_out(&mut self, now: Now) {
-        self.away.is_shut_out = true;
-        self.go_away(now);
-    }
 
     /// Draws what this connection holds for its peer on the budget of its node, too
     /// (`docs/protocol.md` §5.12.9). To be called before anything else.

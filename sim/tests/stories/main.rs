@@ -14,6 +14,7 @@ mod pace;
 mod progress;
 mod protocol;
 mod refusal;
+mod renewal;
 mod rollout;
 mod seeds;
 mod two_rules;

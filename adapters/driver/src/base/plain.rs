@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
+use chinwag_core::rpc::Distrust;
 use chinwag_core::seal::{self, Opened, Refusal};
 use chinwag_core::time::Now;
 
@@ -50,7 +51,11 @@ impl Security {
         match *self {}
     }
 
-    pub(crate) fn trusts(&self, _: &dyn Stream, _: bool) -> bool {
+    pub(crate) fn renewals(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) fn check_again(&self, _: &dyn Stream, _: bool) -> Result<(), Distrust> {
         match *self {}
     }
 

@@ -164,17 +164,13 @@ impl Security<'_> {
     }
 
     /// Uses this key from now on. Every member should have it by then; one that does not have it
-    /// does not hear this node. Connections drain and are made again under the new key, unless the
-    /// node requires certificates.
+    /// does not hear this node. New calls go over new connections, unless the node requires
+    /// certificates. Open calls and streams go on until the old key is removed.
     ///
     /// # Errors
     /// [`KeyError::Unknown`].
     pub fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
-        let is_other = id != self.key_in_use();
-        self.keys.use_key(id)?;
-        if is_other && self.keys.certified() != Certified::All {
-            self.renew_connections();
-        }
+        self.change(|keys| keys.use_key(id))?;
         // It fails only in a node that is leaving: then it does not matter any more.
         let _said = self.node.set_metadata_entry(KEY_ID_KEY, &id.to_string());
         self.log("used from now on", id);
@@ -209,28 +205,31 @@ impl Security<'_> {
     }
 
     /// Reads the files of the node's certificates again: to be called when they have been replaced,
-    /// or every minute. If they are good and something in them has changed, connections are made
-    /// with them from now on, and those there are drain and are made again when they are needed, so
-    /// that none rests on what was replaced or revoked. If they are not good, those from before
-    /// stay. Returns whether anything has changed.
+    /// or every minute. If they are not good, those from before stay. Returns whether anything has
+    /// changed.
+    ///
+    /// With a new certificate, new calls go over new connections. Open calls and streams go on for
+    /// as long as the certificates of their connection are trusted. A peer that is no longer
+    /// trusted begins no further call, and its open calls have `drain_timeout` to end.
     ///
     /// # Errors
     /// [`CertificateFault`].
     pub fn reload_certificates(&self) -> Result<bool, CertificateFault> {
         // docs/protocol.md §5.14.4
-        let has_changed = self.keys.reload_certificates()?;
-        if has_changed {
-            self.renew_connections();
-        }
-        Ok(has_changed)
+        self.change(secure::Security::reload_certificates)
     }
 
-    /// What connections rest on has changed: each one goes away, also if its peer has not said
-    /// hello yet, and is dialled again when it is needed (docs/protocol.md §5.13.5).
-    fn renew_connections(&self) {
-        let shared = self.node.shared();
-        let now = shared.node.runtime.now();
-        shared.links.all().iter().for_each(|link| link.go_away(now));
+    /// Makes a change, and has each connection look at it. If the node shows another key or
+    /// certificate afterwards, the very next call dials again (docs/protocol.md §5.13.5).
+    fn change<T>(&self, change: impl FnOnce(&secure::Security) -> T) -> T {
+        let (shared, before) = (self.node.shared(), self.keys.renewals());
+        let changed = change(self.keys);
+        if self.keys.renewals() == before {
+            shared.check_connections();
+        } else {
+            shared.links.all().iter().for_each(|link| link.retire());
+        }
+        changed
     }
 
     fn log(&self, what: &str, key: KeyId) {

@@ -248,6 +248,40 @@ fn s5_9_3_a_drain_ends_in_time() {
     assert_eq!(responses(all)[0].0, call);
 }
 
+/// A pair with an open call of `a`, which has given way, with a drain of 100 ms at both ends.
+fn replaced() -> Pair {
+    let config = Config { drain_timeout: 100 * MS, ..Config::default() };
+    let mut pair = Pair::connected_with(config.clone(), config);
+    pair.call(b"never answered");
+    pair.a.give_way(pair.now);
+    pair.pump();
+    pair.pass(1_000 * MS);
+    assert!(pair.a.is_going_away() && pair.b.is_going_away());
+    assert!(!pair.a.is_closed() && !pair.b.is_closed(), "no time runs at either end");
+    pair
+}
+
+#[test]
+fn s5_9_3_a_replaced_connection_keeps_its_calls_until_it_goes_away() {
+    let mut pair = replaced();
+    pair.b.go_away(pair.now);
+    pair.pass(100 * MS);
+    assert_eq!(closed(&mut pair.b), Some(CloseReason::DrainTimeout));
+}
+
+#[test]
+fn s5_9_6_both_ends_name_why_trust_was_lost() {
+    use crate::rpc::Distrust::{Expired, KeyRemoved, Other, Revoked};
+    for why in [KeyRemoved, Revoked, Expired, Other] {
+        let mut pair = replaced();
+        pair.b.shut_out_for(pair.now, why);
+        pair.pump();
+        pair.pass(100 * MS);
+        assert_eq!(closed(&mut pair.a), Some(CloseReason::LocalUntrusted(why)));
+        assert_eq!(closed(&mut pair.b), Some(CloseReason::PeerUntrusted(why)));
+    }
+}
+
 #[test]
 fn s5_9_4_the_peers_calls_end_with_the_connection() {
     let mut connection = beside_a_hand_written_peer(Config::default());

@@ -10,13 +10,16 @@ use std::sync::atomic::Ordering;
 
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Certified;
+use chinwag_core::rpc::Distrust;
 use chinwag_core::seal::Mode;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, ServerConnection};
 use webpki::KeyUsage;
 
 use super::Security;
 use super::certificates::unix_time;
+use super::identity::is_raw_key;
+use super::refusal::RefusalReason;
 use super::stream::TlsStream;
 use super::transition::{Basis, Opening};
 use crate::base::runtime::{BoxFuture, Stream};
@@ -33,16 +36,34 @@ impl Security {
         self.trust_changes.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the peer of `stream` would be let in now (docs/protocol.md §5.13.6). The
+    /// Returns a number that rises whenever the node begins to show another key or certificate.
+    pub(crate) fn renewals(&self) -> u64 {
+        self.renewals.load(Ordering::SeqCst)
+    }
+
+    /// Checks whether the peer of `stream` would be let in now (docs/protocol.md §5.13.6). The
     /// handshake must be over.
-    pub(crate) fn trusts(&self, stream: &dyn Stream, is_dialed: bool) -> bool {
+    pub(crate) fn check_again(&self, stream: &dyn Stream, is_dialed: bool) -> Result<(), Distrust> {
         let chain: Vec<_> = stream.peer_credentials().into_iter().map(Into::into).collect();
-        let [shown, intermediates @ ..] = &chain[..] else { return self.is_transitional() };
+        let [shown, intermediates @ ..]: &[CertificateDer<'_>] = &chain[..] else {
+            return if self.is_transitional() { Ok(()) } else { Err(Distrust::Other) };
+        };
         let usage = if is_dialed { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
         let now = unix_time(self.runtime.now().wall.as_nanos());
         let set_up = self.set_up.load();
-        let mut accepted = set_up.of_secret.iter().chain([&set_up.configs]);
-        accepted.any(|configs| configs.verify.check(shown, intermediates, now, usage).is_ok())
+        let (configs, checks) =
+            set_up.of(if is_raw_key(shown) { Basis::Secret } else { Basis::Own });
+        let Err(error) = configs.verify.check(shown, intermediates, now, usage) else {
+            return Ok(());
+        };
+        let (reason, why) = match RefusalReason::of_certificate(&error) {
+            _ if checks.is_none() => return Err(Distrust::KeyRemoved),
+            Some(reason @ RefusalReason::PeerRevoked) => (reason, Distrust::Revoked),
+            Some(reason @ RefusalReason::PeerExpired) => (reason, Distrust::Expired),
+            _ => return Err(Distrust::Other),
+        };
+        self.refusals.note(stream.peer_addr().ok(), reason, &reason.explain(&error));
+        Err(why)
     }
 
     /// Returns whether a new dial to `peer` would be better protected than `stream`, or `None` if

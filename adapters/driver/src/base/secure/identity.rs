@@ -79,6 +79,11 @@ impl Identity {
     }
 }
 
+/// Whether a peer has shown a key that follows from a secret, and not a certificate.
+pub(super) fn is_raw_key(shown: &[u8]) -> bool {
+    shown.starts_with(&PUBLIC_PREFIX)
+}
+
 /// Every identity of a node; the first one is that of the key in use.
 #[derive(Debug)]
 struct Identities {

@@ -27,7 +27,7 @@ use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
 use chinwag_core::seal::{self, KEY_ID_KEY, KeyError, KeyId, Mode, Opened, Refusal, Seal};
 use chinwag_core::time::Now;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::TimeProvider;
 
 pub use self::certificates::{CertificateFault, Certificates};
@@ -59,6 +59,8 @@ pub(crate) struct Security {
     set_up: ArcSwap<SetUp>,
     /// Rises after every change that can withdraw trust from a peer.
     trust_changes: AtomicU64,
+    /// Rises whenever the node begins to show another key or certificate.
+    renewals: AtomicU64,
     refusals: Arc<Refusals>,
     /// Connections that were not encrypted, in [`Mode::Transitional`].
     plain: Arc<AtomicU64>,
@@ -79,6 +81,8 @@ struct SetUp {
 /// What the certificates rest on, as it was read.
 struct Trust {
     checks: Arc<Checks>,
+    /// The node's own chain.
+    chain: Vec<CertificateDer<'static>>,
     files: Vec<Vec<u8>>,
     is_list_old: bool,
 }
@@ -188,6 +192,7 @@ impl Security {
             identities: Mutex::new(vec![identity]),
             set_up: ArcSwap::from_pointee(set_up),
             trust_changes: AtomicU64::new(0),
+            renewals: AtomicU64::new(0),
             refusals: Arc::new(Refusals::new(id)),
             plain: Arc::default(),
             has_certificate: Mutex::default(),
@@ -298,9 +303,12 @@ impl Security {
 
     pub(crate) fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
         let mut identities = lock(&self.identities);
+        let is_other = id != self.key_in_use();
         lock(&self.seal).use_key(id)?;
         identities.sort_by_key(|identity| identity.id != id);
         self.set_up(&identities);
+        let is_renewed = is_other && self.certified() != Certified::All;
+        self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
         Ok(())
     }
 
@@ -339,12 +347,14 @@ impl Security {
         let before = self.set_up.load();
         let before = before.trust.as_deref();
         let has_changed = before.is_none_or(|before| before.files != credentials.files);
+        let is_renewed = before.is_none_or(|before| before.chain != credentials.certified.cert);
         // It may log, which is user code: nothing is locked yet.
         let trust = Some(Arc::new(trust(credentials, self.id, before)));
         let _no_other_change = lock(&self.identities);
         let of_secret = self.set_up.load().of_secret.clone();
         self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
         self.trust_changes.fetch_add(has_changed.into(), Ordering::SeqCst);
+        self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
         Ok(has_changed)
     }
 
@@ -377,14 +387,14 @@ impl fmt::Debug for Security {
 
 /// What is kept of the certificates. The log has a revocation list that has expired, once.
 fn trust(credentials: Credentials, local: NodeId, before: Option<&Trust>) -> Trust {
-    let Credentials { checks, files, is_list_old, .. } = credentials;
+    let Credentials { certified, checks, files, is_list_old, .. } = credentials;
     if is_list_old && !before.is_some_and(|before| before.is_list_old) {
         tracing::warn!(
             target: "chinwag::security", %local,
             "a revocation list has expired: it still refuses what it lists, and nothing newer"
         );
     }
-    Trust { checks, files, is_list_old }
+    Trust { checks, chain: certified.cert.clone(), files, is_list_old }
 }
 
 /// Whether a member says that it has a certificate.

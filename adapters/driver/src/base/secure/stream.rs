@@ -7,18 +7,12 @@ use std::task::{Context, Poll, ready};
 
 use chinwag_core::id::NodeId;
 use rustls::{AlertDescription, Connection, Error};
-use webpki::KeyUsage;
 
 use super::certificates::Checks;
 use super::read_ahead::ReadAhead;
 use super::refusal::{MAGIC_FIRST, RefusalReason, Refusals};
 use super::transition::Basis;
-use super::verifier::Verify as _;
 use crate::base::runtime::Stream;
-
-/// Seconds after which the certificate of an open connection is checked again. A check takes about
-/// 0.1 ms, and an idle connection carries a keepalive this often.
-const CHECK_INTERVAL: u64 = 30;
 
 /// A stream whose bytes are TLS records on another one. The handshake goes on in whichever of its
 /// methods is polled.
@@ -31,8 +25,6 @@ pub(crate) struct TlsStream {
     refusals: Arc<Refusals>,
     /// The verifier that finds which node a certificate names, where there are certificates.
     checks: Option<Arc<Checks>>,
-    /// When the peer's certificate was last checked, in seconds of the wall clock.
-    checked_at: u64,
     /// The first byte that came.
     first: Option<u8>,
     /// What is tried next if the peer wants it: then that is no reason for a warning.
@@ -59,7 +51,6 @@ impl TlsStream {
             tls,
             ahead: ReadAhead::default(),
             refusals,
-            checked_at: checks.as_ref().map_or(0, |checks| checks.now().as_secs()),
             checks,
             first: None,
             others: &[],
@@ -125,29 +116,7 @@ impl TlsStream {
             }
             return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, why)));
         }
-        Poll::Ready(self.check_again().map(|()| len))
-    }
-
-    /// Fails if the peer's certificate has expired since the handshake (docs/protocol.md §5.14.8).
-    fn check_again(&mut self) -> io::Result<()> {
-        let Some(checks) = &self.checks else { return Ok(()) };
-        let now = checks.now();
-        if now.as_secs().abs_diff(self.checked_at) >= CHECK_INTERVAL
-            && let Some([certificate, intermediates @ ..]) = self.tls.peer_certificates()
-        {
-            let usage = match self.tls {
-                Connection::Client(_) => KeyUsage::server_auth(),
-                Connection::Server(_) => KeyUsage::client_auth(),
-            };
-            if let Err(error) = checks.check(certificate, intermediates, now, usage) {
-                let reason = RefusalReason::of(&error, self.first, true);
-                let why = reason.explain(&error);
-                self.refusals.note(self.peer, reason, &why);
-                return Err(io::Error::new(ErrorKind::InvalidData, why));
-            }
-            self.checked_at = now.as_secs();
-        }
-        Ok(())
+        Poll::Ready(Ok(len))
     }
 
     /// Hands on what is encrypted. Ready once all of it is.

@@ -428,7 +428,7 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
 }
 
 #[test]
-fn s5_14_8_a_connection_ends_when_its_certificate_expires() {
+fn s5_14_8_a_peer_is_not_trusted_once_its_certificate_expires() {
     let year = std::time::Duration::from_secs(365 * 86_400);
     let authority = Authority::new("one");
     authority.issue_to(1);
@@ -451,7 +451,8 @@ fn s5_14_8_a_connection_ends_when_its_certificate_expires() {
         }
         assert!(ends.1.may_be(NodeId::new(2)), "the handshake is over");
         runtime.advance(years * year);
-        let sent = says(&send(&mut ends, b"hello"));
-        assert!(sent.contains(if years == 1 { "let in" } else { "has expired" }), "{sent}");
+        let wanted = if years == 1 { Ok(()) } else { Err(chinwag_core::rpc::Distrust::Expired) };
+        assert_eq!(one.check_again(&*ends.1, is_dialled), wanted);
+        assert_eq!(one.handshakes_refused(), u64::from(wanted.is_err()));
     }
 }

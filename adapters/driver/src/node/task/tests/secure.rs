@@ -107,8 +107,7 @@ impl Change {
         }
         link.one_way(runtime.now(), request(b"", rpc::Shape::UNARY)).expect("queued");
         runtime.run();
-        let stays = id != 1 && !matches!(self, Self::Revoke);
-        assert_eq!(far.shared().links.len(), usize::from(stays), "{self:?}, node {id}");
+        assert_eq!(far.shared().links.len(), usize::from(id != 1), "{self:?}, node {id}");
         far.stats().calls_in > 0
     }
 }
