@@ -12,6 +12,10 @@ mod adapter;
 pub use adapter::AsyncStd;
 pub use chinwag;
 pub use chinwag::*;
+#[cfg(feature = "macros")]
+pub use chinwag_macros::{
+    AsyncStdLayout as Layout, async_std_message as message, async_std_service as service,
+};
 
 /// [`chinwag::Node`], started on async-std: it has all its methods, and a
 /// [`builder`](on::Node::builder) that takes the runtime from the caller.

@@ -167,15 +167,27 @@ pub use call::fan_out::{Answer, Calls, FanOut, FanOutError};
 pub use call::group::Group;
 pub use call::options::CallOptions;
 pub use call::stream_call::{CallReader, StreamCall};
+#[cfg(feature = "tower")]
+pub use call::tower::TowerClient;
 #[cfg(feature = "secure")]
 pub use chinwag_core::seal::Mode as SecurityMode;
 pub use chinwag_core::seal::{KeyError, KeyId};
+#[cfg(feature = "macros")]
+pub use chinwag_macros::{Layout, message, service};
 pub use link::stream_halves::{Chunk, Incoming, Outgoing};
+#[cfg(feature = "cbor")]
+pub use message::codec::Cbor;
+#[cfg(feature = "json")]
+pub use message::codec::Json;
+#[cfg(feature = "prost")]
+pub use message::codec::Proto;
+pub use message::codec::{self, Codec, Encoded};
 pub use message::layouts::Layouts;
+pub use message::malformed::Malformed;
 pub use message::method::{
     Body, Described, Message, Method, Never, Payload, Raw, Received, Streaming,
 };
-pub use message::view::{Malformed, View};
+pub use message::view::View;
 pub use node::builder::{Builder, OnRuntime};
 pub use node::clock::Clock;
 pub use node::connections::ConnectionStats;
@@ -193,6 +205,7 @@ pub use node::security::{RemoveKeyError, RequireCertificatesError, RequireError,
 pub use node::start_error::StartError;
 pub use node::weak_node::WeakNode;
 pub use serve::context::{Caller, Context};
+pub use serve::layout_file::{LayoutsError, check_layouts, layouts_text};
 pub use serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
 pub use stats::counters::{MethodStats, Role, Stats};
 pub use stats::interceptor::{CallInfo, Interceptor};

@@ -12,6 +12,8 @@ mod adapter;
 pub use adapter::Smol;
 pub use chinwag;
 pub use chinwag::*;
+#[cfg(feature = "macros")]
+pub use chinwag_macros::{SmolLayout as Layout, smol_message as message, smol_service as service};
 
 /// [`chinwag::Node`], started on smol: it has all its methods, and a
 /// [`builder`](on::Node::builder) that takes the runtime from the caller.

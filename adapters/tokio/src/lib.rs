@@ -40,6 +40,10 @@ mod adapter;
 pub use adapter::Tokio;
 pub use chinwag;
 pub use chinwag::*;
+#[cfg(feature = "macros")]
+pub use chinwag_macros::{
+    TokioLayout as Layout, tokio_message as message, tokio_service as service,
+};
 
 /// [`chinwag::Node`], started on tokio: it has all its methods, and a
 /// [`builder`](on::Node::builder) that takes the runtime from the caller.

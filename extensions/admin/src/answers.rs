@@ -3,12 +3,14 @@
 //! A change of one of these types needs another [`NAME`](chinwag::Message::NAME) of its message,
 //! because tools and nodes of different versions talk to each other.
 
+use chinwag::Layout;
 use chinwag::protocol::time::{Now, nanos};
 use chinwag::{Metric, Node, Role};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// A description of a running node.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Description {
     /// The version of chinwag that it is built with.
@@ -19,6 +21,7 @@ pub struct Description {
 
 /// One event that a node has seen.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct SeenEvent {
     /// When, by the node's wall clock, in nanoseconds since 1970.
@@ -33,6 +36,7 @@ pub struct SeenEvent {
 
 /// A member that died or left.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct GoneMember {
     /// The id of the member.
@@ -72,6 +76,7 @@ impl GoneMember {
 
 /// The keys of a node, as [`KeyId::get`](chinwag::KeyId::get) gives them.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Keys {
     /// The key that the node encrypts with.
@@ -82,6 +87,7 @@ pub struct Keys {
 
 /// What a node has counted since it started.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Counts {
     /// The [metrics](Metric) of the whole node, by their names.
@@ -94,6 +100,7 @@ pub struct Counts {
 
 /// What one method has counted at one end.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct MethodCounts {
     /// Whether the node handles the method; otherwise it calls it.
@@ -117,6 +124,7 @@ pub struct MethodCounts {
 
 /// What one open connection has carried.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
+#[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct ConnectionCounts {
     /// The id of the other end.

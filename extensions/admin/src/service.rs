@@ -149,3 +149,12 @@ impl fmt::Debug for Administration {
         f.debug_struct("Administration").field("admin", &self.admin).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    /// Tools and nodes of different releases call each other.
+    #[test]
+    fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
+        chinwag::check_layouts::<super::Administration>("src/service.layouts")
+    }
+}

@@ -9,6 +9,8 @@ pub(crate) mod options;
 mod refusal;
 pub(crate) mod stream_call;
 pub(crate) mod target;
+#[cfg(feature = "tower")]
+pub(crate) mod tower;
 
 #[cfg(test)]
 mod tests;

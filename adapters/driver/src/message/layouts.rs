@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
 use std::sync::OnceLock;
 
-use chinwag_core::layout::TypeLayout;
+use chinwag_core::layout::{LayoutHash, TypeLayout};
 use chinwag_core::rpc::{AppError, CallPart, Fingerprint, LayoutHashes};
 
 /// The deep layouts of the parts of a method: the value of
@@ -46,6 +46,12 @@ impl Layouts {
         Self { error: E::LAYOUT, ..self }
     }
 
+    /// Returns the hash of the layout of `E`, which is computed once.
+    #[doc(hidden)]
+    pub fn error_hash<E: AppError + 'static>() -> Option<LayoutHash> {
+        Self::NONE.with_error::<E>().hashes(TypeId::of::<fn() -> E>()).get(CallPart::Error)
+    }
+
     /// Fills the parts that are not known with those of `other`.
     pub(super) const fn or(self, other: Self) -> Self {
         const fn or(one: Option<TypeLayout>, other: Option<TypeLayout>) -> Option<TypeLayout> {
@@ -85,7 +91,7 @@ impl Layouts {
     /// Rust has no generic statics, so the hashes are in a table for the whole process. It only
     /// grows, by one entry for each type, and a look-up takes no lock.
     #[inline]
-    pub(super) fn hashes(&self, key: TypeId) -> LayoutHashes {
+    fn hashes(&self, key: TypeId) -> LayoutHashes {
         static TABLE: [OnceLock<Box<Entry>>; BUCKETS] = [const { OnceLock::new() }; BUCKETS];
         let bucket = BuildHasherDefault::<LastByte>::new().hash_one(key).to_le_bytes()[0];
         let mut slot = &TABLE[usize::from(bucket)];

@@ -15,10 +15,19 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Archived, Serialize};
 
 use crate::message::layouts::Layouts;
-use crate::message::view::{ALIGN, Malformed, View};
+use crate::message::malformed::Malformed;
+use crate::message::view::{ALIGN, View};
 
-/// What a message's body can be: any [`Payload`], which is received as a [`View`] of it, or
-/// [`Raw`], which is received as the [`Bytes`] it is. Nothing else implements it.
+/// What a message's body can be: any [`Payload`], which is received as a [`View`] of it; [`Raw`],
+/// which is received as the [`Bytes`] it is; or [`Encoded`](crate::Encoded), which holds a serde or
+/// prost type. Nothing else implements it.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be the body of a message",
+    label = "this type cannot be sent",
+    note = "put `#[message]` on it, or derive rkyv's `Archive` and `Serialize`",
+    note = "wrap a serde type in `Json` or `Cbor`, and a prost type in `Proto` (the features \
+            `json`, `cbor` and `prost`); wrap bytes in `Raw`"
+)]
 pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     /// The type in which the receiver gets the body.
     type Received: Clone + Send + Sync + 'static;
@@ -41,7 +50,7 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
 
     /// The bytes that travel.
     #[doc(hidden)]
-    fn encode(&self) -> Result<Bytes, Error>;
+    fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
     /// What the bytes are, once they are known to be that.
     #[doc(hidden)]
@@ -51,12 +60,13 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
 /// What the receiver of a `B` gets: a [`View`] of a typed body, [`Bytes`] of a raw one.
 pub type Received<B> = <B as Body>::Received;
 
+#[diagnostic::do_not_recommend]
 impl<T: Payload> Body for T {
     type Received = View<T>;
     const LAYOUT: [usize; 2] = [size_of::<Archived<T>>(), align_of::<Archived<T>>()];
 
-    fn encode(&self) -> Result<Bytes, Error> {
-        crate::message::archive::encode(self)
+    fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+        Ok(crate::message::archive::encode(self)?)
     }
 
     fn receive(bytes: Bytes) -> Result<View<T>, Malformed> {
@@ -74,7 +84,7 @@ impl Body for Never {
     const LAYOUT: [usize; 2] = [0, 1];
     const IS_CHUNK: bool = false;
 
-    fn encode(&self) -> Result<Bytes, Error> {
+    fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         match *self {}
     }
 
@@ -94,7 +104,7 @@ impl Body for Raw {
     const LAYOUT: [usize; 2] = [0, 0];
     const IS_VALIDATED: bool = false;
 
-    fn encode(&self) -> Result<Bytes, Error> {
+    fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         Ok(self.0.clone())
     }
 
@@ -128,6 +138,7 @@ pub trait Described: Body {
     const DEEP: Option<TypeLayout> = Self::CODEC;
 }
 
+#[diagnostic::do_not_recommend]
 impl<T: Payload + Archive<Archived: Layout>> Described for T {
     const DEEP: Option<TypeLayout> = Some(TypeLayout::of::<T>());
 }
@@ -136,7 +147,7 @@ impl Described for Raw {}
 
 impl Described for Never {}
 
-mod sealed {
+pub(super) mod sealed {
     pub trait Sealed {}
     impl<T: super::Payload> Sealed for T {}
     impl Sealed for super::Raw {}
@@ -151,6 +162,13 @@ mod sealed {
 /// fn is_payload<T: chinwag::Payload>() {}
 /// is_payload::<Hello>();
 /// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be read in place",
+    label = "this is no rkyv type",
+    note = "put `#[message]` on it, or derive rkyv's `Archive` and `Serialize`",
+    note = "wrap a serde type in `Json` or `Cbor`, and a prost type in `Proto` (the features \
+            `json`, `cbor` and `prost`); wrap bytes in `Raw`"
+)]
 pub trait Payload:
     Archive<Archived: Send + Sync + for<'a> CheckBytes<HighValidator<'a, Error>>>
     + for<'a> Serialize<HighSerializer<AlignedVec<ALIGN>, ArenaHandle<'a>, Error>>
@@ -160,6 +178,7 @@ pub trait Payload:
 {
 }
 
+#[diagnostic::do_not_recommend]
 impl<T> Payload for T where
     T: Archive<Archived: Send + Sync + for<'a> CheckBytes<HighValidator<'a, Error>>>
         + for<'a> Serialize<HighSerializer<AlignedVec<ALIGN>, ArenaHandle<'a>, Error>>
@@ -175,7 +194,7 @@ impl<T> Payload for T where
 /// The name is written down, never taken from the type: types move between modules, and names on
 /// the wire must not.
 pub trait Message: Payload + Sized {
-    /// What the method answers: a [`Payload`], or [`Raw`].
+    /// What the method answers.
     type Reply: Body;
 
     /// The method's name within its service. At most
@@ -213,6 +232,11 @@ pub trait Message: Payload + Sized {
 ///     const NAME: &'static str = "resize";
 /// }
 /// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a method",
+    note = "give the message its name on the wire: `#[message(name = \"..\", reply = ..)]`",
+    note = "or name the service's function: `#[method(name = \"..\")]`"
+)]
 pub trait Method: 'static {
     /// The type of the request that the caller sends.
     type Request: Body;
@@ -235,6 +259,7 @@ pub trait Method: 'static {
     const IDEMPOTENT: bool = false;
 }
 
+#[diagnostic::do_not_recommend]
 impl<M: Message> Method for M {
     type Request = M;
     type Reply = M::Reply;

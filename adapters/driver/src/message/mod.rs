@@ -2,7 +2,9 @@
 
 pub(crate) mod answer;
 pub(crate) mod archive;
+pub mod codec;
 pub(crate) mod layouts;
+pub(crate) mod malformed;
 pub(crate) mod method;
 pub(crate) mod mismatch;
 pub(crate) mod view;

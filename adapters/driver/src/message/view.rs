@@ -1,20 +1,22 @@
 //! [`View`]: a received message, read where it lies.
-#![allow(unsafe_code)] // The one `unsafe` of the project; see `Deref`.
+#![allow(unsafe_code)] // The only file of the project with `unsafe`; see `Deref` and `Stop`.
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::num::NonZeroUsize;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rkyv::Archive;
 use rkyv::api::access_with_context;
-use rkyv::rancor::{Error, Source};
-use rkyv::validation::Validator;
+use rkyv::rancor::{Error, Failure};
 use rkyv::validation::archive::ArchiveValidator;
 use rkyv::validation::shared::SharedValidator;
+use rkyv::validation::{ArchiveContext, Validator};
 
 use crate::base::limits::DEPTH_MAX;
+use crate::message::malformed::{Fault, Malformed};
 use crate::message::method::Payload;
 
 /// The alignment a message is read at: that of `u128`, the widest primitive an archive holds. The
@@ -57,14 +59,14 @@ impl<T: Payload> View<T> {
         const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
         let is_at = |bytes: &Bytes, align| bytes.as_ptr().addr().is_multiple_of(align);
         let bytes = if is_at(&bytes, ALIGN) { bytes } else { aligned_copy::<ALIGN>(&bytes) };
-        let bytes = match Self::check(&bytes) {
+        let bytes = match Self::check(&bytes, DEPTH_MAX) {
             Ok(()) => bytes,
-            Err(malformed) if is_at(&bytes, WIDE_ALIGN) => return Err(malformed),
+            Err(stop) if is_at(&bytes, WIDE_ALIGN) => return Err(Self::explain(&bytes, stop)),
             // Whether the alignment was the reason cannot be seen. Of malformed bytes this doubles
-            // the work, and no more.
+            // the work.
             Err(_) => {
                 let copy = aligned_copy::<WIDE_ALIGN>(&bytes);
-                Self::check(&copy)?;
+                Self::check(&copy, DEPTH_MAX).map_err(|stop| Self::explain(&copy, stop))?;
                 copy
             }
         };
@@ -72,11 +74,56 @@ impl<T: Payload> View<T> {
     }
 
     /// Whether these are valid where they lie.
-    fn check(bytes: &[u8]) -> Result<(), Malformed> {
-        let archive = ArchiveValidator::with_max_depth(bytes, Some(DEPTH_MAX));
+    fn check(bytes: &[u8], depth_max: NonZeroUsize) -> Result<(), Stop> {
+        let archive = ArchiveValidator::with_max_depth(bytes, Some(depth_max));
         let mut validator = Validator::new(archive, SharedValidator::new());
-        access_with_context::<T::Archived, _, Error>(bytes, &mut validator).map_err(Malformed)?;
-        Ok(())
+        match access_with_context::<T::Archived, _, Error>(bytes, &mut validator) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(Stop::of(error, bytes, &mut validator, depth_max)),
+        }
+    }
+
+    #[cold]
+    fn explain(bytes: &[u8], stop: Stop) -> Malformed {
+        let (len, len_min) = (bytes.len(), size_of::<T::Archived>());
+        // A stop at the deepest level does not say where it was. With one more level it does,
+        // unless the depth was the reason.
+        let at = stop.at.or_else(|| Self::check(bytes, DEPTH_MAX.saturating_add(1)).err()?.at);
+        let fault = match at {
+            _ if len < len_min => Fault::Short { len, len_min },
+            Some(at) => Fault::Invalid { at, len, depth: stop.depth },
+            None => Fault::TooDeep,
+        };
+        Malformed::of_archive(fault, stop.error)
+    }
+}
+
+/// Where validation stopped.
+struct Stop {
+    error: Error,
+    /// The offset of the innermost value that was being checked; `None` at the deepest level.
+    at: Option<usize>,
+    /// The pointers that lead to that value.
+    depth: usize,
+}
+
+impl Stop {
+    /// A validator that fails does not leave the levels that it has entered. Entering further ones
+    /// shows how many were left, and where the last one begins.
+    #[cold]
+    fn of(
+        error: Error,
+        bytes: &[u8],
+        validator: &mut impl ArchiveContext<Failure>,
+        depth_max: NonZeroUsize,
+    ) -> Self {
+        let start = bytes.as_ptr();
+        // SAFETY: both pointers must lie in the archive that is validated, and both are its start.
+        let enter = || unsafe { validator.push_subtree_range(start, start) }.ok();
+        let mut levels = std::iter::from_fn(enter).take(depth_max.get());
+        let at = levels.next().map(|range| range.end.saturating_sub(start.addr()));
+        let left = at.map_or(0, |_| 1 + levels.count());
+        Self { error, at, depth: depth_max.get().saturating_sub(left + 2) }
     }
 }
 
@@ -111,40 +158,6 @@ impl<T: Archive> Clone for View<T> {
 impl<T: Archive> fmt::Debug for View<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "View({} bytes)", self.bytes.len())
-    }
-}
-
-/// The bytes are not an archive of the type asked for.
-///
-/// What it prints travels to the peer in a [`Status`](crate::Status), so it says nothing of this
-/// process. What validation found, with the addresses it found it at, is its `source`.
-#[derive(Debug)]
-pub struct Malformed(Error);
-
-impl Malformed {
-    /// For a body where there is to be none.
-    pub(crate) fn unexpected() -> Self {
-        #[derive(Debug)]
-        struct Unexpected;
-        impl fmt::Display for Unexpected {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("nothing is streamed in this direction")
-            }
-        }
-        impl std::error::Error for Unexpected {}
-        Self(Error::new(Unexpected))
-    }
-}
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("malformed message: its bytes are no archive of the type that is expected")
-    }
-}
-
-impl std::error::Error for Malformed {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        Some(&self.0)
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod begin;
 pub(crate) mod context;
 pub(crate) mod guests;
 pub(crate) mod inbound;
+pub(crate) mod layout_file;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod service;

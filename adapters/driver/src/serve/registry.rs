@@ -18,9 +18,10 @@ use crate::base::scope::Scope;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Response;
+use crate::message::layouts::Layouts;
+use crate::message::malformed::Malformed;
 use crate::message::method::{Body, Method, Streaming, call_fingerprint, stream_fingerprint};
 use crate::message::mismatch;
-use crate::message::view::Malformed;
 use crate::serve::context::Context;
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
@@ -59,6 +60,7 @@ impl About {
 /// A method as a service lists it, before there is a service to call.
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
+    pub(crate) layouts: Layouts,
     offer: fn(Arc<Resident<S>>, Arc<Meter>) -> Arc<dyn Endpoint>,
 }
 
@@ -69,6 +71,7 @@ impl<S: Service> Enrolment<S> {
     {
         Self {
             fingerprint: M::FINGERPRINT,
+            layouts: Layouts::in_call::<M>(),
             offer: |service, meter| {
                 let about = About {
                     shape: Shape::UNARY,
@@ -91,6 +94,7 @@ impl<S: Service> Enrolment<S> {
     {
         Self {
             fingerprint: M::STREAM_FINGERPRINT,
+            layouts: Layouts::in_stream::<M>(),
             offer: |service, meter| {
                 let about = About {
                     shape: M::SHAPE,

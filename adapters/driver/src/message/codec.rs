@@ -1,0 +1,215 @@
+//! Bodies in other formats than rkyv's: `Json` and `Cbor` for serde types, `Proto` for prost
+//! types, and [`Encoded`] for a [`Codec`] of your own. The first three need the features `json`,
+//! `cbor` and `prost`.
+//!
+//! Such a body is decoded once, where its handler runs, and is not read in place. It has the
+//! fingerprint of [`Raw`], so a raw caller or handler can be the other end. Two ends with
+//! different codecs refuse each other. Changes of the type follow the rules of the format.
+
+use std::error::Error;
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chinwag_core::layout::{Description, Layout, TypeLayout};
+
+use crate::message::malformed::Malformed;
+use crate::message::method::{Body, Described, Raw, sealed::Sealed};
+
+/// Why a [`Codec`] failed. The peer sees the text of an error in decoding.
+pub type CodecError = Box<dyn Error + Send + Sync>;
+
+/// A format for values of the type `T`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot encode and decode `{T}`",
+    note = "`Json` and `Cbor` need serde's `Serialize` and `Deserialize`",
+    note = "`Proto` needs `prost::Message` and `Default`"
+)]
+pub trait Codec<T>: 'static {
+    /// The format's name. Both ends of a call compare it, so it never changes.
+    const NAME: &'static str;
+
+    /// Returns the bytes of `value`.
+    ///
+    /// # Errors
+    /// The format cannot hold the value. It is not sent.
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError>;
+
+    /// Returns the value in `bytes`, which the connection limits to `message_len_max`. A peer
+    /// chooses them: limit the depth of recursion, and do not allocate by a length that they claim.
+    ///
+    /// # Errors
+    /// The bytes are no such value.
+    fn decode(bytes: Bytes) -> Result<T, CodecError>;
+}
+
+/// A `T` that travels in the format `C`. Senders and receivers both have this type, and read the
+/// value through [`Deref`]. Cloning counts a reference.
+///
+/// Like a [`View`](crate::View), a received one holds its bytes, which count against the node's
+/// budgets. Use [`Encoded::into_inner`] to keep the value for long.
+pub struct Encoded<T, C> {
+    value: Arc<T>,
+    _charged: Bytes,
+    codec: PhantomData<fn() -> C>,
+}
+
+impl<T, C> Encoded<T, C> {
+    /// Wraps a value. It is encoded when it is sent.
+    pub fn new(value: T) -> Self {
+        Self::from_arc(Arc::new(value))
+    }
+
+    /// Wraps a shared value.
+    pub fn from_arc(value: Arc<T>) -> Self {
+        Self { value, _charged: Bytes::new(), codec: PhantomData }
+    }
+
+    /// Returns the value. It is cloned only if it is shared.
+    pub fn into_inner(self) -> T
+    where
+        T: Clone,
+    {
+        Arc::unwrap_or_clone(self.value)
+    }
+
+    /// Returns the value as it is held.
+    pub fn into_arc(self) -> Arc<T> {
+        self.value
+    }
+}
+
+impl<T: Send + Sync + 'static, C: Codec<T>> Body for Encoded<T, C> {
+    type Received = Self;
+    const LAYOUT: [usize; 2] = Raw::LAYOUT;
+    const CODEC: Option<TypeLayout> = Some(TypeLayout::of_archived::<Format<T, C>>());
+
+    fn encode(&self) -> Result<Bytes, CodecError> {
+        C::encode(&self.value).map(Bytes::from)
+    }
+
+    fn receive(bytes: Bytes) -> Result<Self, Malformed> {
+        let value =
+            C::decode(bytes.clone()).map_err(|why| Malformed::undecodable(C::NAME, &why))?;
+        Ok(Self { _charged: bytes, ..Self::new(value) })
+    }
+}
+
+impl<T: Send + Sync + 'static, C: Codec<T>> Described for Encoded<T, C> {}
+
+impl<T, C> Sealed for Encoded<T, C> {}
+
+/// The layout of an encoded body, which is the name of its codec.
+struct Format<T, C>(PhantomData<(T, C)>);
+
+impl<T: 'static, C: Codec<T>> Layout for Format<T, C> {
+    fn describe() -> Description {
+        Description::new(format!("encoded as {}", C::NAME))
+    }
+}
+
+impl<T, C> From<T> for Encoded<T, C> {
+    fn from(value: T) -> Self {
+        Self::new(value)
+    }
+}
+
+impl<T, C> Deref for Encoded<T, C> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T, C> Clone for Encoded<T, C> {
+    fn clone(&self) -> Self {
+        Self { value: self.value.clone(), _charged: self._charged.clone(), codec: PhantomData }
+    }
+}
+
+impl<T: fmt::Debug, C> fmt::Debug for Encoded<T, C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+/// A serde type as JSON, nested at most 127 deep.
+#[cfg(feature = "json")]
+pub type Json<T> = Encoded<T, JsonCodec>;
+
+/// The codec of [`Json`].
+#[cfg(feature = "json")]
+#[derive(Clone, Copy, Debug)]
+pub enum JsonCodec {}
+
+#[cfg(feature = "json")]
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for JsonCodec {
+    const NAME: &'static str = "JSON";
+
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
+        Ok(serde_json::to_vec(value)?)
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, CodecError> {
+        Ok(serde_json::from_slice(&bytes)?)
+    }
+}
+
+/// A serde type as CBOR, nested at most 256 deep. Like JSON it names fields and variants, so none
+/// is taken for another. Unlike JSON it holds bytes, every float, and maps with any key.
+#[cfg(feature = "cbor")]
+pub type Cbor<T> = Encoded<T, CborCodec>;
+
+/// The codec of [`Cbor`].
+#[cfg(feature = "cbor")]
+#[derive(Clone, Copy, Debug)]
+pub enum CborCodec {}
+
+#[cfg(feature = "cbor")]
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for CborCodec {
+    const NAME: &'static str = "CBOR";
+
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
+        Ok(cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?)
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, CodecError> {
+        use cbor4ii::core::dec::{self, Read, Reference};
+        use cbor4ii::serde::{DecodeError, Deserializer};
+
+        let mut deserializer = Deserializer::new(cbor4ii::core::utils::SliceReader::new(&bytes));
+        let value = T::deserialize(&mut deserializer).map_err(|why| match why {
+            DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
+            why => why.to_string(),
+        })?;
+        match deserializer.into_inner().fill(1) {
+            Ok(Reference::Long([])) => Ok(value),
+            _ => Err("bytes follow the value".into()),
+        }
+    }
+}
+
+/// A prost type as protobuf, nested at most 100 deep.
+#[cfg(feature = "prost")]
+pub type Proto<T> = Encoded<T, ProtoCodec>;
+
+/// The codec of [`Proto`].
+#[cfg(feature = "prost")]
+#[derive(Clone, Copy, Debug)]
+pub enum ProtoCodec {}
+
+#[cfg(feature = "prost")]
+impl<T: prost::Message + Default> Codec<T> for ProtoCodec {
+    const NAME: &'static str = "protobuf";
+
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
+        Ok(value.encode_to_vec())
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, CodecError> {
+        Ok(T::decode(bytes)?)
+    }
+}

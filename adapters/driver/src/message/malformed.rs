@@ -1,0 +1,99 @@
+//! [`Malformed`]: why bytes are not the body that was expected.
+
+use std::error::Error;
+use std::fmt;
+
+use crate::base::limits::DEPTH_MAX;
+
+/// Characters of a codec's error that are sent to the peer. The error may quote the whole body.
+const CODEC_ERROR_LEN_MAX: usize = 300;
+
+/// The bytes are not a body of the type asked for.
+///
+/// What it prints says where and why decoding stopped. That text travels to the peer in a
+/// [`Status`](crate::Status), so it says nothing of this process. With debug assertions, `source`
+/// adds what rkyv found, with the addresses it found it at.
+#[derive(Debug)]
+pub struct Malformed {
+    fault: Fault,
+    found: Option<rkyv::rancor::Error>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Fault {
+    /// Fewer bytes than the outermost type has.
+    Short {
+        len: usize,
+        len_min: usize,
+    },
+    TooDeep,
+    /// Validation stopped in the value that begins at byte `at`, behind `depth` pointers.
+    Invalid {
+        at: usize,
+        len: usize,
+        depth: usize,
+    },
+    /// A chunk where there is to be none.
+    Unexpected,
+    Undecodable {
+        codec: &'static str,
+        why: String,
+    },
+}
+
+impl Malformed {
+    /// Without debug assertions rkyv's error is empty. Its type cannot be exchanged, because
+    /// programs name it in their bounds.
+    pub(crate) fn of_archive(fault: Fault, found: rkyv::rancor::Error) -> Self {
+        Self { fault, found: (size_of_val(&found) > 0).then_some(found) }
+    }
+
+    pub(crate) fn unexpected() -> Self {
+        Self { fault: Fault::Unexpected, found: None }
+    }
+
+    pub(crate) fn undecodable(codec: &'static str, why: &dyn fmt::Display) -> Self {
+        let why = why.to_string().chars().take(CODEC_ERROR_LEN_MAX).collect();
+        Self { fault: Fault::Undecodable { codec, why }, found: None }
+    }
+}
+
+impl fmt::Display for Malformed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "malformed message: {}", self.fault)
+    }
+}
+
+impl Error for Malformed {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(self.found.as_ref().map_or(&self.fault, |found| found))
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const NO_ARCHIVE: &str = "its bytes are no archive of the type that is expected";
+        match self {
+            Self::Short { len, len_min } => {
+                write!(f, "{NO_ARCHIVE}, which has at least {len_min} bytes, and not {len}")
+            }
+            Self::TooDeep => write!(
+                f,
+                "it is nested too deeply: boxes, lists and maps may lie at most {} deep, so send \
+                 a long chain as one list",
+                DEPTH_MAX.get() - 2
+            ),
+            Self::Invalid { at, len, depth } => write!(
+                f,
+                "{NO_ARCHIVE}: the value at byte {at} of {len}, at depth {depth}, has an invalid \
+                 pointer, length, variant or text"
+            ),
+            Self::Unexpected => f.write_str("nothing is streamed in this direction"),
+            Self::Undecodable { codec, why } => {
+                write!(f, "its bytes are not the {codec} that is expected: {why}")
+            }
+        }
+    }
+}
+
+impl Error for Fault {}

@@ -1,0 +1,148 @@
+//! [`check_layouts`]: a service's layouts as text, compared with a file that is checked in.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use chinwag_core::rpc::CallPart;
+
+use crate::base::debug_as_display;
+use crate::serve::service::{AddServiceError, Methods, Service};
+
+/// The environment variable that makes [`check_layouts`] write its file.
+const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
+
+/// Compares the layouts of `S` with those in the file at `path`. Call it in a test, to learn of a
+/// changed message before a deployment does.
+///
+/// If the environment variable `CHINWAG_WRITE_LAYOUTS` is `1`, it writes the file instead. Check
+/// the file in. A relative path starts at the package, where cargo runs tests.
+///
+/// ```no_run
+/// # fn example<Shop: chinwag::Service>() -> Result<(), chinwag::LayoutsError> {
+/// chinwag::check_layouts::<Shop>("tests/shop.layouts")?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+/// [`LayoutsError`], which names each field that has changed.
+pub fn check_layouts<S: Service>(path: impl AsRef<Path>) -> Result<(), LayoutsError> {
+    let path = path.as_ref().to_owned();
+    let current = layouts_text::<S>().map_err(LayoutsError::Service)?;
+    if std::env::var_os(WRITE).is_some_and(|value| value == "1") {
+        let written = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = written.and_then(|()| fs::write(&path, current));
+        return written.map_err(|source| LayoutsError::File { path, source });
+    }
+    let differences = match fs::read_to_string(&path) {
+        Ok(recorded) => differences(&recorded, &current),
+        Err(source) => return Err(LayoutsError::File { path, source }),
+    };
+    if differences.is_empty() { Ok(()) } else { Err(LayoutsError::Changed { path, differences }) }
+}
+
+/// Returns the text that [`check_layouts`] keeps in its file: a line for each method, and for each
+/// field, variant and element of its bodies.
+///
+/// # Errors
+/// The service lists its methods wrongly.
+pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
+    let mut text = format!("# Written by chinwag's `check_layouts` with {WRITE}=1.\n");
+    for (name, method) in Methods::<S>::of_service()?.table {
+        let name = format!("{}.{name}", S::NAME);
+        text += &format!("\n{name}: fingerprint {:016x}\n", method.fingerprint.get());
+        for (part, layout) in method.layouts.parts() {
+            let root = format!("{name} {part}");
+            let lines = match layout {
+                Some(layout) => {
+                    let hash = (format!("{root} (hash)"), layout.hash().to_string());
+                    [hash].into_iter().chain(layout.lines(&root)).collect()
+                }
+                None if matches!(part, CallPart::Request | CallPart::Reply) => {
+                    vec![(root, "unchecked".to_owned())]
+                }
+                None => Vec::new(),
+            };
+            text.extend(lines.into_iter().map(|(path, what)| format!("{path}: {what}\n")));
+        }
+    }
+    Ok(text)
+}
+
+/// One sentence for each line that differs. Hashes follow from the other lines, so they are named
+/// only if nothing else differs.
+fn differences(recorded: &str, current: &str) -> Vec<String> {
+    fn entries(text: &str) -> BTreeMap<&str, &str> {
+        let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("# "));
+        lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()
+    }
+    let (recorded, current) = (entries(recorded), entries(current));
+    let changed = recorded.iter().filter_map(|(path, was)| match current.get(path) {
+        Some(now) if now == was => None,
+        Some(now) => Some((path, format!("{path} was `{was}`, and is `{now}`"))),
+        None => Some((path, format!("{path} is gone: `{was}`"))),
+    });
+    let new = current.iter().filter(|(path, _)| !recorded.contains_key(*path));
+    let new = new.map(|(path, now)| (path, format!("{path} is new: `{now}`")));
+    let (hashes, fields): (Vec<_>, Vec<_>) =
+        changed.chain(new).partition(|(path, _)| path.ends_with("(hash)"));
+    let named = if fields.is_empty() { hashes } else { fields };
+    named.into_iter().map(|(_, sentence)| sentence).collect()
+}
+
+/// Why [`check_layouts`] failed.
+#[non_exhaustive]
+pub enum LayoutsError {
+    /// The layouts are not those in the file.
+    #[non_exhaustive]
+    Changed {
+        /// The file.
+        path: PathBuf,
+        /// A sentence for each method or field that is changed, gone or new.
+        differences: Vec<String>,
+    },
+    /// The file could not be read or written.
+    #[non_exhaustive]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The service lists its methods wrongly.
+    Service(AddServiceError),
+}
+
+debug_as_display!(LayoutsError);
+
+impl fmt::Display for LayoutsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Changed { path, differences } => {
+                writeln!(f, "the layouts differ from those in {}:", path.display())?;
+                differences.iter().try_for_each(|sentence| writeln!(f, "  {sentence}"))?;
+                write!(
+                    f,
+                    "Deployed nodes cannot call a changed method: keep it, and add the new one \
+                     under another name. A new method is harmless. To accept the layouts, run the \
+                     test with {WRITE}=1."
+                )
+            }
+            Self::File { path, source } => {
+                write!(f, "{}: {source} (run the test with {WRITE}=1 to write it)", path.display())
+            }
+            Self::Service(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for LayoutsError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Changed { .. } => None,
+            Self::File { source, .. } => Some(source),
+            Self::Service(error) => Some(error),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! `#[derive(Layout)]`. Its input is the archived type, so the fields already have the types that
+//! `#[rkyv(with = ..)]` gives them.
+
+use proc_macro2::TokenStream;
+use quote::{quote, quote_spanned};
+use syn::ext::IdentExt;
+use syn::spanned::Spanned;
+use syn::{Data, DeriveInput, Error, Fields, Generics, Ident, LitStr, Path, Result, parse_quote};
+
+use crate::arguments::{has, key, mentions, named, set};
+
+pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
+    let DeriveInput { attrs, ident, generics, data, .. } = syn::parse2(item)?;
+    let (mut renamed_root, mut tag, mut renamed) = (None, None::<LitStr>, Vec::new());
+    for attribute in named(&attrs, "layout") {
+        attribute.parse_nested_meta(|meta| match &*key(&meta) {
+            "crate" => set(&mut renamed_root, &meta),
+            "tag" => set(&mut tag, &meta),
+            "variant" => meta.parse_nested_meta(|meta| {
+                let new: Ident = meta.path.require_ident()?.clone();
+                renamed.push((new, meta.value()?.parse::<LitStr>()?.value()));
+                Ok(())
+            }),
+            _ => Err(meta.error("a type takes `tag = \"..\"`")),
+        })?;
+    }
+    let mut steps = Steps { root: renamed_root.unwrap_or(root), generics, calls: Vec::new() };
+    let kind = match &data {
+        Data::Struct(data) => steps.fields("", &data.fields).map(|()| "struct")?,
+        Data::Enum(data) => {
+            let (mut base, mut offset) = (quote!(0), 0_u8);
+            for variant in &data.variants {
+                if let Some((_, discriminant)) = &variant.discriminant {
+                    (base, offset) = (quote!((#discriminant)), 0);
+                }
+                let old = renamed.extract_if(.., |(new, _)| *new == variant.ident).next();
+                let name = old.map_or_else(|| variant.ident.unraw().to_string(), |(_, old)| old);
+                steps.calls.push(quote!(.variant(#name, #base + #offset)));
+                steps.fields(&format!("{name}."), &variant.fields)?;
+                offset = offset.saturating_add(1);
+            }
+            "enum"
+        }
+        Data::Union(_) => return Err(Error::new_spanned(ident, "a union has no layout")),
+    };
+    if let Some((unknown, _)) = renamed.first() {
+        return Err(Error::new_spanned(unknown, "there is no such variant"));
+    }
+    let Steps { root, mut generics, calls } = steps;
+    generics.make_where_clause().predicates.push(parse_quote!(Self: 'static));
+    let (parameters, arguments, bounds) = generics.split_for_impl();
+    let tag = tag.iter();
+    Ok(quote! {
+        #[automatically_derived]
+        impl #parameters #root::Layout for #ident #arguments #bounds {
+            fn describe() -> #root::protocol::layout::Description {
+                #root::protocol::layout::Description::sized::<Self>(#kind) #(.tag(#tag))* #(#calls)*
+            }
+        }
+    })
+}
+
+/// The calls that build a description, and the bounds that they need.
+struct Steps {
+    root: Path,
+    generics: Generics,
+    calls: Vec<TokenStream>,
+}
+
+impl Steps {
+    fn fields(&mut self, prefix: &str, fields: &Fields) -> Result<()> {
+        for (at, field) in fields.iter().enumerate() {
+            let (mut rename, mut opaque) = (None::<LitStr>, None::<LitStr>);
+            for attribute in named(&field.attrs, "layout") {
+                attribute.parse_nested_meta(|meta| match &*key(&meta) {
+                    "rename" => set(&mut rename, &meta),
+                    "opaque" => set(&mut opaque, &meta),
+                    _ => Err(meta.error("a field takes `rename = \"..\"` and `opaque = \"..\"`")),
+                })?;
+            }
+            let own = field.ident.as_ref().map_or(at.to_string(), |it| it.unraw().to_string());
+            let name = format!("{prefix}{}", rename.map_or(own, |old| old.value()));
+            let (ty, root) = (&field.ty, &self.root);
+            if let Some(tag) = opaque {
+                self.calls.push(quote!(.opaque::<#ty>(#name, #tag)));
+                continue;
+            }
+            // rkyv makes up the tokens of the type, and keeps those of the name.
+            let span = field.ident.as_ref().map_or_else(|| ty.span(), Ident::span);
+            let located: TokenStream = quote!(#ty)
+                .into_iter()
+                .map(|mut token| {
+                    token.set_span(token.span().located_at(span));
+                    token
+                })
+                .collect();
+            self.calls.push(quote_spanned!(span=> .field::<#located>(#name)));
+            let is_generic =
+                self.generics.type_params().any(|it| mentions(ty, &it.ident.to_string()));
+            // A bound on a recursive field would be a cycle.
+            if is_generic && !has(&field.attrs, "bytecheck", "omit_bounds") {
+                self.generics.make_where_clause().predicates.push(parse_quote!(#ty: #root::Layout));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,57 @@
+//! The client of a service. It wraps a `Client` and is no extension trait of one, because then
+//! `Client`'s own methods would hide calls named `send` or `open`.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote};
+use syn::Path;
+
+use super::Service;
+use super::call::Call;
+
+pub(super) fn expand(service: &Service) -> TokenStream {
+    let Service { root, ident, vis, calls, called: (called, generics), .. } = service;
+    let client = format_ident!("{ident}Client");
+    let doc = format!(
+        "Calls to `{ident}`: `{client}(node.client(peer))`, or `{client}(node.balanced())`."
+    );
+    let (parameters, _, bounds) = generics.split_for_impl();
+    let default = generics.params.is_empty().then(|| quote!(= #root::Client<#called>));
+    let direct = calls.iter().map(|call| method(root, call));
+    let unary = calls.iter().filter(|call| !call.is_one_way && !call.wire.is_streaming());
+    let balanced = unary.map(|call| method(root, call));
+    quote! {
+        #[doc = #doc]
+        #[derive(Clone, Debug)]
+        #[allow(dead_code, private_interfaces)]
+        #vis struct #client<C #default>(pub C);
+        #[allow(dead_code)]
+        impl #parameters #client<#root::Client<#called>> #bounds { #(#direct)* }
+        #[allow(dead_code)]
+        impl #parameters #client<#root::Balanced<#called>> #bounds { #(#balanced)* }
+    }
+}
+
+fn method(root: &Path, call: &Call) -> TokenStream {
+    let Call { ident, vis, docs, conditions, method, .. } = call;
+    let (parameter, request) = match &call.request {
+        Some(request) => (quote!(request: &#request), quote!(request)),
+        None => (quote!(), quote!(&())),
+    };
+    let (output, body) = if call.is_one_way {
+        (quote!(()), quote!(request::<#method>(#request).send_one_way()))
+    } else if call.wire.is_streaming() {
+        (quote!(#root::StreamCall<#method>), quote!(open_with::<#method>(#request, &[]).await))
+    } else {
+        let reply = quote!(#root::Received<<#method as #root::Method>::Reply>);
+        (reply, quote!(call_method::<#method>(#request).await))
+    };
+    let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();
+    quote! {
+        #conditions
+        #(#docs)*
+        #(#[doc = #doc])*
+        #vis async fn #ident(&self, #parameter) -> ::core::result::Result<#output, #root::Status> {
+            self.0.#body
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! [`Wire`]: what both `#[message]` and `#[method]` can say about a method.
+
+use proc_macro2::TokenStream;
+use quote::{quote, quote_spanned};
+use syn::meta::ParseNestedMeta;
+use syn::spanned::Spanned;
+use syn::{Error, Expr, LitStr, Path, Result, Type};
+
+use crate::arguments::{key, set, set_name};
+
+/// Bytes of the longest name of a service or a method.
+pub(crate) const NAME_LEN_MAX: usize = 255;
+
+#[derive(Default)]
+pub(crate) struct Wire {
+    pub(crate) name: Option<LitStr>,
+    pub(crate) reply: Option<Type>,
+    pub(crate) incoming: Option<Type>,
+    pub(crate) outgoing: Option<Type>,
+    error: Option<Type>,
+    chunk_len_max: Option<Expr>,
+    is_idempotent: bool,
+    /// The first argument that means nothing without a name.
+    needs_name: Option<Path>,
+}
+
+impl Wire {
+    /// Reads one argument. Returns whether it is known.
+    pub(crate) fn parse(&mut self, meta: &ParseNestedMeta<'_>) -> Result<bool> {
+        match &*key(meta) {
+            "name" => return set_name(&mut self.name, meta, NAME_LEN_MAX).map(|()| true),
+            "reply" => set(&mut self.reply, meta)?,
+            "incoming" => set(&mut self.incoming, meta)?,
+            "outgoing" => set(&mut self.outgoing, meta)?,
+            "error" => set(&mut self.error, meta)?,
+            "chunk_len_max" => set(&mut self.chunk_len_max, meta)?,
+            "idempotent" => self.is_idempotent = true,
+            _ => return Ok(false),
+        }
+        self.needs_name.get_or_insert_with(|| meta.path.clone());
+        Ok(true)
+    }
+
+    /// Checks that the arguments make sense together.
+    pub(crate) fn check(&self) -> Result<()> {
+        if let (None, Some(argument)) = (&self.name, &self.needs_name) {
+            let why = "this argument describes a method, so it belongs beside `name = \"..\"`";
+            return Err(Error::new_spanned(argument, why));
+        }
+        match &self.chunk_len_max {
+            Some(len) if !self.is_streaming() => {
+                Err(Error::new_spanned(len, "this method does not stream, so it has no chunks"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.incoming.is_some() || self.outgoing.is_some()
+    }
+
+    /// The items that `impl Message` and `impl Method` share.
+    pub(crate) fn items(&self, root: &Path) -> TokenStream {
+        let Self { name, is_idempotent, .. } = self;
+        let reply = self.reply.as_ref().map_or_else(|| quote!(()), |reply| quote!(#reply));
+        let parts = [&self.reply, &self.incoming, &self.outgoing];
+        // If a body has no layout, the compiler points at the first one that is named.
+        let span = parts.into_iter().flatten().next().map_or_else(|| name.span(), Spanned::span);
+        let of = match self.is_streaming() {
+            true => quote_spanned!(span=> of_stream::<Self>()),
+            false => quote_spanned!(span=> of::<Self>()),
+        };
+        let error = self.error.iter();
+        quote! {
+            type Reply = #reply;
+            const NAME: &'static str = #name;
+            const IDEMPOTENT: bool = #is_idempotent;
+            const LAYOUTS: #root::Layouts = #root::Layouts::#of #(.with_error::<#error>())*;
+        }
+    }
+
+    /// The items of `impl Streaming`, if the method streams.
+    pub(crate) fn stream_items(&self, root: &Path) -> Option<TokenStream> {
+        let [incoming, outgoing] = [&self.incoming, &self.outgoing]
+            .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |it| quote!(#it)));
+        let len_max = self.chunk_len_max.iter();
+        self.is_streaming().then(|| {
+            quote! {
+                type In = #incoming;
+                type Out = #outgoing;
+                #(const CHUNK_LEN_MAX: u32 = #len_max;)*
+            }
+        })
+    }
+}
