@@ -1,5 +1,4 @@
-//! The extension of `docs/extensions.md` in the simulator, and that the document shows the code
-//! that runs.
+//! The extension of `docs/extensions.md` in the simulator.
 
 use chinwag::{Node, NodeId};
 use chinwag_examples::leader_hint::{Leader, LeaderHint};
@@ -83,20 +82,4 @@ fn it_ends_with_its_handle_and_with_a_leave() {
         assert_eq!((leaver.current(), hints.of(3)), (None, None), "who has left follows nobody");
         assert_eq!(hints.of(4), Some(4));
     });
-}
-
-/// Every block of Rust in the document is in the source, line by line.
-#[test]
-fn the_document_shows_the_code_that_runs() {
-    let document = include_str!("../../docs/extensions.md");
-    let source = include_str!("../src/leader_hint.rs");
-    let blocks: Vec<&str> = document
-        .split("```rust,ignore\n")
-        .skip(1)
-        .map(|rest| rest.split("```").next().expect("a split has a first part"))
-        .collect();
-    assert!(blocks.len() >= 4, "{} blocks", blocks.len());
-    for block in blocks {
-        assert!(source.contains(block), "examples/src/leader_hint.rs has no such lines:\n{block}");
-    }
 }

@@ -2,7 +2,9 @@
 
 mod odd;
 
-pub use odd::{NOT_DRAWN, odd_families, plan as odd};
+#[expect(deprecated, reason = "programs may name it")]
+pub use odd::NOT_DRAWN;
+pub use odd::{odd_families, plan as odd};
 
 use crate::choices::{Choices, Key, Odds, Site};
 use crate::clock::nanos;

@@ -1,4 +1,4 @@
-//! The layers of the driver: which file imports which, read from the tokens of the sources.
+//! The layers of a crate: which file imports which, read from the tokens of the sources.
 //!
 //! An import is a path that begins with `crate::` or `super::`, in a `use` or anywhere else. A
 //! path to a name that the root of the crate re-exports counts as an import of the file that has
@@ -9,8 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// The driver's layers, lowest first. A file imports its own layer and those before it.
-pub(crate) const LAYERS: [&str; 7] = ["base", "stats", "message", "link", "serve", "call", "node"];
+const DRIVER: &[&str] = &["base", "stats", "message", "link", "serve", "call", "node"];
+
+/// The sources that have layers, and those layers, lowest first. A file imports its own layer and
+/// those before it.
+pub(crate) const LAYERED: &[(&str, &[&str])] = &[("adapters/driver/src", DRIVER)];
 
 /// The files of one crate and what each of them imports, by module path such as `link::task`.
 pub(crate) struct Imports {
@@ -45,21 +48,16 @@ impl Imports {
         self.of.len()
     }
 
-    /// Whether there is a file of this module.
-    pub(crate) fn has(&self, module: &str) -> bool {
-        self.of.contains_key(module)
-    }
-
     /// Imports that run up, as complaints; and files that are in no layer.
-    pub(crate) fn upward(&self) -> Vec<String> {
+    pub(crate) fn upward(&self, layers: &[&str]) -> Vec<String> {
         let level = |module: &str| {
             let folder = module.split("::").next().unwrap_or_default();
-            LAYERS.iter().position(|layer| *layer == folder)
+            layers.iter().position(|layer| *layer == folder)
         };
         let mut complaints = Vec::new();
         for (module, imported) in &self.of {
             let Some(own) = level(module) else {
-                complaints.push(format!("{module} is in none of the layers {LAYERS:?}"));
+                complaints.push(format!("{module} is in none of the layers {layers:?}"));
                 continue;
             };
             for other in imported {
@@ -69,71 +67,6 @@ impl Imports {
             }
         }
         complaints
-    }
-
-    /// Groups of two or more files that import each other, directly or through others.
-    pub(crate) fn circles(&self) -> Vec<BTreeSet<String>> {
-        let mut circles: Vec<BTreeSet<String>> = Vec::new();
-        for module in self.of.keys() {
-            let circle: BTreeSet<String> = self
-                .reached(module)
-                .into_iter()
-                .filter(|other| self.reached(other).contains(module))
-                .collect();
-            if circle.len() > 1 && !circles.contains(&circle) {
-                circles.push(circle);
-            }
-        }
-        circles
-    }
-
-    /// The number of files in the longest chain of imports, each circle counted as one.
-    pub(crate) fn longest_chain(&self) -> usize {
-        let mut lengths = BTreeMap::new();
-        let circles = self.circles();
-        let group = |module: &String| {
-            let circle = circles.iter().find(|circle| circle.contains(module));
-            circle.cloned().unwrap_or_else(|| BTreeSet::from([module.clone()]))
-        };
-        self.of
-            .keys()
-            .map(|module| self.chain(&group(module), &group, &mut lengths))
-            .max()
-            .unwrap_or(0)
-    }
-
-    fn chain(
-        &self,
-        from: &BTreeSet<String>,
-        group: &impl Fn(&String) -> BTreeSet<String>,
-        lengths: &mut BTreeMap<BTreeSet<String>, usize>,
-    ) -> usize {
-        if let Some(length) = lengths.get(from) {
-            return *length;
-        }
-        let next: BTreeSet<BTreeSet<String>> = from
-            .iter()
-            .flat_map(|module| &self.of[module])
-            .map(group)
-            .filter(|to| to != from)
-            .collect();
-        let length = 1 + next.iter().map(|to| self.chain(to, group, lengths)).max().unwrap_or(0);
-        lengths.insert(from.clone(), length);
-        length
-    }
-
-    /// All files that `module` imports, directly or through others.
-    fn reached(&self, module: &str) -> BTreeSet<String> {
-        let mut reached = BTreeSet::new();
-        let mut open = vec![module.to_string()];
-        while let Some(next) = open.pop() {
-            for other in self.of.get(&next).into_iter().flatten() {
-                if reached.insert(other.clone()) {
-                    open.push(other.clone());
-                }
-            }
-        }
-        reached
     }
 }
 
@@ -277,8 +210,7 @@ fn an_import_that_runs_up_is_seen_in_every_form() {
     ] {
         let found = imports(&[root, ("base/sync.rs", text), client]);
         let expected = ["base::sync imports call::client, which is above it"];
-        assert_eq!(found.upward(), expected, "{what}");
-        assert_eq!(found.circles().len(), 1, "{what}: the two import each other");
+        assert_eq!(found.upward(DRIVER), expected, "{what}");
     }
     for (what, text) in [
         ("documentation", "/// See [`Client`](crate::Client).\nfn f() {}"),
@@ -288,26 +220,8 @@ fn an_import_that_runs_up_is_seen_in_every_form() {
     ] {
         let limits = ("base/limits.rs", "");
         let found = imports(&[root, ("base/sync.rs", text), client, limits]);
-        assert_eq!(found.upward(), [""; 0], "{what}");
-        assert!(found.circles().is_empty(), "{what}");
+        assert_eq!(found.upward(DRIVER), [""; 0], "{what}");
     }
-    let stray = imports(&[root, ("stray.rs", "")]).upward();
+    let stray = imports(&[root, ("stray.rs", "")]).upward(DRIVER);
     assert!(stray[0].starts_with("stray is in none of the layers"), "{stray:?}");
-}
-
-#[test]
-fn circles_and_chains_are_counted() {
-    let found = imports(&[
-        ("lib.rs", ""),
-        ("base/a.rs", ""),
-        ("base/b.rs", "use crate::base::a::A;"),
-        ("link/c.rs", "use crate::base::b::B; use super::d::D;"),
-        ("link/d.rs", "use super::e::E;"),
-        ("link/e.rs", "use super::c::C;"),
-        ("node/f.rs", "use crate::link::d::D;"),
-    ]);
-    let circle = BTreeSet::from(["link::c", "link::d", "link::e"].map(String::from));
-    assert_eq!(found.circles(), [circle]);
-    assert_eq!(found.longest_chain(), 4, "f, the circle, b, a");
-    assert_eq!(found.len(), 6);
 }

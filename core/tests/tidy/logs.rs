@@ -1,5 +1,4 @@
-//! Log targets: each line that the driver logs has one, and `docs/troubleshooting.md` has each of
-//! them.
+//! Log targets: each line that the driver logs has one.
 
 /// The level macros of `tracing`, as they are called.
 const MACROS: [&str; 7] =

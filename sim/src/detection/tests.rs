@@ -1,18 +1,18 @@
-//! What `docs/operations.md` promises of each preset.
+//! How soon each preset detects a death, and what it forgives.
 
 use super::*;
 use crate::checker::deaths::seconds;
 use crate::fault::Quality;
 
-/// Median and 99th percentile of a preset among 16 members, as the document has them.
+/// Median and 99th percentile, in seconds, for a host that vanishes among 16 members.
 fn promised(name: &str) -> (f64, f64) {
-    let document = include_str!("../../../docs/operations.md");
-    let start = format!("| `{name}` | {} s | ", preset(name).pause_forgiven.as_secs_f64());
-    let row = document.lines().find_map(|line| line.strip_prefix(&start));
-    let cell = row.unwrap_or_else(|| panic!("docs/operations.md has a row {start}"));
-    let cell = cell.split(" s |").next().expect("there is one");
-    let (p50, p99) = cell.split_once(" / ").expect("two figures");
-    (p50.parse().expect("a figure"), p99.parse().expect("a figure"))
+    match name {
+        "local" => (3.3, 3.6),
+        "fast" => (2.0, 2.4),
+        "lan" => (8.7, 9.2),
+        "wan" => (33.7, 35.9),
+        _ => panic!("nothing is promised of {name}"),
+    }
 }
 
 fn preset(name: &str) -> Config {
@@ -20,7 +20,7 @@ fn preset(name: &str) -> Config {
 }
 
 #[test]
-fn the_table_of_operations_is_what_is_measured() {
+fn a_vanished_host_is_known_as_soon_as_promised() {
     for (name, config) in presets() {
         let (p50, p99) = promised(name);
         let times = known_after(&config, 16, Ends { members: 24, ..Ends::default() }, 7);

@@ -84,27 +84,16 @@ fn a_fault_is_described_in_few_words() {
     }
 }
 
-/// Every row of both tables of faults in `docs/simulation.md` has an example that is a plan, and
-/// the example is of a family that the row names. Every family has a row.
+/// A line of `examples.txt` names families, and has a fault of one of them as people write it.
 #[test]
-fn every_fault_has_an_example_in_the_document_that_is_read() {
-    let doc = include_str!("../../docs/simulation.md");
-    for (section, families) in [("## Faults", &FAMILIES[..]), ("### Odd faults", &ODD_FAMILIES)] {
-        let section = doc.split(&format!("\n{section}\n")).nth(1).expect("the section");
-        let rows = section.lines().skip_while(|line| !line.starts_with("| family |")).skip(2);
-        let rows = rows.take_while(|line| line.starts_with('|'));
-        let named: Vec<&str> = rows.flat_map(families_of_a_row).collect();
-        assert_eq!(named, families);
+fn every_family_has_an_example_that_is_read() {
+    let mut named = Vec::new();
+    for line in include_str!("examples.txt").lines() {
+        let (families, fault) = line.split_once(' ').expect("families and a fault");
+        let json = format!(r#"{{ "faults": [ {{ "at": "1s", "fault": {fault} }} ] }}"#);
+        let plan = Plan::parse(&json, 5).unwrap_or_else(|error| panic!("{line}: {error}"));
+        assert!(families.split(',').any(|name| name == plan.faults[0].fault.family()), "{line}");
+        named.extend(families.split(','));
     }
-}
-
-fn families_of_a_row(row: &str) -> Vec<&str> {
-    let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-    let &[_, families, _, example, ..] = &cells[..] else { panic!("too few cells: {row}") };
-    let fault = example.trim_matches('`');
-    let json = format!(r#"{{ "faults": [ {{ "at": "1s", "fault": {fault} }} ] }}"#);
-    let plan = Plan::parse(&json, 5).unwrap_or_else(|error| panic!("{row}: {error}"));
-    let families: Vec<&str> = families.split('`').skip(1).step_by(2).collect();
-    assert!(families.contains(&plan.faults[0].fault.family()), "{row}");
-    families
+    assert_eq!(named, [&FAMILIES[..], &ODD_FAMILIES].concat());
 }

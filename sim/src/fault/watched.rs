@@ -1,6 +1,6 @@
 //! Which oracles would see that a fault is not borne.
 
-/// The oracles that watch a family of faults most closely, as `docs/simulation.md` names them.
+/// The oracles that watch a family of faults most closely.
 /// Every other one looks, too, unless the fault excuses what it is about.
 #[doc(hidden)]
 pub fn watched_by(family: &str) -> &'static [&'static str] {
@@ -54,27 +54,10 @@ mod tests {
     use super::*;
     use crate::fault::{FAMILIES, ODD_FAMILIES};
 
-    /// The document has a row for each family, with these oracles, and a row for each oracle.
     #[test]
-    fn every_family_is_watched_as_the_document_says() {
-        let doc = include_str!("../../docs/simulation.md");
-        let section = doc.split("### Which fault took effect").nth(1).expect("the section");
-        let mut rows = section.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
+    fn every_family_is_watched() {
         for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
-            let row = rows.next().expect("a row");
-            let mut names = row.split('`').skip(1).step_by(2);
-            assert_eq!(names.next(), Some(family), "{row}");
-            let oracles: Vec<&str> = names.collect();
-            assert_eq!(oracles, watched_by(family), "{row}");
-            assert!(!oracles.is_empty(), "nothing watches {family}");
-        }
-        let described: Vec<&str> = doc.lines().filter(|line| line.starts_with("| `")).collect();
-        for oracle in FAMILIES.into_iter().chain(ODD_FAMILIES).flat_map(watched_by) {
-            let is_described = described.iter().any(|row| {
-                let first = row.split('|').nth(1).unwrap_or_default();
-                first.split('`').skip(1).step_by(2).any(|name| name == *oracle)
-            });
-            assert!(is_described, "{oracle} has no row");
+            assert!(!watched_by(family).is_empty(), "nothing watches {family}");
         }
     }
 }

@@ -9,8 +9,8 @@ use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Quality, Timed
 
 /// The number of the first family that only this swarm has.
 const FAMILY_FIRST: u32 = 100;
-/// Families that are not drawn, because a defect is open that they find: each has its entry in
-/// `sim/tests/expected_failures/list.txt`, and is drawn again once that entry is gone.
+/// Families that are not drawn: none.
+#[deprecated = "every family is drawn"]
 pub const NOT_DRAWN: [&str; 0] = [];
 
 /// Draws the faults of a run over `nodes` nodes that end by `span` nanoseconds, apart from those
@@ -35,13 +35,12 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     draw.restarts_behind();
     draw.impostors();
     draw.descriptors();
-    draw.faults.retain(|timed| !NOT_DRAWN.contains(&timed.fault.family()));
     Plan { faults: draw.faults }
 }
 
 /// The families of which the odd swarm draws faults.
 pub fn odd_families() -> Vec<&'static str> {
-    ODD_FAMILIES.into_iter().filter(|family| !NOT_DRAWN.contains(family)).collect()
+    ODD_FAMILIES.to_vec()
 }
 
 impl Draw<'_> {
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn every_family_comes_up_unless_it_is_listed_and_plans_are_read_as_written() {
+    fn every_family_comes_up_and_plans_are_read_as_written() {
         let mut families = BTreeSet::new();
         for seed in 0..300 {
             let plan = plan(&mut Seeded::new(seed), 5, 60 * SECOND);
@@ -172,7 +171,7 @@ mod tests {
             assert_eq!(Plan::parse(&json, 5), Ok(plan), "{json}");
         }
         for family in ODD_FAMILIES {
-            assert_ne!(families.contains(family), NOT_DRAWN.contains(&family), "{family}");
+            assert!(families.contains(family), "{family}");
         }
     }
 }

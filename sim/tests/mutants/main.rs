@@ -1,5 +1,4 @@
 //! Clusters with a defect put in on purpose, and the oracle that is the first to catch each.
-//! `docs/simulation.md` has the tables; the tests compare.
 
 mod node;
 mod protocol;
@@ -10,7 +9,6 @@ use chinwag_sim::run::{RunOutcome, Scenario, run};
 use chinwag_sim::world::EVENT_NAMES;
 
 const SECOND: u64 = 1_000_000_000;
-const DOC: &str = include_str!("../../../docs/simulation.md");
 
 /// In words, the defect, whose from when (none: all from the start), and the oracle that catches
 /// it.
@@ -40,8 +38,7 @@ fn sound(scenario: &Scenario) -> RunOutcome {
     outcome
 }
 
-/// Each defect, put into node 1 or all, is caught by the oracle that its case and the document's
-/// table name.
+/// Each defect, put into node 1 or all, is caught by the oracle that its case names.
 fn catch_all(cases: &[Case], scenario: impl Fn(Option<Mutant>) -> Scenario) {
     let mut wrong = Vec::new();
     for &(words, defect, from, oracle) in cases {
@@ -50,18 +47,6 @@ fn catch_all(cases: &[Case], scenario: impl Fn(Option<Mutant>) -> Scenario) {
         if failure.as_ref().is_none_or(|failure| failure.violation.oracle != oracle) {
             wrong.push(format!("{words}, expected {oracle}: {failure:?}"));
         }
-        let row = format!("| {words} | `{oracle}` |");
-        assert!(DOC.contains(&row), "docs/simulation.md lacks: {row}");
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-/// The oracles that the first table of them in `section` names: those in backticks in its first
-/// column.
-fn oracles_of(section: &str) -> Vec<&str> {
-    let rows = section.lines().skip_while(|line| !line.starts_with("| oracle |")).skip(2);
-    rows.take_while(|line| line.starts_with('|'))
-        .filter_map(|line| line.split('|').nth(1))
-        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
-        .collect()
 }

@@ -6,7 +6,13 @@ use chinwag_sim::fault::{Fault, Plan};
 use chinwag_sim::mutant::{Defect, Mutant};
 use chinwag_sim::run::{Faults, Level, Scenario};
 
-use super::{Case, DOC, SECOND, catch_all, impostor, oracles_of, sound};
+use super::{Case, SECOND, catch_all, impostor, sound};
+
+/// The oracles of this level.
+const ORACLES: &str = "rpc_once rpc_never_ran rpc_deadline rpc_answer rpc_chunks rpc_removed \
+    services rpc_pending rpc_handlers rpc_heals hlc_causality hlc_rises \
+    hlc_bound progress who_is_reached leave one_cluster shutdown leaks panic \
+    start vacuity";
 
 const CASES: [Case; 29] = [
     ("hears nothing, and no fault excuses it", Defect::Deaf, Some(3), "accuracy"),
@@ -111,11 +117,8 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
 /// one by one in `sim/src/node/ledger/tests.rs`.
 #[test]
 fn every_oracle_of_the_node_level_has_a_mutant() {
-    let section = DOC.split("### At node level").nth(1).expect("the section");
-    let named = oracles_of(section);
-    assert!(named.len() >= 12, "{named:?}");
     let of_books = include_str!("../../src/node/ledger/tests.rs");
-    for oracle in named {
+    for oracle in ORACLES.split_whitespace() {
         let is_broken = CASES.iter().any(|case| case.3 == oracle)
             || of_books.contains(&format!("\"{oracle}\""));
         assert!(is_broken, "no mutant for {oracle}");

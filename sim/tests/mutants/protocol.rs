@@ -6,7 +6,14 @@ use chinwag_sim::fault::{Fault, Plan};
 use chinwag_sim::mutant::{Defect, Mutant};
 use chinwag_sim::run::{Faults, Scenario};
 
-use super::{Case, DOC, SECOND, catch_all, impostor, oracles_of, sound};
+use super::{Case, SECOND, catch_all, impostor, sound};
+
+/// The oracles of this level.
+const ORACLES: &str = "incarnation_lattice no_forged_incarnation self_is_alive own_life \
+    owners_word suspicion_time no_resurrection event_order events_fold \
+    hlc_rises hlc_causality hlc_bound poll_contract mtu resources \
+    broadcast_once accuracy refusal convergence one_cluster rests awareness \
+    vacuity";
 
 const CASES: [Case; 26] = [
     ("takes nothing in", Defect::Deaf, Some(10), "accuracy"),
@@ -106,9 +113,7 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
 
 #[test]
 fn every_oracle_has_a_mutant() {
-    let named = oracles_of(DOC);
-    assert!(named.len() >= 20, "{named:?}");
-    for oracle in named {
+    for oracle in ORACLES.split_whitespace() {
         assert!(CASES.iter().any(|case| case.3 == oracle), "no mutant for {oracle}");
     }
 }

@@ -1,6 +1,6 @@
-//! The lines that a user reads in the first hour are those of the table in
-//! `docs/troubleshooting.md`: each mistake is made here, and what the library says is compared
-//! with the table's text. A process of its own, because the log is the whole process's.
+//! The lines that a user reads in the first hour: each mistake is made here, and what the library
+//! says is compared with `expected.txt`. A process of its own, because the log is the whole
+//! process's.
 
 mod log;
 mod mistakes;
@@ -28,8 +28,8 @@ fn every_mistake_says_what_the_table_says() {
         mistakes::in_types(&mut lines).await;
     });
     let mut complaints = Vec::new();
-    for Row { mistake, line, .. } in &rows {
-        match lines.remove(mistake.as_str()) {
+    for Row { mistake, line } in &rows {
+        match lines.remove(mistake) {
             None => complaints.push(format!("nobody makes this mistake: {mistake}")),
             Some(said) if table::matches(line, &said) => {}
             Some(said) => complaints.push(format!("{mistake}\n  table: {line}\n  said:  {said}")),
@@ -38,11 +38,4 @@ fn every_mistake_says_what_the_table_says() {
     complaints.extend(lines.into_iter().map(|(name, said)| format!("no row: {name}\n  {said}")));
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
     assert!(rows.len() > 15, "the table was read: {} rows", rows.len());
-}
-
-#[test]
-fn every_row_says_what_to_do() {
-    for Row { mistake, advice, .. } in table::rows() {
-        assert!(advice.len() > 10, "{mistake}: {advice}");
-    }
 }

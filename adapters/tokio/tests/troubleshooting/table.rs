@@ -1,39 +1,17 @@
-//! The table of `docs/troubleshooting.md`.
+//! What each mistake is expected to say: `expected.txt` has its name, and below that its line.
 
-use std::path::Path;
-
-/// What stands for text that differs from host to host, in a line of the table.
+/// What stands for text that differs from host to host, in a line.
 const ANY: char = '…';
 
 pub(crate) struct Row {
-    pub(crate) mistake: String,
-    pub(crate) line: String,
-    pub(crate) advice: String,
+    pub(crate) mistake: &'static str,
+    pub(crate) line: &'static str,
 }
 
-/// The rows of every table whose head is "mistake, line, what to do".
 pub(crate) fn rows() -> Vec<Row> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/troubleshooting.md");
-    let text = std::fs::read_to_string(&path).expect("the page is there");
-    let mut rows = Vec::new();
-    let mut is_table = false;
-    for line in text.lines() {
-        let Some(cells) = line.strip_prefix('|').and_then(|line| line.strip_suffix('|')) else {
-            is_table = false;
-            continue;
-        };
-        let cells: Vec<&str> = cells.split('|').map(str::trim).collect();
-        match cells[..] {
-            ["mistake", "the line", "what to do"] => is_table = true,
-            [mistake, line, advice] if is_table && !mistake.starts_with("---") => rows.push(Row {
-                mistake: mistake.into(),
-                line: line.trim_matches('`').trim().into(),
-                advice: advice.into(),
-            }),
-            _ => {}
-        }
-    }
-    rows
+    let lines = include_str!("expected.txt").lines().filter(|line| !line.is_empty());
+    let lines: Vec<&str> = lines.collect();
+    lines.chunks(2).map(|pair| Row { mistake: pair[0], line: pair[1] }).collect()
 }
 
 /// Whether `said` is `line`, in which `…` stands for any text.

@@ -91,15 +91,9 @@ fn metadata_is_rising_pairs_of_text() {
 }
 
 #[test]
-fn the_preset_is_that_of_the_text() {
-    let text = include_str!("../../../../docs/protocol.md");
-    let lan = |field: &str| {
-        let start = format!("| {field} |");
-        let row = text.lines().find(|line| line.starts_with(&start)).expect("§4.12 has the field");
-        row.split('|').nth(4).expect("§4.12 has a lan column").trim().to_owned()
-    };
-    let config = Config::lan();
-    assert_eq!(lan("pause_forgiven"), format!("{}s", config.pause_forgiven / SECOND));
-    assert_eq!(lan("suspicion_max_mult"), config.suspicion_max_mult.to_string());
-    assert_eq!(lan("probe_timeout_max"), format!("{}ms", config.probe_timeout_max / 1_000_000));
+fn the_preset_is_that_of_the_product() {
+    let (model, lan) = (Config::lan(), chinwag_core::membership::Config::lan());
+    assert_eq!(u128::from(model.pause_forgiven), lan.pause_forgiven.as_nanos());
+    assert_eq!(model.suspicion_max_mult.to_string(), lan.suspicion_max_mult.to_string());
+    assert_eq!(u128::from(model.probe_timeout_max), lan.probe_timeout_max.as_nanos());
 }
