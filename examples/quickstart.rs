@@ -8,8 +8,8 @@
 
 use std::process::ExitCode;
 
-use chinwag_examples::process::Program;
-use chinwag_examples::{agent, quickstart};
+use chinwag_agent::process::Program;
+use chinwag_agent::{agent, quickstart};
 
 fn main() -> ExitCode {
     let mut args = std::env::args_os().peekable();

@@ -197,3 +197,10 @@ pub(crate) fn fold(events: &[Value]) -> BTreeMap<u64, u64> {
 fn run(of: &Value) -> Option<(u64, u64)> {
     Some((of["id"].as_u64()?, of["epoch"].as_u64()?))
 }
+
+/// Names a check that cannot run here, past what the test harness captures. `.ci/run` looks for
+/// these lines.
+pub(crate) fn skipped(why: &str) {
+    use std::io::Write as _;
+    writeln!(std::io::stderr(), "skipped: {why}").expect("stderr is open");
+}

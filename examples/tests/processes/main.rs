@@ -1,5 +1,6 @@
 //! Agents as processes: what one of them says and does, what happens to clusters of them, on one
-//! runtime and on several, and to hosts with a network between them.
+//! runtime and on several, and to hosts with a network between them. The other examples
+//! and the recipes are tested here too, so that all their waits overlap.
 
 #![cfg(unix)]
 
@@ -8,9 +9,13 @@ mod cluster;
 mod common;
 mod crash;
 mod custom_driver;
+mod deploy;
 #[cfg(target_os = "linux")]
 mod hosts;
 mod kv;
+mod leader_hint;
 mod mixed;
+mod monitoring;
 mod refusal;
 mod secret;
+mod shards;

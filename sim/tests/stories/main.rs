@@ -1,8 +1,10 @@
-//! Stories of whole clusters in the simulator. They are one program, because each program is
-//! optimised and linked with the whole driver. Tests that start processes stand apart.
+//! Stories of whole clusters in the simulator, and the simulator as its users meet it. They are one
+//! program, because each program is linked with the whole driver.
 
 mod attacks;
 mod calls;
+mod check;
+mod command;
 mod encrypted;
 mod endings;
 mod frames;
@@ -10,11 +12,16 @@ mod guests;
 mod head_of_line;
 mod identity;
 mod kinds;
+mod mistakes;
+mod mutants;
+mod node;
 mod pace;
 mod progress;
 mod protocol;
 mod refusal;
+mod register;
 mod renewal;
 mod rollout;
 mod seeds;
+mod suite;
 mod two_rules;

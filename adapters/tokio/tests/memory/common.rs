@@ -1,7 +1,7 @@
 //! The counting allocator, nodes, and the service that they have.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chinwag_conformance::probe::PATIENCE;
 use chinwag_conformance::tools::Tally;
@@ -19,10 +19,15 @@ pub(crate) static ALLOCATED: PeakAlloc = PeakAlloc;
 pub(crate) const KIB: usize = 1 << 10;
 pub(crate) const MIB: usize = 1 << 20;
 
+/// Keeps every other test from running, and so from allocating.
+pub(crate) fn turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Runs `story` on two threads, and no other story meanwhile.
 pub(crate) fn alone(story: impl Future<Output = ()>) {
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = turn();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -4,5 +4,6 @@
 mod bodies;
 mod common;
 mod dialer;
+mod idle;
 mod unread;
 mod worst;

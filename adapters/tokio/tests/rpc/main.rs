@@ -3,7 +3,12 @@
 
 mod common;
 mod cut;
+mod encrypted;
 mod load;
+mod member_file;
 mod pace;
 mod proxy;
+mod reentrant;
 mod services;
+mod shop;
+mod suite;

@@ -202,7 +202,9 @@ fn a_planted_failure() {
 fn the_environment_has_the_last_word() {
     let run = |variables: &[(&str, &str)]| {
         let mut command = std::process::Command::new(std::env::current_exe().expect("this test"));
-        command.args(["--exact", "a_planted_failure", "--nocapture"]).env("SIM_TESTS_PLANTED", "1");
+        command
+            .args(["--exact", "check::a_planted_failure", "--nocapture"])
+            .env("SIM_TESTS_PLANTED", "1");
         command.env_remove("SIM_SEEDS").env_remove("SIM_JOBS").env_remove("SIM_REPLAY");
         command.envs(variables.iter().copied());
         let output = command.output().expect("it runs");
@@ -221,7 +223,10 @@ fn the_environment_has_the_last_word() {
     assert!(!holds && again.contains("seed 3 fails: test: planted"), "{again}");
     let (holds, healed) = run(&[("SIM_REPLAY", "3.none")]);
     assert!(holds && healed.contains("3.none did not fail"), "without the fault: {healed}");
-    assert!(text.contains("-- --exact a_planted_failure --nocapture\n"), "it is shown: {text}");
+    assert!(
+        text.contains("-- --exact check::a_planted_failure --nocapture\n"),
+        "it is shown: {text}"
+    );
     for (name, wrong) in
         [("SIM_REPLAY", "x"), ("SIM_SEEDS", "3"), ("SIM_SEEDS", "9..9"), ("SIM_JOBS", "many")]
     {

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 /// Lines on stdout. A reader that stalls holds up the line that is being written and nothing else;
 /// one that is gone is written to in vain, and the node goes on.
-pub(crate) struct Output {
+pub struct Output {
     is_json: bool,
     runtime: Arc<dyn Runtime>,
     started: Instant,
@@ -46,7 +46,7 @@ impl Output {
         .await;
     }
 
-    pub(crate) async fn event(&self, name: &str, fields: Value) {
+    pub async fn event(&self, name: &str, fields: Value) {
         let mut object = json!({ "at_ms": self.at_ms(), "event": name });
         if let (Value::Object(object), Value::Object(mut fields)) = (&mut object, fields) {
             object.append(&mut fields);

@@ -63,12 +63,12 @@
 //!
 //! Without `--json` the same is written in words.
 
-pub(crate) mod args;
-pub(crate) mod commands;
+pub mod args;
+pub mod commands;
 mod echo;
 mod greeter;
 mod keys;
-pub(crate) mod output;
+pub mod output;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -114,7 +114,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// An agent to which `begin` adds something once its node has started: it gives what answers lines
 /// that the agent itself does not know.
-pub(crate) fn run<M: AsyncFn(&str) -> Option<Value>>(
+pub fn run<M: AsyncFn(&str) -> Option<Value>>(
     args: Args,
     begin: impl AsyncFnOnce(&Node, &Output) -> Result<M, String>,
 ) -> ExitCode {

@@ -14,7 +14,7 @@ use crate::process::{Agent, Program};
 
 /// What a story fell short of.
 #[derive(Debug)]
-pub struct Shortfall(pub(crate) String);
+pub struct Shortfall(pub String);
 
 impl fmt::Display for Shortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -32,7 +32,7 @@ impl From<io::Error> for Shortfall {
 
 /// Runs the story called `name` on stdout, and ends it with `name: ok` there, or with what it fell
 /// short of on stderr.
-pub(crate) fn main(
+pub fn main(
     name: &str,
     program: io::Result<Program>,
     run_story: impl AsyncFnOnce(&Program) -> Result<(), Shortfall>,
@@ -54,7 +54,7 @@ pub(crate) fn main(
 }
 
 /// One step within its bound.
-pub(crate) async fn within(
+pub async fn within(
     bound: Duration,
     wanted: &str,
     step: impl Future<Output = Result<(), Shortfall>>,
@@ -68,12 +68,12 @@ pub(crate) async fn within(
 }
 
 /// Says what happened, and how long after the story `began`.
-pub(crate) fn say(began: Instant, what: &str, how: fmt::Arguments<'_>) {
+pub fn say(began: Instant, what: &str, how: fmt::Arguments<'_>) {
     line(format_args!("{:>7.3} s  {what:<9} {how}", began.elapsed().as_secs_f64()));
 }
 
 /// One line on stdout. Without a reader the story still runs, for its exit code.
-pub(crate) fn line(text: fmt::Arguments<'_>) {
+pub fn line(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn line(text: fmt::Arguments<'_>) {
 ///
 /// # Errors
 /// There is no such agent, it has ended, or its answer is an error.
-pub(crate) async fn ask(agents: &mut [Agent], id: u64, command: &str) -> Result<Value, Shortfall> {
+pub async fn ask(agents: &mut [Agent], id: u64, command: &str) -> Result<Value, Shortfall> {
     let answer = find(agents, id)?.ask(command).await?;
     match answer.get("error") {
         Some(error) => Err(Shortfall(format!("node {id} answered `{command}` with {error}"))),
@@ -93,7 +93,7 @@ pub(crate) async fn ask(agents: &mut [Agent], id: u64, command: &str) -> Result<
 ///
 /// # Errors
 /// There is none.
-pub(crate) fn find(agents: &mut [Agent], id: u64) -> Result<&mut Agent, Shortfall> {
+pub fn find(agents: &mut [Agent], id: u64) -> Result<&mut Agent, Shortfall> {
     let agent = agents.iter_mut().find(|agent| agent.id() == id);
     agent.ok_or_else(|| Shortfall(format!("there is no node {id}")))
 }

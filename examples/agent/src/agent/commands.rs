@@ -134,7 +134,7 @@ impl Command {
 }
 
 /// A level by its name in any case, its words apart or not.
-pub(crate) fn level(name: &str) -> Result<Consistency, String> {
+pub fn level(name: &str) -> Result<Consistency, String> {
     let is_named = |level: &Consistency| {
         name.replace(['-', '_'], "").eq_ignore_ascii_case(&format!("{level:?}"))
     };
@@ -175,7 +175,8 @@ async fn answer(node: &Node, command: &Command) -> Value {
     }
 }
 
-pub(crate) fn failure(command: &str, reason: impl fmt::Display) -> Value {
+/// The answer to a command that failed.
+pub fn failure(command: &str, reason: impl fmt::Display) -> Value {
     json!({ "reply": command, "error": reason.to_string() })
 }
 

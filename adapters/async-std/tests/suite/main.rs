@@ -1,5 +1,7 @@
 //! async-std passes the suite of all runtimes.
 
+mod mixed;
+
 use std::sync::Arc;
 
 use chinwag_async_std::{AsyncStd, Runtime, Secret};

@@ -20,7 +20,7 @@ use crate::runtime::Kind;
 /// remove KEY, require, leave.
 #[derive(Debug, Parser)]
 #[command(name = "agent")]
-pub(crate) struct Args {
+pub struct Args {
     /// The node's id; no other live node may have it
     #[arg(long, value_name = "N")]
     pub(super) id: u64,
@@ -125,7 +125,7 @@ impl Args {
 
 /// The arguments, or the exit that they lead to: help is printed in full, a mistake as one line on
 /// stderr.
-pub(crate) fn parsed<A>(args: Result<A, clap::Error>) -> Result<A, ExitCode> {
+pub fn parsed<A>(args: Result<A, clap::Error>) -> Result<A, ExitCode> {
     args.map_err(|error| {
         if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
             let _ = error.print();

@@ -219,7 +219,7 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     let mut command = Command::new(current_exe().expect("a test binary"));
     command.args([
         "--exact",
-        "the_environment_has_the_last_word",
+        "register::the_environment_has_the_last_word",
         "--nocapture",
         "--test-threads=2",
     ]);

@@ -1,7 +1,6 @@
 //! The recipes of `deploy/`: the example `shards` starts with the settings of each, is ready, and
 //! leaves in good order when it is asked to stop. Only addresses are replaced: they are of hosts
 //! that are not here. Where systemd is installed, it checks its unit.
-#![cfg(unix)]
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -123,6 +122,6 @@ fn systemd_accepts_the_unit() {
             let is_about_it = said.lines().any(|line| line.contains("chinwag-shards"));
             assert!(output.status.success() && !is_about_it, "{said}");
         }
-        Err(_) => eprintln!("skipped: systemd-analyze is not installed"),
+        Err(_) => crate::common::skipped("systemd-analyze is not installed"),
     }
 }

@@ -79,7 +79,7 @@ fn prometheus_accepts_rules_and_queries() {
         Some((output.status.success(), text.into_owned()))
     };
     let Some((_, version)) = run(&["--version".as_ref()]) else {
-        eprintln!("skipped: promtool is not installed (Debian: prometheus)");
+        crate::common::skipped("promtool is not installed (Debian: prometheus)");
         return;
     };
     for args in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts.test.yml"]] {

@@ -1,5 +1,4 @@
-//! What an idle connection costs in memory, both ends together. In a process of its own, because it
-//! counts all of its heap.
+//! What an idle connection costs in memory, both ends together.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -12,14 +11,12 @@ use chinwag_tokio::protocol::rpc::{
 };
 use chinwag_tokio::protocol::time::{Instant, Now, WallTime};
 use chinwag_tokio::{Epoch, Headers, Node, NodeId};
-use peak_alloc::PeakAlloc;
 use tokio::runtime::Builder;
 
-#[global_allocator]
-static HEAP: PeakAlloc = PeakAlloc;
+use crate::common::{ALLOCATED, turn};
 
 const CONNECTIONS: usize = 1_000;
-/// What issue 3 sets out to keep below, both ends together.
+/// The most that one connection may cost, both ends together.
 const LEN_MAX: usize = 20 * 1_024;
 
 /// The other end: machine and socket, without a task.
@@ -95,6 +92,7 @@ impl Peer {
 
 #[test]
 fn a_thousand_idle_connections_cost_little() {
+    let _turn = turn();
     let runtime =
         Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("threads");
     let node = {
@@ -106,14 +104,14 @@ fn a_thousand_idle_connections_cost_little() {
     let node = node.expect("free ports");
     let config = Arc::new(Config::default());
     let mut peers = Vec::with_capacity(CONNECTIONS);
-    let before = HEAP.current_usage();
+    let before = ALLOCATED.current_usage();
     for id in (2..).take(CONNECTIONS) {
         let mut peer = Peer::connect(node.advertised_addr(), &config, id);
         peer.run(|event| matches!(event, Event::Connected(_)));
         peer.call();
         peers.push(peer);
     }
-    let each = HEAP.current_usage().saturating_sub(before) / CONNECTIONS;
+    let each = ALLOCATED.current_usage().saturating_sub(before) / CONNECTIONS;
     assert_eq!(node.stats().connections, CONNECTIONS, "all of them are open");
     assert!((1_000..LEN_MAX).contains(&each), "{each} bytes a connection");
 }
