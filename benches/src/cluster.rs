@@ -383,6 +383,3 @@ fn node_at(addr: SocketAddr) -> u32 {
 fn nanos(of: Duration) -> u64 {
     u64::try_from(of.as_nanos()).expect("short")
 }
-
-#[cfg(test)]
-mod tests;

@@ -109,6 +109,3 @@ fn end(cluster: &mut dyn Virtual, node: u32, ending: Ending) -> DetectionTimes {
     };
     DetectionTimes { half: after(others.div_ceil(2)), all: after(others) }
 }
-
-#[cfg(test)]
-mod tests;

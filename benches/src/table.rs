@@ -216,6 +216,3 @@ pub fn figure(value: f64) -> String {
     }
     marked
 }
-
-#[cfg(test)]
-mod tests;

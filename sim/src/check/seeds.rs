@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::ops::Range;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -47,13 +48,20 @@ where
     F: Fn(World) -> S + Sync,
     S: Future<Output = ()>,
 {
+    check_boxed(seeds, &|world| Box::pin(story(world)));
+}
+
+/// A story without its type, so that the harness is compiled once and not for every test.
+type BoxedStory<'a> = dyn Fn(World) -> Pin<Box<dyn Future<Output = ()> + 'a>> + Sync + 'a;
+
+fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
         let token = Token::parse(&token).unwrap_or_else(|| {
             panic!("SIM_REPLAY={token} is no token: 17, 17.0-3 or 17.0h2-3.calm-tasks")
         });
         let ask = Ask { token, traces: true, story_lines: LINES };
-        let outcome = isolated(|| run_story(&ask, &story));
+        let outcome = isolated(|| run_story(&ask, story));
         if let Some(failed) = &outcome.failed {
             test.report(&ask, &outcome, failed, false);
         }

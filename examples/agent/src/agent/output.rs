@@ -46,6 +46,7 @@ impl Output {
         .await;
     }
 
+    /// Writes an event as one line.
     pub async fn event(&self, name: &str, fields: Value) {
         let mut object = json!({ "at_ms": self.at_ms(), "event": name });
         if let (Value::Object(object), Value::Object(mut fields)) = (&mut object, fields) {

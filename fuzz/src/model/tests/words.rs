@@ -93,7 +93,7 @@ fn metadata_is_rising_pairs_of_text() {
 #[test]
 fn the_preset_is_that_of_the_product() {
     let (model, lan) = (Config::lan(), chinwag_core::membership::Config::lan());
-    assert_eq!(u128::from(model.pause_forgiven), lan.pause_forgiven.as_nanos());
+    assert_eq!(u128::try_from(model.pause_forgiven), Ok(lan.pause_forgiven.as_nanos()));
     assert_eq!(model.suspicion_max_mult.to_string(), lan.suspicion_max_mult.to_string());
-    assert_eq!(u128::from(model.probe_timeout_max), lan.probe_timeout_max.as_nanos());
+    assert_eq!(u128::try_from(model.probe_timeout_max), Ok(lan.probe_timeout_max.as_nanos()));
 }

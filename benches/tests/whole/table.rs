@@ -1,4 +1,4 @@
-use super::*;
+use chinwag_benches::table::*;
 
 fn table() -> Table {
     let mut table = Table::new("t", "T", "ns", Better::Lower).base("chinwag");

@@ -1,7 +1,7 @@
 use chinwag_core::membership::Config;
 
-use super::*;
-use crate::cluster::Chinwag;
+use chinwag_benches::cluster::{Chinwag, Ending, SECOND, Virtual};
+use chinwag_benches::detection::*;
 
 #[test]
 fn a_vanished_host_is_known_by_its_silence_and_a_killed_process_by_its_kernel() {

@@ -1,4 +1,4 @@
-use super::*;
+use chinwag_benches::cluster::*;
 
 #[test]
 fn all_see_all_and_nobody_is_lost() {
