@@ -96,7 +96,7 @@ impl Layouts {
         let bucket = BuildHasherDefault::<LastByte>::new().hash_one(key).to_le_bytes()[0];
         let mut slot = &TABLE[usize::from(bucket)];
         loop {
-            let entry = slot.get().map_or_else(|| self.enter(key, slot), |entry| entry);
+            let entry = slot.get().map_or_else(|| self.enter(key, slot), Box::as_ref);
             if entry.key == key {
                 return entry.hashes;
             }

@@ -4,7 +4,9 @@
 mod common;
 mod cut;
 mod encrypted;
+mod layouts;
 mod load;
+mod macros;
 mod member_file;
 mod pace;
 mod proxy;
