@@ -45,22 +45,17 @@ mod names {
     pub(super) const ACTOR: &str = "datacake-node, actor";
 }
 
-const TICK: &str = "Nanoseconds a stamp, of one thread. chinwag's clock is given the time, which \
-    its driver reads once for a batch of inputs: that row is what a stamp costs in chinwag. The \
-    others read the system's clock for every stamp, which is most of their cost; the row that \
-    reads it too shows the clocks alike. The one-owner clock is `Hlc`, the others `SharedHlc`, \
-    which threads share without a lock. datacake's stamps have 65,535 numbers in 4 ms, so it \
-    refuses a part of what is asked here; a refusal is tried again, as one that needs a stamp \
-    would, and its time counts.";
+const TICK: &str = "One thread takes timestamps. chinwag's driver reads the time once per batch \
+    and passes it in, so the bold row is the real cost. The other clocks read the system clock \
+    each time; compare them with the row that does so too. The one-owner row is `Hlc`, and the \
+    others are the lock-free `SharedHlc`. datacake refuses more than 65,535 stamps in 4 ms, and \
+    its retries are included.";
 
-const SHARED: &str = "Nanoseconds a stamp that each of two threads waits, when both take stamps of \
-    one clock as fast as they can. uhlc has a mutex of its own; datacake-crdt's clock has one \
-    owner, so it is behind a mutex here; datacake-node's is an actor, asked by two tasks on a \
-    runtime of two threads.";
+const SHARED: &str = "Two threads share one clock. uhlc has its own mutex, datacake-crdt is \
+    behind one here, and datacake-node is an actor.";
 
-const OBSERVE: &str = "Nanoseconds to take in the stamp of a message that has come: an old one \
-    changes nothing, a new one is ahead of all that the clock has seen, as after a message from a \
-    node whose clock is a little ahead.";
+const OBSERVE: &str = "The clock observes a received timestamp. An old one changes nothing, and a \
+    new one advances the clock.";
 
 fn main() {
     let Args { common } = Args::parse();

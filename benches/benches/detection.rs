@@ -80,12 +80,10 @@ const KINDS: &[Kind] = &[
     },
 ];
 
-const CLUSTERS: &str = "Clusters in virtual time, with latencies of 250 to 500 us, twice that on \
-    streams. Each project \
-    has the settings that it recommends for a local network: chinwag `Config::lan()`, which \
-    forgives a pause of 8 s, and in a row of its own `Config::fast()`, which forgives 1.5 s; foca \
-    `Config::new_lan` for the size of the cluster; kinship `Config::lan`; chitchat, which has no \
-    presets, its default failure detector, and gossip once a second, as Quickwit runs it. ";
+const CLUSTERS: &str = "Clusters run in virtual time, with latencies of 250 to 500 µs (twice that \
+    on streams). Each project has its recommended LAN settings: `Config::lan()` for chinwag (or \
+    `fast()`) and kinship, and `Config::new_lan` for foca. chitchat has its default detector and \
+    gossips once a second, as in Quickwit. ";
 
 fn main() {
     let Args { common } = Args::parse();
@@ -103,18 +101,15 @@ fn main() {
 /// Four tables: a host vanishes, a process is killed; until half of the others know, until all do.
 fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
     let counted = format!(
-        "{count} members end one after another, each at a moment of its own; of so few the 99th \
-            percentile is the longest. An end that somebody does not know of after \
+        "{count} members fail in turn, so p99 is the slowest case. A failure that is still \
+            unknown after \
             {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
     );
-    let vanished = format!(
-        "{CLUSTERS}A member's host is gone, and nothing but its silence reveals that. {counted}"
-    );
+    let vanished = format!("{CLUSTERS}A member's host falls silent. {counted}");
     let killed = format!(
-        "{CLUSTERS}A member's process is killed, and its host goes on: the kernel closes the \
-            process's connections and refuses new ones. chinwag goes by that; the others go by \
-            silence. Those of foca and chitchat have no connections and so learn nothing of it: \
-            their figures are those of a vanished host. {counted}"
+        "{CLUSTERS}A member's process is killed, and its kernel refuses connections. Only chinwag \
+            uses that signal. foca and chitchat have no connections, so their figures are those \
+            for a vanished host. {counted}"
     );
     let table = |id: &str, title: &str, about: &str| {
         Table::new(id, title, "seconds", Better::Lower).about(about).base("chinwag")

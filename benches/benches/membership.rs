@@ -48,11 +48,8 @@ fn main() {
     common.report(tables);
 }
 
-const KNOWN: &str = "One machine knows so many members, and one of them sends it datagrams of 20 \
-    updates each, going through all members in turn, of which none says anything new: nearly all \
-    that a cluster in health ever says. Nanoseconds an update, the datagram's decoding and the \
-    polls after it included. The datagrams are in each project's own format. chitchat has no such \
-    updates: its state travels as digests and deltas, and only its own tasks can handle them.";
+const KNOWN: &str = "One state machine receives datagrams of 20 updates with nothing new, in its \
+    project's own format. Decoding and polling are included. chitchat has no comparable operation.";
 
 const NEW: &str = "The same, but every update raises a member's incarnation, as a refutation does: \
     the record changes, and the news is queued to be passed on.";
@@ -198,14 +195,11 @@ const KINDS: &[Kind] = &[
     },
 ];
 
-const CLUSTERS: &str = "Clusters of each project's machines with its settings for a local network, \
-    on one thread, in virtual time, with latencies of 250 to 500 us (twice that on streams) and \
-    no faults; the queue's own \
-    work is included. chinwag runs in its simulator, which also hashes every payload; its members \
-    have a data centre in their metadata. \
-    chitchat gossips once a second; its machine cannot be had without its tasks, \
-    which run on a tokio runtime whose time is virtual, over its own transport without sockets; \
-    its newer format, which it does not use unless it is configured to, compresses digests. ";
+const CLUSTERS: &str = "Whole clusters run on one thread in virtual time, with each project's LAN \
+    settings, latencies of 250 to 500 µs (twice that on streams) and no faults. The event queue's \
+    work is included. chinwag runs in its simulator, which also hashes every payload, with a data \
+    centre in its metadata. chitchat gossips once a second, on tokio with virtual time and no \
+    sockets; its optional newer format compresses digests. ";
 
 fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
     let table = |id: &str, title: &str, unit: &str, about: &str| {

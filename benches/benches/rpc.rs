@@ -1,4 +1,4 @@
-//! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a hand-written
+//! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
 //! floor and, with `--features peers`, other frameworks. About two minutes.
 //!
 //! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
@@ -13,7 +13,7 @@ use chinwag_benches::rpc::{Only, Plan};
 use clap::Parser;
 
 #[derive(Parser)]
-#[command(about = "Calls over loopback TCP, beside a hand-written floor")]
+#[command(about = "Calls over loopback TCP, beside a minimal floor")]
 struct Args {
     /// Rounds of all cells [default: 5; --quick: 3]
     #[arg(long)]

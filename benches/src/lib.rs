@@ -6,7 +6,7 @@
 //!   --bench clock         stamps, beside other clocks
 //!   --bench membership    nodes and clusters, beside other projects        `membership`, `cluster`
 //!   --bench detection     how soon clusters know who is gone               `detection`
-//!   --bench rpc           calls over sockets, beside a hand-written floor  `rpc`
+//!   --bench rpc           calls over sockets, beside a minimal floor       `rpc`
 //!   --bench secure        what encryption costs beside none                `secure`
 //!   --bench sim           how fast virtual clusters run
 //!   --bench store         writes to three replicas, beside datacake's      `store`

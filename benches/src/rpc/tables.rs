@@ -35,16 +35,11 @@ fn calls() -> Vec<Shown> {
         "The same on {CONNECTIONS} connections, each to a server of its own; the floor's four go \
             to one."
     );
-    let alone = "One call at a time on one connection: the median call, and the one that 99 of a \
-        hundred are faster than.";
+    let alone = "One call at a time on one connection.";
     let first = format!("{HOW} {alone}");
     vec![
         (Metric::P50, 1.0, table("rpc-p50", "A call alone, median", "us", Better::Lower, &first)),
-        (
-            Metric::P99,
-            1.0,
-            table("rpc-p99", "A call alone, 99th of 100", "us", Better::Lower, alone),
-        ),
+        (Metric::P99, 1.0, table("rpc-p99", "A call alone, p99", "us", Better::Lower, alone)),
         (
             Metric::OneCalls,
             1.0,
@@ -112,7 +107,7 @@ fn others() -> Vec<Shown> {
             1.0,
             table(
                 "rpc-behind-p99",
-                "A small call behind large ones, 99th of 100",
+                "A small call behind large ones, p99",
                 "us",
                 Better::Lower,
                 small,
@@ -137,13 +132,11 @@ fn table(id: &str, title: &str, unit: &str, better: Better, about: &str) -> Tabl
     Table::new(id, title, unit, better).about(about).base(name(Kind::Floor))
 }
 
-const HOW: &str = "An echo of so many bytes over loopback TCP, clients and servers in one process \
-    on the two threads of one runtime. The floor is a hand-written, length-prefixed, multiplexed \
-    echo on tokio; `pingpong` has one caller and no multiplexing. chinwag's rows: raw bytes; typed \
-    messages with a `Bytes` field; the same with a `Vec<u8>`, which is copied; typed messages on \
-    the other runtimes: smol has one thread unless configured otherwise, async-std one for each \
-    core. \
-    Peers carry the same typed message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC), tarpc \
+const HOW: &str = "An echo over loopback TCP, with clients and servers on the two threads of one \
+    runtime. The floor is a minimal multiplexed echo on tokio, and `pingpong` has no \
+    multiplexing. chinwag sends a typed message with a `Bytes` field, unless the row says raw \
+    bytes or a copied `Vec`. smol has one thread by default, and async-std one per core. The \
+    peers send the same message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC) and tarpc \
     (bincode).";
 
 const CPU: &str =

@@ -1,5 +1,4 @@
-//! Makes `docs/benchmarks.md` and its plots of what the benches have written; `benches/run` calls
-//! it.
+//! Writes `docs/benchmarks.md` and its plots from the benches' results. `benches/run` calls it.
 //!
 //! ```text
 //!   FROM/core.json ... sim.json  -- Tables -->  page: Markdown
@@ -10,6 +9,7 @@
 mod host;
 mod page;
 mod plot;
+mod summary;
 
 use std::fs;
 use std::io;
@@ -54,6 +54,10 @@ const BENCHES: [(&str, &str); 9] = [
     ("instructions", "Instructions"),
 ];
 
+/// Tables of the bench `secure` that the page leaves out, because the bench `rpc` measures the
+/// same calls.
+const REPEATED: [&str; 2] = ["secure-calls", "secure-call"];
+
 #[expect(clippy::print_stderr, reason = "what is wrong is reported")]
 fn main() -> ExitCode {
     match run(&Args::parse()) {
@@ -83,13 +87,18 @@ fn run(args: &Args) -> io::Result<()> {
             continue;
         }
         page.section(title, bench);
-        for table in Tables::read(&path)?.tables.iter().filter(|table| has_numbers(table)) {
+        let is_shown = |table: &&Table| has_numbers(table) && !REPEATED.contains(&&*table.id);
+        for table in Tables::read(&path)?.tables.iter().filter(is_shown) {
             let name = format!("{}.svg", table.id);
             fs::write(plots.join(&name), plot::draw(table).map_err(io::Error::other)?)?;
             page.table(table, &format!("{}/{name}", folder.as_deref().unwrap_or(".")));
         }
     }
-    fs::write(&args.page, page.finish())
+    let replaced = match fs::read_to_string(&args.page) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        read => read?,
+    };
+    fs::write(&args.page, page.finish(&replaced))
 }
 
 fn has_numbers(table: &Table) -> bool {

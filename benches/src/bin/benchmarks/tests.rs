@@ -16,7 +16,7 @@ fn page(table: &Table) -> String {
     let mut page = Page::new(&[("CPU", "one".into())], 0.0, false);
     page.section("Membership", "membership");
     page.table(table, "benchmarks/pings.svg");
-    page.finish()
+    page.finish("")
 }
 
 #[test]
@@ -42,8 +42,40 @@ fn nobody_ahead_is_said_as_well() {
 
 #[test]
 fn a_busy_host_is_reported_at_the_head() {
-    assert!(Page::new(&[], 1.7, true).finish().contains("**Busy host.** Its load was 1.70"));
+    assert!(Page::new(&[], 1.7, true).finish("").contains("**Busy host.** Its load was 1.70"));
     assert!(!page(&table()).contains("Busy"));
+}
+
+#[test]
+fn the_summary_has_the_best_peer_and_marks_the_winner() {
+    let mut table = Table::new("rpc-one", "Calls", "calls a second", Better::Higher);
+    for (role, name, small, large) in [
+        (Role::Main, "chinwag", 500.0, 7.0),
+        (Role::Peer, "a", 30.0, 15.0),
+        (Role::Peer, "b", 130.0, 5.0),
+    ] {
+        table.add(role, name, "32 B", vec![small]);
+        table.add(role, name, "1 MiB", vec![large]);
+    }
+    let text = page(&table);
+    assert!(text.contains("one connection | **500** | 130 | b |"), "{text}");
+    assert!(text.contains("one connection | 7.00 | **15.0** | a |"), "{text}");
+}
+
+#[test]
+fn a_method_is_described_once_in_a_section() {
+    let mut page = Page::new(&[], 0.0, false);
+    page.section("Membership", "membership");
+    page.table(&table().about("Shared. First."), "a.svg");
+    page.table(&table().about("Shared. Second."), "b.svg");
+    let text = page.finish("");
+    assert!(text.contains("\nShared. First.\n") && text.contains("\nSecond.\n"), "{text}");
+}
+
+#[test]
+fn the_experiments_of_the_replaced_page_stay() {
+    let text = Page::new(&[], 0.0, false).finish("Stale.\n\n## Experiments\n\nKept.\n");
+    assert!(text.ends_with("\n## Experiments\n\nKept.\n") && !text.contains("Stale"), "{text}");
 }
 
 #[test]
