@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   datagram            anything on both planes of a node; a twin gets only what passes the checks
-//!   membership_ops      claims, verbs, timers, against a model written from the protocol's text
+//!   membership_ops      claims, verbs, timers, against a reference model
 //!   claims              claims alone against that model, in `tests/claims.rs` and not a target
 //!   connection_bytes    a peer that may say anything, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
@@ -20,7 +20,8 @@
 //!   input               numbers out of bytes
 //!   packet, forge, stream    payloads and frames by hand
 //! ```
-#![doc = include_str!("../../docs/fuzzing.md")]
+//!
+//! `docs/testing.md` says how to run the targets, and how to keep what they find.
 
 pub mod claims;
 pub mod connection_bytes;

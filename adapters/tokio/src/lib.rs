@@ -23,6 +23,11 @@ struct SecurityGuide;
 #[doc = include_str!("../../../docs/sharding.md")]
 struct ShardingGuide;
 
+/// The example of the guide to extensions, compiled.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/extensions.md")]
+struct ExtensionsGuide;
+
 /// The recipes' programs, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/recipes.md")]
