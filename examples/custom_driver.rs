@@ -7,15 +7,14 @@
 //! ```
 //!
 //! It is a member like any other: it joins agents, sees who dies, is found dead when it does, and
-//! leaves when its stdin ends (ctrl-D). This is the whole contract of the core: one turn takes in
-//! what the world did, gives out what the machines want, and waits no longer than to their next
-//! deadline. There are two kinds of machine: one [`Membership`], and one [`Connection`] for each
-//! TCP stream, which carries gossip and calls.
+//! leaves when its stdin ends (ctrl-D). Each turn passes input to the machines, sends their output,
+//! and waits at most until their next deadline. There is one [`Membership`], and one [`Connection`]
+//! for each TCP stream.
 //!
-//! What it leaves out is what the crate `chinwag` adds: services and calls out (this node answers
-//! each call with `UnknownService`), one connection where two nodes dial each other at once, waits
-//! between dials that fail, names of foreign clusters, and a wait for all sockets at once: std has
-//! none, so this one waits for a datagram, and looks at the rest every few milliseconds.
+//! It leaves out much that the crate `chinwag` adds: encryption; services and calls, and with them
+//! `Connection::release` and `take_trash` (it answers each call with `UnknownService`); merging two
+//! connections to one peer; backoff between dials; and names of foreign clusters. std cannot wait
+//! for all sockets at once, so it waits for a datagram and polls the rest every few milliseconds.
 
 use std::error::Error;
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};

@@ -1,6 +1,6 @@
 //! Target `membership_ops`: claims, timers early and late, answers and verbs, to a [`Membership`]
-//! and to [`model::Model`], which was written from `docs/protocol.md` alone. After every step both
-//! must believe the same of everybody.
+//! and to [`model::Model`], which shares no code with it. After every step both must believe the
+//! same of everybody.
 //!
 //! The model does not know whom the machine probes or pings: what comes of that (a verdict, a check
 //! that ends) is taken from the machine and passed to the model. Each payload holds one claim, so

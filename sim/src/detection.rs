@@ -1,5 +1,5 @@
 //! How long each preset takes to know that a host has vanished, and which pauses it forgives: the
-//! table of `docs/operations.md` (`chinwag-sim detection`).
+//! table of `docs/benchmarks.md` (`chinwag-sim detection`).
 //!
 //! Hosts vanish one after another, each at a moment drawn from the seed: their kernels say nothing,
 //! so nothing but silence reveals that. What counts is when half of the others have declared a host

@@ -41,7 +41,7 @@ struct Cli {
 enum Command {
     /// One cluster, with the faults that you name
     Run(RunArgs),
-    /// Many seeds; ends with 1 at the first that violates an invariant, made small
+    /// Many seeds; shrinks the first run that violates an invariant, and exits with 1
     Explore(ExploreArgs),
     /// One run again, from the token that a failure printed
     Replay(ReplayArgs),
@@ -52,10 +52,10 @@ enum Command {
     /// and chinwag as shipped
     Lifeguard(lifeguard::LifeguardArgs),
     /// How long each preset takes to know that a host has vanished, how long a pause it forgives,
-    /// and what it sends at rest, as the table of `docs/operations.md`
+    /// and what it sends at rest, as the table of `docs/benchmarks.md`
     Detection(detection::DetectionArgs),
     /// How soon members with bad links are out, whether they come back before the links are good,
-    /// and how long after that, as the table of `docs/operations.md`
+    /// and how long after that, as the table of `docs/benchmarks.md`
     Quarantine(quarantine::QuarantineArgs),
     /// The families of faults, in how many seeds each took effect at either level, and the oracles
     /// that watch them, as a table in Markdown

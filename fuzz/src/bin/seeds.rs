@@ -2,7 +2,7 @@
 //! libFuzzer's dictionaries: `seeds DIR`, into `DIR/seeds/TARGET/trace-N` and `DIR/dict/TARGET`.
 //!
 //! They are a beginning: what a fuzzer finds from them is made small with libFuzzer's `-merge` and
-//! kept beside them (`docs/fuzzing.md`).
+//! kept beside them (`docs/testing.md`).
 
 use std::collections::BTreeSet;
 use std::error::Error;

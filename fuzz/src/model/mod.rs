@@ -2,8 +2,9 @@
 //!
 //! A differential test gives the same inputs to this model and to
 //! `chinwag_core::membership::Membership` and compares what they believe. So the model shares no
-//! code with the implementation and was written from the text alone; it is slow and plain, and each
-//! rule names its section. Where the text leaves a choice (rounding, which member count a suspicion
+//! code with the implementation. It is slow and plain, and each rule names its section.
+//!
+//! Where the text leaves a choice (rounding, which member count a suspicion
 //! is measured with, the second of an age), the model gives bounds: [`Window`], and [`Model::open`]
 //! for an outcome that may or may not have come.
 //!

@@ -1,4 +1,4 @@
-//! The claims of one node against the model that was written from the protocol's text
+//! The claims of one node against the reference model
 //! (`docs/protocol.md` §4.2, §4.5, §4.9), story by story.
 
 use chinwag_core::rng::Rng;

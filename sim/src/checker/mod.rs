@@ -21,7 +21,7 @@
 //! | `awareness` | the score keeps to its range |
 //! | `convergence` | once faults are over all views are the truth, within a computed bound and with no help |
 //!
-//! `docs/simulation.md` describes them. Each oracle is a value of its own that takes observations,
+//! `docs/testing.md` describes them. Each oracle is a value of its own that takes observations,
 //! so a test can give it a stream with a defect and see that the oracle reports it.
 
 pub mod clocks;

@@ -1,5 +1,5 @@
-//! Who can slow whom on one connection (`docs/rpc.md`, "Who can slow whom"): each cell of the
-//! table, in virtual time. What is slow belongs to one service and what is measured to another.
+//! Who can slow whom on one connection (`docs/rpc.md`, "Who can slow whom"): each pairing,
+//! in virtual time. What is slow belongs to one service and what is measured to another.
 
 use std::time::Duration;
 

@@ -102,8 +102,7 @@ fn a_crash_ends_the_calls_to_it_and_the_node_is_called_again_when_it_is_back() {
     );
 }
 
-/// Kept: a handler that took all chunks of a call whose caller sends none waited for ever (found by
-/// the swarm, and by no fault).
+/// A handler that reads all chunks of a call whose caller sends none sees their end at once.
 #[test]
 fn kept_a_direction_without_chunks_ends_at_once() {
     for token in ["n1.lan.5.2.60000.none", "n1.lan.5.5.60000.none"] {
@@ -117,16 +116,14 @@ fn kept_a_direction_without_chunks_ends_at_once() {
     }
 }
 
-/// Kept: a call of a node to itself was under way when the node shut down, and its status said that
-/// no handler had run (found by the swarm).
+/// A node's call to itself that a shutdown interrupts says that it may have run.
 #[test]
 fn kept_a_local_call_that_a_shutdown_ends_may_have_run() {
     let (scenario, _) = parse_token("n1.lan.5.195.60000.all").expect("well-formed");
     assert_eq!(run(&scenario).failure, None);
 }
 
-/// Kept: a request that was still queued when its deadline passed was called never sent, left all
-/// the same, and ran (§5.5.3, found by the swarm).
+/// A request that is still queued at its deadline may run, and its status says so (§5.5.3).
 #[test]
 fn kept_a_queued_request_that_expires_may_have_run() {
     for token in ["n1.lan.5.0.60000.all", "n1.lan.5.1.60000.all"] {

@@ -103,8 +103,7 @@ fn a_partition_heals_with_no_help() {
     assert!(outcome.healed.is_some_and(|healed| healed < 15 * SECOND), "{:?}", outcome.healed);
 }
 
-/// Kept: a node whose sends were blocked gossiped its suspicions and its verdicts in one breath,
-/// and the healthy declared the healthy dead (§4.5.1, found by the swarm).
+/// A blocked node that sends its suspicions and verdicts together kills no healthy member (§4.5.1).
 #[test]
 fn kept_a_blocked_node_takes_nobody_with_it() {
     for token in ["v1.lan.5.238.60000.0", "v1.lan.5.352.60000.all", "v1.lan.5.1911.60000.3"] {
@@ -119,9 +118,8 @@ fn kept_a_blocked_node_takes_nobody_with_it() {
     }
 }
 
-/// Kept: two nodes that had moved and thought each other dead never met again, for neither knew the
-/// other's address as its own and an answer to a stranger says no more than its question (§4.8.2,
-/// found by the swarm).
+/// Two nodes that have moved and hold each other as dead meet again, although each gets only an
+/// ack from the other (§4.8.2).
 #[test]
 fn kept_nodes_that_have_moved_meet_again() {
     let (scenario, _) = parse_token("v1.lan.5.9431.60000.3-7-8-9-12-13").expect("well-formed");
@@ -130,8 +128,7 @@ fn kept_nodes_that_have_moved_meet_again() {
     assert!(outcome.healed.is_some_and(|healed| healed < 30 * SECOND), "{:?}", outcome.healed);
 }
 
-/// Kept: two nodes were left of five, one heard nothing of the other, and declared it dead: nobody
-/// was there to ask, so that is excused.
+/// A wrong death across a blocked link between the last two nodes is excused: nobody can relay.
 #[test]
 fn kept_a_blocked_link_between_the_last_two_is_an_excuse() {
     let (scenario, _) = parse_token("v1.lan.5.1542130.60000.all").expect("well-formed");
@@ -140,16 +137,14 @@ fn kept_a_blocked_link_between_the_last_two_is_an_excuse() {
     assert!(outcome.false_deaths > 0, "it was one");
 }
 
-/// Kept: what a blocked node had said before it was paused for ever came out as the last fault
-/// ended, in the moment in which all had agreed.
+/// Agreement counts only after the payloads that a blocked node held back have arrived.
 #[test]
 fn kept_agreement_counts_after_what_was_held_back() {
     let (scenario, _) = parse_token("v1.lan.5.1598885.60000.all").expect("well-formed");
     assert_eq!(run(&scenario).failure, None);
 }
 
-/// Kept: every tape in `sim/tests/tapes`, as a failure left it, named for what was wrong.
-/// `docs/simulation.md` says what it was.
+/// Every tape in `sim/tests/tapes` passes. Each is named after the situation that it records.
 #[test]
 fn kept_tapes_hold() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tapes");

@@ -11,10 +11,10 @@ use clap_complete::Shell;
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused, 2 the command \
                           line is wrong, 3 no member answered.";
 
-/// Looks into a running chinwag cluster, and calls it.
+/// Inspects and changes a running chinwag cluster.
 ///
-/// It is a guest: no member, and in nobody's view. Nodes answer most of its questions if they have
-/// the extension `Admin` of the package `chinwag-admin`.
+/// It connects as a guest, without joining. Most commands need the extension `Admin` of the
+/// package `chinwag-admin` on the nodes.
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, after_help = EXIT_CODES)]
 pub(crate) struct Args {
@@ -69,26 +69,26 @@ pub(crate) struct Cluster {
 pub(crate) enum Command {
     /// List the members, and those that died or left
     Members,
-    /// Print the members, and then what happens to them as it happens
+    /// Print the members, and then each change
     Watch,
     /// Show the members and their calls live in the terminal, until `q`
     Top,
     /// Show the members, who calls whom, and events live on a local web page, until ctrl-C
     Serve {
-        /// Where the page is
+        /// The address to serve the page on
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7080")]
         listen: SocketAddr,
     },
     /// Print what each member has seen of another one: why it was declared dead, for example
     Why {
-        /// The id of the other one
+        /// The id of the member
         id: u64,
     },
     /// Measure round trips to a member
     Ping {
         /// The id of the member
         id: u64,
-        /// How many
+        /// The number of pings
         #[arg(short, long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
         count: u32,
     },
@@ -97,12 +97,12 @@ pub(crate) enum Command {
         /// The id of the member
         id: u64,
     },
-    /// Put a member out that is broken and does not leave; it can come back as a new process
+    /// Remove a broken member that does not leave; only a new process can return
     Evict {
         /// The id of the member
         id: u64,
     },
-    /// Have a member leave in good order; its process goes on
+    /// Make a member leave gracefully; its process keeps running
     Leave {
         /// The id of the member
         id: u64,
@@ -148,7 +148,7 @@ pub(crate) enum Keys {
         /// The key's id, as `list` and `install` print it
         key: KeyId,
     },
-    /// Have every member accept a key no longer, when nobody uses it
+    /// Remove a key from every member, once nobody uses it
     Remove {
         /// The key's id, as `list` prints it
         key: KeyId,

@@ -83,7 +83,7 @@ async fn settle(peers: &mut [Dialer], dialing: &Dialing, flow: &Flow, held: usiz
     }
 }
 
-#[expect(clippy::print_stdout, reason = "the figure of docs/rpc.md, shown with --nocapture")]
+#[expect(clippy::print_stdout, reason = "the measured figure, shown with --nocapture")]
 #[track_caller]
 fn assert_within(holds: usize, bound: usize) {
     println!("the node holds {} KiB, and its bound is {} KiB", holds / KIB, bound / KIB);

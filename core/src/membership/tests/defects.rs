@@ -1,6 +1,18 @@
-//! The defects D1 to D13 that reading other implementations has shown
-//! (`docs/protocol.md` §4), each absent here, each test named after one. D3 stands
-//! beside the awareness score, D13 in `config/tests.rs`.
+//! Defects that SWIM implementations are prone to. Tests and comments name them by these labels:
+//!
+//! - D1: a nack comes after the asker's verdict.
+//! - D2: awareness stretches the interval but not the timeout.
+//! - D3: the awareness score never reaches its maximum (tested beside the score).
+//! - D4: a failed probe and a missing nack do not both count.
+//! - D5: the suspicion of a later incarnation inherits the old timer.
+//! - D6: a relayed suspicion counts as a confirmation.
+//! - D7: an accusation of an earlier incarnation is ignored.
+//! - D8: stale gossip revives a forgotten member.
+//! - D9: dead members count towards the cluster's size.
+//! - D10: nobody reconnects to dead members.
+//! - D11: a second-hand death is believed at once.
+//! - D12: a failed join is not retried.
+//! - D13: a probe timeout longer than the interval is accepted (tested beside the configuration).
 
 use alloc::vec::Vec;
 

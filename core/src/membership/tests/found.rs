@@ -1,4 +1,4 @@
-//! What reading the machine against its rules has shown, each a story that went wrong once.
+//! Stories in which several rules of membership interact.
 
 use alloc::vec::Vec;
 

@@ -1,5 +1,4 @@
-//! What a second reading of the machine against `docs/protocol.md` has found, each case by the rule
-//! it touches.
+//! Edge cases of the rules of `docs/protocol.md`, each named after its rule.
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -167,8 +167,8 @@ fn s5_4_7_a_deadline_ends_the_call_at_both_ends() {
     assert_eq!(pair.b.respond(pair.now, inbound, Ok(Body::EMPTY)), Err(RespondError::Ended));
 }
 
-/// Found by the simulator at node level: a request that was queued behind a slow reader when its
-/// deadline passed was called never sent, and then left with its cancel after it, and ran.
+/// A request that is queued behind a slow reader can still leave and run after its deadline, so its
+/// status must not say that it was never sent.
 #[test]
 fn s5_5_3_a_queued_request_whose_deadline_passes_may_still_run() {
     let mut pair = Pair::connected();
