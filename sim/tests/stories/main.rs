@@ -25,3 +25,4 @@ mod rollout;
 mod seeds;
 mod suite;
 mod two_rules;
+mod unreachable;

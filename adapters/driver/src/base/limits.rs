@@ -96,6 +96,14 @@ pub const WORKED_AFTER: Duration = Duration::from_secs(1);
 /// Honest peers cause one or two, when both change their keys or one of them leaves.
 pub const EARLY_ENDS_FREE: u32 = 3;
 
+/// How long a stranger's connection must have been idle before a newcomer may take its place. Nodes
+/// that join together are strangers for less, so they do not close each other's connections.
+pub const STRANGER_IDLE_MIN: Duration = Duration::from_secs(1);
+
+/// How long a balanced call waits for new connections before it prefers a member that is connected:
+/// enough for TCP, TLS and the hello between continents. It waits at most half of its time.
+pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
+
 /// How long a dial may take that is made to see whether a host refuses it. A first packet that is
 /// lost is sent again after a second.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -7,23 +7,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Consistency, NodeSelector, Picks};
-use chinwag_core::time::{Instant, nanos};
+use chinwag_core::time::{Instant, Now, nanos};
 
-use crate::base::limits::{RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN};
+use crate::base::limits::{
+    BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
+};
 use crate::base::retries::RetryBudget;
 use crate::base::runtime::Alarm;
 use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
 use crate::call::target::Target;
+use crate::link::reach::Reach;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
+use crate::serve::shared::Shared;
+
+/// How often a choice asks the selector for one member before it asks for several.
+const TURNS_MAX: usize = 16;
+
+/// Members that are dialled at once after a slow dial, before a call has chosen them.
+const DIALS_AHEAD_MAX: usize = 64;
 
 /// Calls to the service `S` of any member; see [`Node::balanced`](crate::Node::balanced). Clones
 /// share one budget for retries.
+///
+/// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
+/// dial succeeds. That costs no attempt, and the dial is repeated in the background. Such a member
+/// is called only if no other one is left.
 ///
 /// A call that failed is tried on another member
 ///
@@ -98,6 +113,7 @@ impl<S: Service> Balanced<S> {
     ///
     /// # Errors
     /// The status of the last attempt. [`Code::Unavailable`] if there is no other member at all.
+    /// [`Status::may_have_run`] is `true` if that holds for any attempt.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
         S: Handler<M>,
@@ -123,7 +139,8 @@ impl<S: Service> Balanced<S> {
         let mut tried = Picks::new();
         let (mut attempts, mut overloaded) = (0, 0);
         let mut last = Status::unsent(Code::Unavailable, "there is no other member");
-        while let Some(member) = self.choose_for(&last, &mut tried) {
+        let mut may_have_run = false;
+        while let Some(member) = self.choose_for(&last, &mut tried, deadline).await {
             if attempts > 0 {
                 if is_charged(&last) && !self.budget.withdraw() {
                     shared.links.counters.retries_unaffordable.add(1);
@@ -145,6 +162,7 @@ impl<S: Service> Balanced<S> {
                 Ok(arrived) => return receive::<M>(arrived.body),
                 Err(status) => status,
             };
+            may_have_run |= last.may_have_run();
             if attempts >= self.attempts || !is_worth_another(&last, M::IDEMPOTENT) {
                 break;
             }
@@ -154,7 +172,7 @@ impl<S: Service> Balanced<S> {
             );
         }
         shared.node.quick_calls.extend().await;
-        Err(last)
+        Err(if may_have_run { last.having_run() } else { last })
     }
 
     /// Waits until members that were overloaded may have room again. `false` if the deadline would
@@ -170,32 +188,121 @@ impl<S: Service> Balanced<S> {
     }
 
     /// The member for the next attempt: a new one, or where all were overloaded any of them.
-    fn choose_for(&self, last: &Status, tried: &mut Picks) -> Option<NodeId> {
-        let new = self.choose(tried);
-        if new.is_some() || last.code != Code::Overloaded {
-            return new;
+    async fn choose_for(
+        &self,
+        last: &Status,
+        tried: &mut Picks,
+        deadline: Option<Instant>,
+    ) -> Option<NodeId> {
+        loop {
+            match self.choose(tried, |_| true) {
+                Some(first) if !self.target.shared.links.is_connected(first) => {
+                    // Boxed, so that calls to connected members do not carry the room for it.
+                    return Some(Box::pin(self.choose_reachable(first, tried, deadline)).await);
+                }
+                None if last.code == Code::Overloaded && !tried.is_empty() => tried.clear(),
+                first => return first,
+            }
         }
-        tried.clear();
-        self.choose(tried)
     }
 
-    /// A member that was not tried: of as few as the selector can be asked for that some of them
-    /// must be new, else of all.
-    fn choose(&self, tried: &[NodeId]) -> Option<NodeId> {
+    /// Returns `first` once it is connected, or else the selector's next choice that is. If none
+    /// is, returns the one whose dial is most likely to succeed.
+    async fn choose_reachable(
+        &self,
+        first: NodeId,
+        tried: &Picks,
+        deadline: Option<Instant>,
+    ) -> NodeId {
+        let shared = &self.target.shared;
+        let (links, runtime) = (&shared.links, &shared.node.runtime);
+        if shared.node.life.is_leaving() {
+            return first;
+        }
+        let begun = runtime.now().mono;
+        let half = deadline.map_or(Duration::MAX, |deadline| deadline.since(begun) / 2);
+        let until = begun + BALANCED_DIAL_WAIT.min(half);
+        let mut passed = tried.clone();
+        let mut best = (Reach::Failed, first);
+        let mut next = Some(first);
+        while let Some(member) = next {
+            let Some(to) = self.destination(member) else { return member };
+            let reach = links.reach(runtime.now(), to);
+            links.dial_if_due(runtime.now(), to);
+            if reach == Reach::Connected
+                || reach == Reach::Untried && links.wait_for_dial(to, until).await
+            {
+                return member;
+            }
+            passed.push(member);
+            let now = runtime.now();
+            if reach == Reach::Untried && now.mono >= until {
+                self.dial_others(now);
+            }
+            let mut is_worth_trying = |member| {
+                let Some(to) = self.destination(member) else { return false };
+                let reach = links.reach(now, to);
+                if reach < best.0 {
+                    best = (reach, member);
+                }
+                links.dial_if_due(now, to);
+                reach == Reach::Connected || reach == Reach::Untried && now.mono < until
+            };
+            is_worth_trying(member);
+            next = self.choose(&passed, is_worth_trying);
+        }
+        best.1
+    }
+
+    /// A dial was slow, and others may be too, as for a guest behind a load balancer. They begin
+    /// now and no call waits for them, so that each does not hold up a call of its own.
+    fn dial_others(&self, now: Now) {
+        let Shared { links, board, .. } = &*self.target.shared;
+        let (group, everybody) = (self.group.as_ref().map(Group::topology), board.topology());
+        let on = group.as_ref().unwrap_or(&everybody);
+        let all = on.iter().filter_map(|member| self.destination(member));
+        for to in all.filter(|to| links.reach(now, *to) == Reach::Untried).take(DIALS_AHEAD_MAX) {
+            links.dial_if_due(now, to);
+            if let Some(link) = to.id.and_then(|id| links.find(id)) {
+                links.note_slow_dial(&link);
+            }
+        }
+    }
+
+    fn destination(&self, member: NodeId) -> Option<Destination> {
+        let addr = self.target.shared.board.members().get(member)?.addr;
+        Some(Destination::new(addr, Some(member)))
+    }
+
+    /// Returns the selector's first choice that is not in `passed` and that `accepts` takes.
+    ///
+    /// It asks for one member while that brings new ones, so that a rotation stays even. Then it
+    /// asks for two, three and all, which a selector with a fixed order needs.
+    fn choose(&self, passed: &[NodeId], mut accepts: impl FnMut(NodeId) -> bool) -> Option<NodeId> {
         let shared = &self.target.shared;
         let group = self.group.as_ref().map(Group::topology);
         let everybody = shared.board.topology();
         let on = group.as_ref().unwrap_or(&everybody);
-        let mut picks = Picks::new();
-        let levels = [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All];
-        for level in levels.into_iter().skip(tried.len().min(levels.len() - 1)) {
-            let selected = match &self.selector {
-                Some(selector) => selector.select(on, level, &mut picks),
-                None => shared.selector.load().select(on, level, &mut picks),
-            };
-            let new = picks.iter().copied().find(|pick| !tried.contains(pick));
-            if selected.is_ok() && new.is_some() {
-                return new;
+        let (mut picks, mut seen) = (Picks::new(), Picks::new());
+        for level in [Consistency::One, Consistency::Two, Consistency::Three, Consistency::All] {
+            for _ in 0..if level == Consistency::One { TURNS_MAX } else { 1 } {
+                let selected = match &self.selector {
+                    Some(selector) => selector.select(on, level, &mut picks),
+                    None => shared.selector.load().select(on, level, &mut picks),
+                };
+                let seen_before = seen.len();
+                for &pick in picks.iter().filter(|_| selected.is_ok()) {
+                    if seen.contains(&pick) {
+                        continue;
+                    }
+                    if !passed.contains(&pick) && accepts(pick) {
+                        return Some(pick);
+                    }
+                    seen.push(pick);
+                }
+                if seen.len() == seen_before {
+                    break;
+                }
             }
         }
         None

@@ -10,6 +10,7 @@ use chinwag_core::rng::Rng;
 use chinwag_core::time::{Instant, nanos};
 
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN, BACKOFFS_MAX, EARLY_ENDS_FREE};
+use crate::link::reach::Reach;
 
 /// The dials that have failed, by address and by who was wanted there: another member may have
 /// taken the address.
@@ -24,13 +25,16 @@ pub(super) struct Backoff {
     failures: u32,
     /// Connections in a row that have ended before they worked.
     early_ends: u32,
+    /// Whether a call has given up waiting for a dial since the last one that succeeded.
+    is_slow: bool,
     pub(super) until: Instant,
     /// What the last dial came to.
     pub(super) trouble: Option<String>,
 }
 
 impl Backoff {
-    const NONE: Self = Self { failures: 0, early_ends: 0, until: Instant::ZERO, trouble: None };
+    const NONE: Self =
+        Self { failures: 0, early_ends: 0, is_slow: false, until: Instant::ZERO, trouble: None };
 }
 
 impl Backoffs {
@@ -48,6 +52,22 @@ impl Backoffs {
         backoff.until = now + wait(backoff.failures, &mut self.rng);
         backoff.failures = backoff.failures.saturating_add(1);
         backoff.trouble = trouble;
+    }
+
+    /// A call has given up waiting for the dial to `to`.
+    pub(super) fn slow(&mut self, to: Destination, now: Instant) {
+        if let Some(backoff) = entry(&mut self.by_place, to, now) {
+            backoff.is_slow = true;
+        }
+    }
+
+    /// Returns what to expect of a dial to `to`.
+    pub(super) fn reach(&self, to: Destination, now: Instant) -> Reach {
+        match self.get(to) {
+            Some(backoff) if backoff.failures > 0 || backoff.until > now => Reach::Failed,
+            Some(backoff) if backoff.is_slow => Reach::Slow,
+            _ => Reach::Untried,
+        }
     }
 
     /// A dial to `to` has reached it. Whether the connection works is not known yet.

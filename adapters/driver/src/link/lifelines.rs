@@ -25,11 +25,8 @@ impl Links {
         *lock(&self.lifelines.0) = wanted.iter().filter_map(|to| to.id).collect();
         let mut are_connected = true;
         for &to in wanted {
-            // A dial that waits would stand in the way of a connection that the member makes.
-            let is_there = to.id.is_some_and(|id| self.find(id).is_some());
-            let may_dial = is_there || !self.is_backing_off(now, to);
-            let link = may_dial.then(|| self.find_or_dial(now, to));
-            are_connected &= link.is_some_and(|link| link.is_ok_and(|it| it.peer().is_some()));
+            self.dial_if_due(now, to);
+            are_connected &= to.id.is_some_and(|id| self.is_connected(id));
         }
         are_connected
     }

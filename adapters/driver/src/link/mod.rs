@@ -6,6 +6,7 @@ mod ending;
 pub(crate) mod handle;
 pub(crate) mod lifelines;
 pub(crate) mod local;
+pub(crate) mod reach;
 mod rivals;
 pub(crate) mod serve;
 pub(crate) mod state;

@@ -1,6 +1,11 @@
-//! How many connections those may hold who are not known: [`has_room`] (`docs/protocol.md` §5.7.8).
+//! How many connections those may hold who are not known: [`room`] (`docs/protocol.md` §5.7.8).
 
 use std::net::IpAddr;
+
+use chinwag_core::time::Instant;
+
+use super::handle::Link;
+use crate::base::limits::STRANGER_IDLE_MIN;
 
 /// Strangers that any limit allows.
 const STRANGERS_MIN: usize = 8;
@@ -19,19 +24,39 @@ impl Host {
     }
 }
 
+/// Whether there is room for another stranger, and if not, which limit is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Free,
+    /// Its host has as many connections as one host may.
+    HostFull,
+    /// All strangers together have as many as they may, or the node has.
+    Full,
+}
+
+impl Link {
+    /// Returns since when the connection has carried neither call nor gossip, if that is long
+    /// enough for it to give way. A peer that has not said hello is left to `hello_timeout`.
+    pub(super) fn idle_since(&self, now: Instant) -> Option<Instant> {
+        self.peer()?;
+        let used_at = self.state.lock().used_at;
+        (used_at + STRANGER_IDLE_MIN <= now && !self.is_busy(false)).then_some(used_at)
+    }
+}
+
 /// Whether a node that may have `connections_max` connections accepts another one from `host`.
 /// `connections` counts all it has; `strangers` are those that were accepted, and whose peer is no
 /// member that is known, with where each comes from.
-pub(super) fn has_room(
+pub(super) fn room(
     connections_max: usize,
     connections: usize,
     host: Option<Host>,
     strangers: impl Iterator<Item = Option<Host>>,
-) -> bool {
+) -> Room {
     let most_of_host = (connections_max / 8).max(STRANGERS_MIN);
     // The usual case looks at nothing.
-    if connections < most_of_host {
-        return true;
+    if connections < most_of_host.min(connections_max) {
+        return Room::Free;
     }
     let most = (connections_max / 2).max(STRANGERS_MIN);
     let (mut all, mut of_host) = (0, 0);
@@ -39,7 +64,13 @@ pub(super) fn has_room(
         all += 1;
         of_host += usize::from(stranger == host);
     }
-    all < most && of_host < most_of_host
+    if of_host >= most_of_host {
+        Room::HostFull
+    } else if all >= most || connections >= connections_max {
+        Room::Full
+    } else {
+        Room::Free
+    }
 }
 
 #[cfg(test)]
@@ -58,7 +89,7 @@ mod tests {
         for _ in 0..connections_max {
             for number in 0..hosts {
                 let (all, from) = (members + strangers.len(), host(number));
-                if has_room(connections_max, all, from, strangers.iter().copied()) {
+                if room(connections_max, all, from, strangers.iter().copied()) == Room::Free {
                     strangers.push(from);
                 }
             }
@@ -83,7 +114,7 @@ mod tests {
         }
         // Who was refused is let in when another one goes.
         let fewer = strangers[1..].iter().copied();
-        assert!(has_room(256, 127, host(200), fewer));
+        assert_eq!(room(256, 127, host(200), fewer), Room::Free);
     }
 
     #[test]

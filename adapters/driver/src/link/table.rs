@@ -13,18 +13,19 @@ use arc_swap::ArcSwap;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Destination, Member};
 use chinwag_core::rpc::{PeerHello, Receiver};
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::Stream;
 use crate::base::state::NodeState;
-use crate::base::sync::lock;
+use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
 use crate::link::backoffs::Backoffs;
 use crate::link::handle::Link;
 use crate::link::lifelines::Lifelines;
+use crate::link::reach::Reach;
 use crate::link::rivals::supersedes;
 use crate::link::serve::Serve;
-use crate::link::strangers::{Host, has_room};
+use crate::link::strangers::{Host, Room, room};
 use crate::link::task::{LinkTask, Origin};
 use crate::stats::counters::Counters;
 
@@ -32,6 +33,8 @@ pub(crate) struct Links {
     pub(crate) node: Arc<NodeState>,
     pub(crate) counters: Counters,
     pub(super) lifelines: Lifelines,
+    /// Balanced calls that wait for a dial. Woken when a connection is established or ends.
+    pub(super) dials: WaitList,
     /// Peers with another protocol version or archive format, of which the log has warned.
     pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
@@ -110,6 +113,7 @@ impl Links {
             node,
             counters: Counters::default(),
             lifelines: Lifelines::default(),
+            dials: WaitList::default(),
             warned: Mutex::default(),
             serve,
             table: Mutex::new(table),
@@ -184,20 +188,54 @@ impl Links {
         table.backoffs.get(to).is_some_and(|backoff| backoff.until > now.mono)
     }
 
-    /// Takes a connection in, unless there are too many: then it is dropped, which closes it.
+    /// Returns the state of the way to the member `to`.
+    pub(crate) fn reach(&self, now: Now, to: Destination) -> Reach {
+        if to.id.is_some_and(|id| self.is_connected(id)) {
+            return Reach::Connected;
+        }
+        lock(&self.table).backoffs.reach(to, now.mono)
+    }
+
+    /// No further call is to wait for the dial of `link`.
+    pub(crate) fn note_slow_dial(&self, link: &Link) {
+        let now = self.node.runtime.now();
+        let mut table = lock(&self.table);
+        if let Some(target) = link.target.filter(|_| link.peer().is_none()) {
+            table.backoffs.slow(target, now.mono);
+        }
+    }
+
+    /// Closes the stranger's connection that has been idle longest, to free a descriptor.
+    pub(crate) fn close_idle_stranger(&self, now: Now) {
+        let idle = lock(&self.table).take_idle_stranger(now.mono, |_| true);
+        if let Some(link) = idle {
+            link.peer_gone(now);
+        }
+    }
+
+    /// Takes a connection in. If there are too many, an idle stranger gives way; if none is idle,
+    /// the new connection is dropped, which closes it (docs/protocol.md §5.7.8).
     pub(crate) fn accept(self: &Arc<Self>, now: Now, stream: Box<dyn Stream>) {
         let Some(serve) = self.serve.upgrade() else { return };
         let host = stream.peer_addr().ok().map(|addr| Host::of(addr.ip()));
-        let added = {
+        let (added, idle) = {
             let mut table = lock(&self.table);
-            if table.is_closed {
-                Err(NoLink::Closed)
-            } else if table.has_room_for_strangers(host) {
-                table.add(&self.node, now, None, host)
-            } else {
-                Err(NoLink::TooMany)
+            let hosts = table.strangers().map(|link| link.host);
+            match room(table.connections_max, table.all.len(), host, hosts) {
+                _ if table.is_closed => (Err(NoLink::Closed), None),
+                Room::Free => (table.add(&self.node, now, None, host), None),
+                full => {
+                    let makes_room = |link: &Link| full == Room::Full || link.host == host;
+                    match table.take_idle_stranger(now.mono, makes_room) {
+                        Some(idle) => (table.add(&self.node, now, None, host), Some(idle)),
+                        None => (Err(NoLink::TooMany), None),
+                    }
+                }
             }
         };
+        if let Some(link) = idle {
+            link.peer_gone(now);
+        }
         match added {
             Ok((link, receiver)) => {
                 self.counters.accepted.add(1);
@@ -212,6 +250,12 @@ impl Links {
     /// connection to another run than the one that membership holds carries gossip, and no calls
     /// of this node (docs/protocol.md §4.9.5).
     pub(crate) fn connected(&self, link: &Arc<Link>, now: Now) -> Verdict {
+        let verdict = self.enter(link, now);
+        self.dials.wake_all();
+        verdict
+    }
+
+    fn enter(&self, link: &Arc<Link>, now: Now) -> Verdict {
         let Some(peer) = link.peer() else { return Verdict::Close };
         if peer.is_guest {
             // It calls, and nothing goes to it: whose id it has is no matter
@@ -303,6 +347,8 @@ impl Links {
                 self.publish(&table);
             }
         }
+        drop(table);
+        self.dials.wake_all();
     }
 
     /// Membership holds this run of `member` from now on: calls go to it alone. Returns the links
@@ -400,7 +446,10 @@ impl Table {
     /// The link to use for `to`, whatever its state.
     fn known(&self, to: Destination) -> Option<&Arc<Link>> {
         let dialed = self.by_addr.get(&to.addr);
-        let Some(id) = to.id else { return dialed };
+        let Some(id) = to.id else {
+            // A dial for one member may wait out its backoff, and fails if another one answers.
+            return dialed.filter(|link| link.target == Some(to) || link.peer().is_some());
+        };
         let elsewhere = || dialed.filter(|link| !self.is_home(to) && link.target == Some(to));
         self.by_peer.get(&id).or_else(elsewhere)
     }
@@ -428,8 +477,8 @@ impl Table {
         Ok((link, receiver))
     }
 
-    /// Whether somebody who is not known may connect from `host` (docs/protocol.md §5.7.8).
-    fn has_room_for_strangers(&self, host: Option<Host>) -> bool {
+    /// The accepted connections whose peer is no known member (docs/protocol.md §5.7.8).
+    fn strangers(&self) -> impl Iterator<Item = &Arc<Link>> {
         let is_held = |link: &Link| {
             let is_known = |peer: &PeerHello| {
                 self.held.get(&peer.id).is_some_and(|(epoch, _)| *epoch == peer.epoch)
@@ -438,9 +487,19 @@ impl Table {
                 !peer.is_guest && is_known(peer) && self.is_from_home(peer.id, link)
             })
         };
-        let accepted = self.all.values().filter(|link| link.target.is_none() && !is_held(link));
-        let hosts = accepted.map(|link| link.host);
-        has_room(self.connections_max, self.all.len(), host, hosts)
+        self.all.values().filter(move |link| link.target.is_none() && !is_held(link))
+    }
+
+    /// Takes out the stranger that has been idle longest, of those that `is_eligible` accepts. The
+    /// caller closes it.
+    fn take_idle_stranger(
+        &mut self,
+        now: Instant,
+        is_eligible: impl Fn(&Link) -> bool,
+    ) -> Option<Arc<Link>> {
+        let eligible = self.strangers().filter(|link| is_eligible(link));
+        let (_, key) = eligible.filter_map(|link| Some((link.idle_since(now)?, link.key))).min()?;
+        self.all.remove(&key)
     }
 
     /// Takes no new calls on those links to `peer` that `is_over` names, and returns them.

@@ -262,9 +262,9 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Connections of the node, dialled and accepted, strangers included. Beyond it, those that
-    /// come are closed at once and counted as
-    /// [`connections_refused`](crate::Stats::connections_refused), and calls that need one fail as
+    /// Connections of the node, dialled and accepted, strangers included. Beyond it, one that comes
+    /// takes the place of an idle stranger, or else is closed at once and counted as
+    /// [`connections_refused`](crate::Stats::connections_refused). Calls that need one fail as
     /// `Overloaded`, never sent. Default [`CONNECTIONS_MAX`].
     #[must_use]
     pub fn connections_max(mut self, connections_max: usize) -> Self {

@@ -22,6 +22,7 @@ use crate::base::sync::lock;
 use crate::call::client::Client;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
+use crate::link::reach::Reach;
 use crate::node::start_error::StartError;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
@@ -95,13 +96,11 @@ impl Follower {
         self.turn(&mut members);
         // It may be back, but the others are there.
         members.sort_by_key(|member| Some(*member) == lost);
-        // If these do not answer, the whole cluster may have moved, and the seeds know where.
-        members.truncate(MEMBERS_TRIED_MAX);
-        for member in members {
-            match within(&*runtime, FOLLOW_TIMEOUT, self.follow(member)).await {
-                Ok(stream) => return Ok(stream),
-                Err(why) => tried.push((format!("node {member}"), why)),
-            }
+        // Behind a load balancer the seeds are the only way in.
+        let (hopeful, unreachable): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|member| self.may_be_reached(*member));
+        if let Some(stream) = self.follow_any(&hopeful, &mut tried).await {
+            return Ok(stream);
         }
         let mut seeds: Vec<_> = lock(&self.shared.node.seeds).iter().cloned().collect();
         self.turn(&mut seeds);
@@ -128,7 +127,31 @@ impl Follower {
                 }
             }
         }
-        Err(ConnectError::Unreachable(tried))
+        self.follow_any(&unreachable, &mut tried).await.ok_or(ConnectError::Unreachable(tried))
+    }
+
+    fn may_be_reached(&self, member: NodeId) -> bool {
+        let Shared { node, links, board, .. } = &*self.shared;
+        board.members().get(member).is_some_and(|it| {
+            links.reach(node.runtime.now(), Destination::new(it.addr, Some(member))) < Reach::Slow
+        })
+    }
+
+    /// Follows the first of `members` that answers, and adds the others to `tried`.
+    async fn follow_any(
+        &mut self,
+        members: &[NodeId],
+        tried: &mut Vec<(String, String)>,
+    ) -> Option<StreamCall<Follow>> {
+        let runtime = self.shared.node.runtime.clone();
+        // If these do not answer, the whole cluster may have moved, and the seeds know where.
+        for &member in members.iter().take(MEMBERS_TRIED_MAX) {
+            match within(&*runtime, FOLLOW_TIMEOUT, self.follow(member)).await {
+                Ok(stream) => return Some(stream),
+                Err(why) => tried.push((format!("node {member}"), why)),
+            }
+        }
+        None
     }
 
     /// Each guest begins elsewhere, so that they spread over the members.

@@ -98,6 +98,7 @@ impl NodeTask {
                         "a connection was not accepted: {error}"
                     );
                     self.shared.links.counters.accepts_failed.add(1);
+                    self.shared.links.close_idle_stranger(now);
                     self.accept_at = Some(now.mono + ACCEPT_PAUSE);
                     return false;
                 }

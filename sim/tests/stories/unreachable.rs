@@ -1,0 +1,190 @@
+//! Members that gossip but cannot be connected to, and strangers that use up a node's connections.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chinwag::{
+    Balanced, Builder, Code, Config, Context, Guest, Handler, Message, Methods, Node, Rendezvous,
+    Service, Status, View,
+};
+use chinwag_sim::check::{World, check, millis, secs};
+use chinwag_sim::fault::{Fault, Quality};
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Who;
+
+impl Message for Who {
+    type Reply = u64;
+    const NAME: &'static str = "who";
+}
+
+/// Never answered.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Hang;
+
+impl Message for Hang {
+    type Reply = ();
+    const NAME: &'static str = "hang";
+    const IDEMPOTENT: bool = true;
+}
+
+struct Named;
+
+impl Service for Named {
+    const NAME: &'static str = "named";
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Who>();
+        methods.add::<Hang>();
+    }
+}
+
+impl Handler<Who> for Named {
+    async fn handle(&self, cx: &Context, _: View<Who>) -> Result<u64, Status> {
+        Ok(cx.node().map_or(0, |node| node.id().get()))
+    }
+}
+
+impl Handler<Hang> for Named {
+    async fn handle(&self, _: &Context, _: View<Hang>) -> Result<(), Status> {
+        std::future::pending().await
+    }
+}
+
+/// Calls every 10 ms for `seconds`, and returns the number of answers of each member.
+async fn answers(world: &World, client: &Balanced<Named>, seconds: u64) -> BTreeMap<u64, u32> {
+    let (mut counts, until) = (BTreeMap::new(), world.now() + secs(seconds));
+    while world.now() < until {
+        let who = client.call(&Who).await.expect("some member is well");
+        *counts.entry(who.to_native()).or_default() += 1;
+        world.run_for(millis(10)).await;
+    }
+    counts
+}
+
+fn closed_ways() -> [Quality; 2] {
+    let open = Quality::default();
+    [Quality { opens_lost: true, ..open }, Quality { opens_refused: true, ..open }]
+}
+
+#[test]
+fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
+    for quality in closed_ways() {
+        check(0..1, |world| async move {
+            let configure = |builder: Builder<_>, _| builder.data_center("eu");
+            let boot = |node: &Node| node.add_service(Named);
+            let nodes = world.cluster_with(4, Config::lan(), configure, boot).await;
+            // The resets end the connections that are open.
+            let quality = Quality { reset: 1_000_000, ..quality };
+            for (from, to) in [(vec![0], vec![3]), (vec![3], vec![0])] {
+                world.now_goes_wrong().lasting(secs(14)).fault(Fault::Link { from, to, quality });
+            }
+            world.run_for(millis(1)).await;
+            nodes[0].client::<Named>(4).timeout(secs(1)).call(&Who).await.expect_err("reset");
+            let client = nodes[0].balanced::<Named>().attempts(1);
+            let counts = answers(&world, &client, 12).await;
+            assert!(counts[&2] > 400 && counts[&2].abs_diff(counts[&3]) < 5, "{counts:?}");
+            assert!(!counts.contains_key(&4), "{counts:?}");
+            answers(&world, &client, 9).await;
+            let counts = answers(&world, &client, 1).await;
+            assert!(counts.get(&4).is_some_and(|count| *count > 20), "it is back: {counts:?}");
+        });
+    }
+}
+
+/// As behind a load balancer: the guest can connect to its seed, and to the member on its own
+/// host.
+#[test]
+fn a_guest_calls_the_members_that_it_can_reach() {
+    for quality in closed_ways() {
+        check(0..2, |world| async move {
+            let nodes = world.cluster(6, |node| node.add_service(Named)).await;
+            let to = vec![0, 1, 3, 4, 5];
+            world.now_goes_wrong().fault(Fault::Link { from: vec![5], to, quality });
+            world.run_for(millis(1)).await;
+            let guest = Guest::builder([nodes[2].advertised_addr().to_string()]);
+            let guest = guest.connect_on(world.runtime(5)).await.expect("its seed answers");
+            let counts = answers(&world, &guest.balanced().attempts(1), 8).await;
+            assert!(counts.keys().eq(&[3, 6]) && counts[&3] + counts[&6] > 400, "{counts:?}");
+            for key in 0..20_u8 {
+                let by_key = guest.balanced::<Named>().selector(Rendezvous::new(&[key]));
+                by_key.timeout(millis(100)).call(&Who).await.expect("the next owner answers");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_balanced_call_with_nobody_to_reach_says_why() {
+    check(0..2, |world| async move {
+        let nodes = world.cluster(2, |node| node.add_service(Named)).await;
+        world.now_goes_wrong().links(Quality { reset: 1_000_000, ..closed_ways()[1] });
+        world.run_for(millis(1)).await;
+        nodes[0].client::<Named>(2).call(&Who).await.expect_err("reset");
+        let status = nodes[0].balanced::<Named>().call(&Who).await.expect_err("refused");
+        assert!(status.never_sent() && status.message.contains("cannot connect"), "{status}");
+    });
+}
+
+#[test]
+fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
+    check(0..2, |world| async move {
+        let nodes = world.cluster(3, |node| node.add_service(Named)).await;
+        let owner = |key: &u8| {
+            let mut picks = chinwag::Picks::new();
+            let (on, one) = (nodes[0].topology(), chinwag::Consistency::One);
+            chinwag::NodeSelector::select(&Rendezvous::new(&[*key]), &on, one, &mut picks).ok();
+            picks[0] == nodes[1].id()
+        };
+        let key = (0..).find(owner).expect("node 2 owns some key");
+        assert!(nodes[2].remove_service::<Named>());
+        world.at(world.now() + secs(1)).crash(1);
+        let client = nodes[0].balanced::<Named>().selector(Rendezvous::new(&[key]));
+        let status = client.timeout(secs(60)).call(&Hang).await.expect_err("nobody answers");
+        assert_eq!((status.code, status.may_have_run()), (Code::UnknownService, true));
+    });
+}
+
+/// Opens a connection from `host` to `node` that says hello, and nothing else.
+async fn say_hello(world: &World, host: u32, node: &Node, id: u64) -> impl Send + use<> {
+    use chinwag::protocol::clock::SharedHlc;
+    use chinwag::protocol::rpc::{self, Connection, Hello, Side, Transmit};
+
+    let (runtime, addr) = (world.runtime(host), node.advertised_addr());
+    let (cluster, epoch) = (Config::lan().cluster, node.epoch());
+    let hello = Hello { cluster, id: id.into(), epoch, addr, is_guest: id.is_multiple_of(2) };
+    let (config, clock) = (Arc::new(rpc::Config::default()), Arc::new(SharedHlc::new(secs(1))));
+    let (mut machine, _) = Connection::new(Side::Dialer, config, hello, clock, runtime.now());
+    let mut out = Transmit::new();
+    machine.poll_transmit(runtime.now(), &mut out);
+    let mut stream = runtime.connect(addr).await.expect("it listens");
+    let slices: Vec<_> = out.slices().map(std::io::IoSlice::new).collect();
+    std::future::poll_fn(|cx| stream.poll_write_vectored(cx, &slices)).await.expect("written");
+    stream
+}
+
+#[test]
+fn s5_7_8_the_longest_idle_stranger_gives_way_to_a_newcomer() {
+    // From the newcomer's own host, and from so many hosts that all strangers' share is used.
+    for hosts in [&[5_u32][..], &[1, 2, 3, 4]] {
+        check(0..1, |world| async move {
+            let configure = |builder: Builder<_>, _| builder.connections_max(64);
+            let boot = |node: &Node| node.add_service(Named);
+            let nodes = world.cluster_with(6, Config::lan(), configure, boot).await;
+            let mut held = Vec::new();
+            for (id, &host) in (100..).zip(hosts.iter().flat_map(|host| [host; 8])) {
+                held.push(say_hello(&world, host, &nodes[0], id).await);
+                world.run_for(millis(10)).await;
+            }
+            world.run_for(secs(2)).await;
+            let strangers = || {
+                let ids = nodes[0].connections().into_iter().map(|other| other.peer.get());
+                ids.filter(|id| (100..200).contains(id)).collect::<Vec<_>>()
+            };
+            let before = strangers();
+            assert_eq!(before.len(), held.len());
+            let guest = Guest::builder([nodes[0].advertised_addr().to_string()]);
+            let _guest = guest.connect_on(world.runtime(5)).await.expect("there is room");
+            assert_eq!(strangers(), before[1..]);
+        });
+    }
+}
