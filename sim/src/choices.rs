@@ -73,11 +73,13 @@ pub enum Site {
     Call,
     /// What happens next, where there is no common time: [`crate::exhaustive`].
     Order,
+    /// What a power cut does to a file, or how much a full disk still takes.
+    Disk,
 }
 
 impl Site {
     /// The list of all sites.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Family,
         Self::Plan,
         Self::Loss,
@@ -99,13 +101,14 @@ impl Site {
         Self::PowerCut,
         Self::Call,
         Self::Order,
+        Self::Disk,
     ];
 
     /// The domain it belongs to.
     pub const fn domain(self) -> Domain {
         match self {
             Self::Family | Self::Plan | Self::Call => Domain::Workload,
-            Self::EarlyWake | Self::ReadFirst | Self::PowerCut => Domain::Node,
+            Self::EarlyWake | Self::ReadFirst | Self::PowerCut | Self::Disk => Domain::Node,
             Self::Schedule | Self::Split | Self::Order => Domain::Executor,
             _ => Domain::Network,
         }

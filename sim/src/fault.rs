@@ -1,6 +1,7 @@
 //! Faults as data: a plan is a list of them, and what a run is made small by. Plans are written and
 //! read as JSON (`docs/simulation.md`).
 
+mod host;
 mod odd;
 mod plan;
 mod quality;
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use host::Scheduled;
+pub use host::{DiskFault, HostFault};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
 pub(crate) use odd::{Impostor, Return};
 pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};

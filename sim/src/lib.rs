@@ -20,13 +20,15 @@
 ///                       timeline drawn from them
 ///   mutant              machines with a defect, for the oracles to catch
 ///   node                the driver that ships, on virtual time and sockets
+///   disk                files of hosts, and what a crash leaves of them
 ///   check, history      tests of users' own services, and what their clients saw
 /// ```
 ///
-/// Users need `check`, `history` and `fault`; the other modules are hidden from the documentation.
+/// Users need `check`, `disk`, `fault` and `history`; the others are hidden from the documentation.
 pub mod guide {}
 
 pub mod check;
+pub mod disk;
 pub mod fault;
 pub mod history;
 

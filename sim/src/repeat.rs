@@ -11,6 +11,10 @@ const TAKES_ALL: &str = "strings take all";
 /// What an author looks for when two runs of one seed differ.
 pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. Look for: \
     the order of a HashMap or HashSet (take a BTreeMap, or a hasher with a fixed seed); \
+    `tokio::select!` without `biased;`; \
+    `rand` and other random sources (seed them with `node.runtime().seed()`); \
+    `tokio::sync::watch`, which wakes several receivers in random order (take `broadcast` or \
+    `Notify`); \
     the real clock (take `node.now()` and `node.clock()`), also inside of a library, \
     as in the locks of async-lock; \
     threads; timers and sockets of another runtime; addresses in memory; \

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Epoch, Node};
 
 use super::world::World;
-use crate::node::lock;
+use crate::node::{Hook, lock};
 
 /// What `boot` has returned on each host, for the process that runs there now; see
-/// [`World::cluster_of`]. Cheap to clone; every clone holds the same.
+/// [`World::cluster_of`]. A value is dropped when its process ends, so the next process finds free
+/// what it held. Cheap to clone; every clone holds the same.
 pub struct Handles<T> {
     world: World,
     by_host: Arc<Mutex<BTreeMap<u32, (Epoch, T)>>>,
@@ -43,6 +44,17 @@ impl<T> Handles<T> {
         let mut handles = lock(&self.by_host);
         handles.get(&host).filter(|(of, _)| *of == epoch)?;
         handles.remove(&host).map(|(_, handle)| handle)
+    }
+}
+
+impl<T: Send + 'static> Handles<T> {
+    /// Returns a hook that drops the value of a host.
+    pub(super) fn remover(&self) -> Hook {
+        let by_host = Arc::clone(&self.by_host);
+        Arc::new(move |host| {
+            let old = lock(&by_host).remove(&host);
+            drop(old);
+        })
     }
 }
 

@@ -20,6 +20,7 @@
 
 mod attacker;
 mod handles;
+mod hosts;
 mod panics;
 mod report;
 mod seeds;
@@ -28,7 +29,7 @@ mod story;
 mod token;
 mod world;
 
-pub use crate::node::Captured;
+pub use crate::node::{Captured, Moment};
 pub use handles::Handles;
 pub use seeds::{check, check_bytes};
 pub use world::{At, Calm, ClockChange, World, millis, secs, step, step_back};

@@ -8,6 +8,7 @@ use std::sync::Once;
 thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
     static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
+    static HIDDEN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// A panic that was caught: what it said, and its file, line and column, if it began on this
@@ -39,6 +40,11 @@ pub(super) fn quietly<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
+/// The first panic that [`quietly`] has kept off the screen since the last call, in words.
+pub(super) fn take_hidden() -> Option<String> {
+    HIDDEN.take()
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "the hook is set once, looks at its own thread alone, and shows the rest as before"
@@ -53,6 +59,8 @@ fn watch() {
             // read.
             if !IS_QUIET.get() || before.is_some() {
                 shown(panic);
+            } else {
+                HIDDEN.with_borrow_mut(|first| _ = first.get_or_insert_with(|| panic.to_string()));
             }
         }));
     });

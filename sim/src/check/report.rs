@@ -1,6 +1,7 @@
 //! What a failing seed leaves: a report, a trace, and a timeline.
 
 use std::fmt::Write as _;
+use std::io::Write as _;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,6 +12,7 @@ use super::story::{Ask, Failed, StoryOutcome};
 use super::token::Chance;
 use crate::case::{write_timeline, write_trace};
 use crate::repeat::{CAUSES, difference};
+use crate::trace::short_digest;
 use crate::trace::timeline::Heading;
 
 const TAKES_ALL: &str = "strings take all";
@@ -38,6 +40,27 @@ impl Test {
         Self { name: name.to_owned(), target: target_of(&program), folder }
     }
 
+    /// Says that a seed has failed, before it is repeated and made small, which may take long. It
+    /// writes past the harness, which would hold the lines back until the test has ended.
+    pub(super) fn announce(&self, seed: u64, failed: &Failed) {
+        let what = failed.violation.to_string();
+        let replay = self.command(&format!("SIM_REPLAY={seed}"), "--nocapture");
+        let text = format!(
+            "chinwag-sim: {}: found at seed {seed}: {}\n  making it small; as it is, run it with: \
+             {replay}\n",
+            self.name,
+            what.lines().next().unwrap_or_default()
+        );
+        // The full report follows either way.
+        _ = std::io::stderr().write_all(text.as_bytes());
+    }
+
+    /// Leaves the timeline of a run that was chosen by these bytes, and returns a line about it.
+    pub(super) fn leave_input(&self, bytes: &[u8], outcome: &StoryOutcome, what: &str) -> String {
+        let run = ("input", format!("{:08x}", short_digest(bytes)));
+        self.leave(outcome, what, None, run)
+    }
+
     /// Reports a failure that its seed repeats, and panics. `may_prove_nothing`: faults were taken
     /// away that the test may expect.
     pub(super) fn report(
@@ -49,14 +72,15 @@ impl Test {
     ) {
         let mut text = format!("seed {} fails: {failed}\n", ask.token.seed);
         lines_of(&mut text, outcome);
-        for timed in outcome.faults.values() {
+        for fault in outcome.faults.values() {
+            let timed = &fault.timed;
             let at = Duration::from_nanos(timed.at);
             let until = if timed.until == u64::MAX {
                 "the calm".into()
             } else {
                 format!("{:?}", Duration::from_nanos(timed.until))
             };
-            writeln!(text, "  it needs: {at:?} to {until}: {}", timed.fault).expect(TAKES_ALL);
+            writeln!(text, "  it needs: {at:?} to {until}: {fault}").expect(TAKES_ALL);
         }
         let chance: Vec<&str> = Chance::ALL
             .iter()
@@ -127,33 +151,36 @@ impl Test {
         (replay, note): (String, &str),
         seed: u64,
     ) {
-        let left = match self.leave(outcome, failed, replay, seed) {
-            Ok(folder) => format!("look at it in: {}", folder.join("timeline.html").display()),
-            Err(error) => format!("no timeline was left: {error}"),
-        };
+        let run = ("seed", seed.to_string());
+        let left = self.leave(outcome, failed.violation.oracle, Some(replay), run);
         writeln!(text, "  {left}{note}").expect(TAKES_ALL);
         fail(text);
     }
 
+    /// Writes the trace and the timeline of a run, and returns a line that says where they are.
     fn leave(
         &self,
         outcome: &StoryOutcome,
-        failed: &Failed,
-        replay: String,
-        seed: u64,
-    ) -> std::io::Result<PathBuf> {
-        let folder = self.folder.join(format!("{}-{seed}", self.name.replace("::", "-")));
-        std::fs::create_dir_all(&folder)?;
-        replace(&folder.join("trace.jsonl"), |path| write_trace(&outcome.trace, path))?;
+        what: &str,
+        replay: Option<String>,
+        (kind, run): (&str, String),
+    ) -> String {
+        let folder = self.folder.join(format!("{}-{run}", self.name.replace("::", "-")));
         let heading = Heading {
-            title: format!("{}: seed {seed}: {}", self.name, failed.violation.oracle),
+            title: format!("{}: {kind} {run}: {what}", self.name),
             nodes: (0..outcome.nodes).map(|node| format!("node {node}")).collect(),
-            replay: Some(replay),
+            replay,
         };
-        replace(&folder.join("timeline.html"), |path| {
-            write_timeline(&heading, &outcome.trace, path)
-        })?;
-        Ok(folder)
+        let timeline = folder.join("timeline.html");
+        let write = || {
+            std::fs::create_dir_all(&folder)?;
+            replace(&folder.join("trace.jsonl"), |path| write_trace(&outcome.trace, path))?;
+            replace(&timeline, |path| write_timeline(&heading, &outcome.trace, path))
+        };
+        match write() {
+            Ok(()) => format!("look at it in: {}", timeline.display()),
+            Err(error) => format!("no timeline was left: {error}"),
+        }
     }
 
     /// The command that runs this test with these variables, and with `option` for the harness. The

@@ -2,12 +2,12 @@
 
 use std::future::Future;
 use std::ops::Range;
-use std::panic::resume_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use super::panics::quietly;
+use super::panics::{quietly, take_hidden};
 use super::report::{Test, say};
 use super::small::make_small;
 use super::story::{Ask, Failed, StoryOutcome, run_story, run_story_with};
@@ -36,8 +36,9 @@ const LINES: usize = 30;
 /// that does not come again when its seed is repeated is reported too, with what to look for.
 ///
 /// Each run has a thread of its own that has entered no other runtime, also when `check` is called
-/// from inside of one. `SIM_SEEDS`, `SIM_JOBS`, `SIM_TWICE` and `SIM_REPLAY` in the environment
-/// override the arguments.
+/// from inside of one. Its log lines reach the caller's `tracing` subscriber, with the seed, host
+/// and virtual time ([`Moment`](super::Moment)). `SIM_SEEDS`, `SIM_JOBS`, `SIM_TWICE` and
+/// `SIM_REPLAY` in the environment override the arguments.
 ///
 /// # Panics
 /// If a seed fails: an invariant does not hold, or the story panics, or waits for what does not
@@ -80,6 +81,7 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         _ => panic!("SIM_TWICE={text} is not known: all"),
     });
     if let Some((seed, first)) = first_failing(seeds, jobs, twice, &story) {
+        test.announce(seed, &first);
         examine(&test, seed, &first, &story);
     }
 }
@@ -122,26 +124,47 @@ where
 
 /// Runs `work` on a thread of its own, which has entered no runtime.
 fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| scope.spawn(work).join())
+    std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join())
         .unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// Returns `work` for another thread, with the log subscriber of this one.
+fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+    move || {
+        // Without one, a story may still install a global subscriber.
+        let is_set = !subscriber.is::<tracing::subscriber::NoSubscriber>();
+        let _guard = is_set.then(|| tracing::dispatcher::set_default(&subscriber));
+        work()
+    }
 }
 
 /// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
 /// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
-/// fuzz target for one's own services (`docs/fuzzing.md`): a fuzzer that sees which code an input
+/// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an input
 /// has reached finds the schedules that seeds meet by luck.
 ///
 /// # Panics
-/// If an invariant does not hold, or the story panics, or waits for what does not happen.
+/// If an invariant does not hold, or the story panics, or waits for what does not happen. The
+/// message names a timeline of the run.
 pub fn check_bytes<F, S>(bytes: &[u8], story: F)
 where
     F: FnOnce(World) -> S,
     S: Future<Output = ()>,
 {
-    let ask = Ask { story_lines: LINES, ..ask(0) };
-    let outcome = run_story_with(&ask, Box::new(Bytes::new(bytes)), story);
-    if let Some(failed) = outcome.failed {
-        panic!("{failed}\n    {}", outcome.lines.join("\n    "));
+    let ask = Ask { traces: true, story_lines: LINES, ..ask(0) };
+    // A fuzzer ends the process at the first panic that it sees: the timeline comes before that.
+    take_hidden();
+    let outcome = quietly(|| run_story_with(&ask, Box::new(Bytes::new(bytes)), story));
+    let fail = |what: &str, text: &dyn std::fmt::Display| {
+        let left = Test::here().leave_input(bytes, &outcome, what);
+        panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));
+    };
+    match (&outcome.failed, take_hidden()) {
+        (Some(failed), _) => fail(failed.violation.oracle, failed),
+        // One that was caught, as in a handler, fails no run. A fuzzer is to see it all the same.
+        (None, Some(panic)) => _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic))),
+        (None, None) => {}
     }
 }
 
@@ -182,7 +205,9 @@ where
             }
         }
     };
-    std::thread::scope(|scope| (0..jobs.max(1)).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(work))))
+    });
     progress.end();
     failing.into_inner().unwrap_or_else(PoisonError::into_inner)
 }

@@ -14,7 +14,7 @@ use super::seeds::ask;
 use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, run_story};
 use super::token::{Chance, KeptFault, Token};
 use super::world::World;
-use crate::fault::Timed;
+use crate::fault::Scheduled;
 use crate::minimise::{Parts, minimise};
 
 /// Runs that making a failing seed small takes at most: some seconds. Those of the seed that passes
@@ -110,7 +110,7 @@ where
 
 impl Parts for Ask {
     /// The faults that are left, as they are.
-    type Outcome = BTreeMap<usize, Timed>;
+    type Outcome = BTreeMap<usize, Scheduled>;
     const GROUPS: &'static [&'static str] = &["faults", "chance"];
 
     fn count(&self, group: usize) -> usize {
@@ -131,7 +131,7 @@ impl Parts for Ask {
         Some(fewer)
     }
 
-    fn simpler(&self, faults: &BTreeMap<usize, Timed>) -> Vec<Self> {
+    fn simpler(&self, faults: &BTreeMap<usize, Scheduled>) -> Vec<Self> {
         let mut simpler = Vec::new();
         let kept = self.token.kept.as_deref().unwrap_or_default();
         for (at, kept) in kept.iter().enumerate() {

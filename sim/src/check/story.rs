@@ -7,13 +7,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use super::hosts::no_host;
 use super::panics::{Caught, caught, place};
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, Look, World};
 use crate::checker::{Check, Violation};
 use crate::choices::{Choices, Seeded};
 use crate::clock::nanos;
-use crate::fault::{Fault, Plan, Timed};
+use crate::fault::{Fault, Plan, Scheduled, Timed};
 use crate::node::{Cluster, Setup, Unended, message};
 use crate::swarm;
 use crate::trace::TraceHash;
@@ -87,7 +88,7 @@ pub(super) struct StoryOutcome {
     /// The hash of everything that happened.
     pub(super) hash: TraceHash,
     /// The faults that the story asked for, by number; those that were left out are not in it.
-    pub(super) faults: BTreeMap<usize, Timed>,
+    pub(super) faults: BTreeMap<usize, Scheduled>,
     /// What happened, if a trace was asked for.
     pub(super) trace: Vec<Record>,
     /// The last lines of what happened.
@@ -129,8 +130,8 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
             "the test waits for something outside of the world; `World::cluster` comes first";
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
-    let nodes = order.count;
     let mut story_run = StoryRun::new(ask, &world, order, choices);
+    let nodes = story_run.cluster.setup.nodes;
     let ended = story_run.run_to_its_end(story.as_mut());
     let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
     let failed = ended.err().map(|violation| Failed { violation, place, at });
@@ -174,7 +175,7 @@ struct StoryRun<'a> {
     cluster: Cluster,
     /// Faults asked for so far, those left out included: by the story itself, and by its swarms.
     asked: [usize; 2],
-    faults: BTreeMap<usize, Timed>,
+    faults: BTreeMap<usize, Scheduled>,
     /// Where the story panicked.
     place: Option<String>,
 }
@@ -183,7 +184,7 @@ impl<'a> StoryRun<'a> {
     fn new(ask: &'a Ask, world: &'a World, order: ClusterOrder, choices: Box<dyn Choices>) -> Self {
         let ClusterOrder { count, config, configure, boot } = order;
         let setup = Setup {
-            nodes: count,
+            nodes: count + world.orders(|orders| orders.spare_hosts),
             seed: ask.token.seed,
             config,
             configure,
@@ -194,7 +195,7 @@ impl<'a> StoryRun<'a> {
             absent: Vec::new(),
         };
         let cluster = Cluster::new(setup, Plan::default(), choices);
-        for host in 0..cluster.hosts() {
+        for host in (0..cluster.hosts()).take(count) {
             cluster.start_at(u64::from(host) * START_EVERY, host);
         }
         world.is_made(Arc::clone(cluster.engine.inner()));
@@ -238,6 +239,7 @@ impl<'a> StoryRun<'a> {
         if self.cluster.engine.poll_story(story).is_some() {
             return self.cluster.engine.check_outside().map(|()| true);
         }
+        self.cluster.take_steps()?;
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
             let detail = "the test waits for something that does not happen".into();
@@ -250,6 +252,7 @@ impl<'a> StoryRun<'a> {
     /// Does what the story asked for in its last turn.
     fn obey(&mut self) -> Check {
         let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
+            self.cluster.on_crash.append(&mut orders.on_crash);
             let looks = matches!(orders.look, Some(Look::Wanted));
             (
                 std::mem::take(&mut orders.faults),
@@ -260,8 +263,20 @@ impl<'a> StoryRun<'a> {
             )
         });
         shut_down.into_iter().for_each(|host| self.cluster.shut_down(host));
-        for timed in faults {
-            self.add(timed, false);
+        for fault in faults {
+            let (hosts, (from, to)) = (self.cluster.setup.nodes, fault.timed.fault.sides());
+            // A side of a cut may name hosts that are not there: nothing crosses to them anyway.
+            let named =
+                from.into_iter().chain(to).filter(|_| !fault.timed.fault.is_between_nodes());
+            if let Some(host) = named.max().filter(|&host| host as usize >= hosts) {
+                return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
+            }
+            self.add(fault, false);
+        }
+        for (host, restarts) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
+            self.cluster.start_now(host, restarts)?;
+            self.cluster.has_new_nodes = true;
+            self.show_nodes();
         }
         if let Some((span, is_odd)) = swarm {
             let (now, nodes) = (self.cluster.engine.now(), self.cluster.setup.nodes);
@@ -274,7 +289,7 @@ impl<'a> StoryRun<'a> {
                 // An address is of the whole run, which has begun. A twin would share what users
                 // keep by the id of a node, as a disk.
                 if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
-                    self.add(Timed { at: later(at), until: later(until), fault }, true);
+                    self.add(Timed { at: later(at), until: later(until), fault }.into(), true);
                 }
             }
         }
@@ -289,7 +304,7 @@ impl<'a> StoryRun<'a> {
         Ok(())
     }
 
-    fn add(&mut self, timed: Timed, is_of_swarm: bool) {
+    fn add(&mut self, timed: Scheduled, is_of_swarm: bool) {
         let asked = &mut self.asked[usize::from(is_of_swarm)];
         let number = *asked;
         *asked += 1;
@@ -301,7 +316,7 @@ impl<'a> StoryRun<'a> {
         };
         if let Some(timed) = kept {
             self.faults.insert(number, timed.clone());
-            self.cluster.add_fault(timed);
+            self.cluster.schedule(timed);
         }
     }
 
@@ -312,8 +327,14 @@ impl<'a> StoryRun<'a> {
         let nodes = (0..self.cluster.hosts())
             .filter_map(|host| Some((host, self.cluster.node(host)?.clone())));
         let nodes: BTreeMap<u32, chinwag::Node> = nodes.collect();
-        let old = self.world.orders(|orders| std::mem::replace(&mut orders.nodes, nodes));
-        drop(old);
+        let (old, waiters, on_end) = self.world.orders(|orders| {
+            let old = std::mem::replace(&mut orders.nodes, nodes);
+            (old, std::mem::take(&mut orders.node_waiters), orders.on_end.clone())
+        });
+        for host in old.into_keys().filter(|&host| self.cluster.node(host).is_none()) {
+            on_end.iter().for_each(|hook| self.cluster.engine.enter(Some(host), || hook(host)));
+        }
+        waiters.into_iter().for_each(Waker::wake);
     }
 
     fn outcome(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
@@ -356,7 +377,7 @@ mod tests {
             });
             assert_eq!(outcome.failed, None, "seed {seed}");
             assert!(outcome.faults.keys().all(|&number| number >= SWARM_FIRST));
-            outcome.faults.into_values().map(|timed| timed.fault.family()).collect::<Vec<_>>()
+            outcome.faults.into_values().map(|it| it.timed.fault.family()).collect::<Vec<_>>()
         };
         let odd = [0, 1, 2].map(|seed| drawn(seed, true)).concat();
         assert!(odd.iter().any(|family| ODD_FAMILIES.contains(family)), "{odd:?}");

@@ -3,7 +3,7 @@
 
 use crate::case::weaker;
 use crate::choices::{Choices, Key, Odds, Site};
-use crate::fault::Timed;
+use crate::fault::Scheduled;
 
 /// A fault whose span is no longer than this is not made shorter, nanoseconds.
 const SHORTEST: u64 = 20_000_000;
@@ -24,8 +24,9 @@ impl KeptFault {
         Self { number, ..Self::default() }
     }
 
-    /// What is left of `timed`.
-    pub(super) fn applied(&self, mut timed: Timed) -> Timed {
+    /// What is left of `fault`.
+    pub(super) fn applied(&self, mut fault: Scheduled) -> Scheduled {
+        let timed = &mut fault.timed;
         if timed.until != u64::MAX {
             let lasts = timed.until.saturating_sub(timed.at);
             timed.until = timed.at + lasts.checked_shr(self.halvings).unwrap_or(0);
@@ -35,11 +36,12 @@ impl KeptFault {
                 timed.fault = weaker;
             }
         }
-        timed
+        fault
     }
 
     /// Less of it, each in another way; `applied` is what is left of it so far.
-    pub(super) fn less(&self, applied: &Timed) -> Vec<Self> {
+    pub(super) fn less(&self, applied: &Scheduled) -> Vec<Self> {
+        let applied = &applied.timed;
         let mut less = Vec::new();
         let lasts = applied.until.saturating_sub(applied.at);
         if applied.until != u64::MAX && lasts > SHORTEST {
@@ -82,7 +84,8 @@ pub(super) enum Chance {
     Tasks,
     /// How much a read or a write takes.
     Splits,
-    /// Early wake-ups, what is read first after a pause, whether a host dies with its process.
+    /// Early wake-ups, what is read first after a pause, whether a host dies with its process,
+    /// and what its disk loses.
     Nodes,
     /// What the story itself chooses.
     Story,
@@ -108,7 +111,7 @@ impl Chance {
             Site::Family | Site::Plan | Site::Order => None,
             Site::Schedule => Some(Self::Tasks),
             Site::Split => Some(Self::Splits),
-            Site::EarlyWake | Site::ReadFirst | Site::PowerCut => Some(Self::Nodes),
+            Site::EarlyWake | Site::ReadFirst | Site::PowerCut | Site::Disk => Some(Self::Nodes),
             Site::Call => Some(Self::Story),
             _ => Some(Self::Network),
         }
@@ -184,7 +187,7 @@ impl Token {
 mod tests {
     use super::*;
     use crate::choices::Seeded;
-    use crate::fault::{Fault, Quality};
+    use crate::fault::{Fault, Quality, Timed};
 
     #[test]
     fn a_token_is_read_as_it_was_written() {
@@ -223,7 +226,7 @@ mod tests {
     fn less_of_a_fault_is_less_and_comes_to_an_end() {
         let quality = Quality { loss: 400_000, ..Quality::default() };
         let fault = Fault::Link { from: vec![0, 1], to: vec![2], quality };
-        let timed = Timed { at: 5, until: 8_000_000_005, fault };
+        let timed = Scheduled::from(Timed { at: 5, until: 8_000_000_005, fault });
         let mut kept = KeptFault::all_of(7);
         let mut steps = 0;
         while let Some(less) = kept.less(&kept.applied(timed.clone())).pop() {
@@ -231,7 +234,7 @@ mod tests {
             steps += 1;
             assert!(steps < 100, "{kept:?}");
         }
-        let left = kept.applied(timed.clone());
+        let left = kept.applied(timed.clone()).timed;
         assert!(left.until - left.at <= SHORTEST && left.until > left.at, "{left:?}");
         assert!(
             matches!(left.fault, Fault::Link { quality, .. } if quality.loss <= 2_000),

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::future::{Future, poll_fn};
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -15,8 +15,8 @@ use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
 use super::handles::Handles;
 use crate::choices::{Odds, Site};
 use crate::clock::nanos;
-use crate::fault::{Fault, Quality, Timed};
-use crate::node::{Boot, Configure, Inner, Virtual, VirtualTimer, lock};
+use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
+use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer, lock};
 use crate::trace::record::RecordKind;
 
 /// How often a calm looks whether the cluster has converged.
@@ -56,7 +56,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct Orders {
     pub(super) cluster: Option<ClusterOrder>,
-    pub(super) faults: Vec<Timed>,
+    pub(super) faults: Vec<Scheduled>,
     /// For how long, and whether it is the odd one.
     pub(super) swarm: Option<(Duration, bool)>,
     /// All faults are to end.
@@ -66,6 +66,15 @@ pub(super) struct Orders {
     pub(super) shut_down: Vec<u32>,
     /// The node on each host now.
     pub(super) nodes: BTreeMap<u32, Node>,
+    /// Woken when `nodes` has changed, or `starts` were obeyed.
+    pub(super) node_waiters: Vec<Waker>,
+    pub(super) spare_hosts: usize,
+    /// Hosts that are to start, and whether a process that runs there is killed for it.
+    pub(super) starts: Vec<(u32, bool)>,
+    /// Hooks that the cluster has yet to take.
+    pub(super) on_crash: Vec<Hook>,
+    /// Called for a host whose process has ended, in whatever way.
+    pub(super) on_end: Option<Hook>,
 }
 
 /// How many, how configured, and what runs on each.
@@ -153,6 +162,7 @@ impl World {
         B: Future<Output = Result<T, E>> + Send + 'static,
     {
         let handles = Handles::new(self.clone());
+        self.orders(|orders| orders.on_end = Some(handles.remover()));
         let booted = handles.clone();
         let spawn = move |node: &Node, host| {
             let (booting, booted, own) = (boot(node.clone()), booted.clone(), node.clone());
@@ -170,7 +180,7 @@ impl World {
             configure: Arc::new(|builder, _| builder),
             boot: Arc::new(spawn),
         };
-        let nodes = self.start(order).await;
+        let nodes = self.start_cluster(order).await;
         let until = self.now() + secs(60);
         while let Some(host) = (0..).take(count).find(|&host| !handles.has(host)) {
             assert!(self.now() < until, "`boot` is not done on node {host} after a minute");
@@ -191,11 +201,12 @@ impl World {
         boot: impl Fn(&Node) -> Result<(), E> + Send + Sync + 'static,
     ) -> Vec<Node> {
         let boot: Boot = Arc::new(move |node, _| boot(node).map_err(|error| error.to_string()));
-        self.start(ClusterOrder { count, config, configure: Arc::new(configure), boot }).await
+        self.start_cluster(ClusterOrder { count, config, configure: Arc::new(configure), boot })
+            .await
     }
 
-    async fn start(&self, order: ClusterOrder) -> Vec<Node> {
-        assert!(self.shared.engine.get().is_none(), "a world has one cluster");
+    async fn start_cluster(&self, order: ClusterOrder) -> Vec<Node> {
+        assert!(!self.has_cluster(), "a world has one cluster");
         let count = order.count;
         self.orders(|orders| orders.cluster = Some(order));
         // The world is made between two polls.
@@ -317,6 +328,10 @@ impl World {
         let mut state = self.engine().state();
         let at = state.now;
         state.trace.record(at, None, || RecordKind::Note { text: text.to_owned() });
+    }
+
+    pub(super) fn has_cluster(&self) -> bool {
+        self.shared.engine.get().is_some()
     }
 
     pub(super) fn engine(&self) -> &Arc<Inner> {
@@ -458,8 +473,8 @@ impl At {
         self.fault(Fault::IoBlock(node));
     }
 
-    /// The process dies. It starts again when the time that this lasts is over; without one it
-    /// stays dead.
+    /// The process dies, by a [kill](At::kill) or a [power cut](At::power_off) as the seed chooses.
+    /// It starts again when the time that this lasts is over; without one it stays dead.
     pub fn crash(self, node: u32) {
         self.fault(Fault::Crash { node, moves: false, keeps_clock: false });
     }
@@ -478,8 +493,18 @@ impl At {
 
     /// Schedules any [`Fault`].
     pub fn fault(self, fault: Fault) {
-        let until = self.lasts.map_or(u64::MAX, |lasts| self.at.saturating_add(lasts));
-        self.world.orders(|orders| orders.faults.push(Timed { at: self.at, until, fault }));
+        let timed = Timed { at: self.at, until: self.until(), fault };
+        self.world.orders(|orders| orders.faults.push(timed.into()));
+    }
+
+    /// Schedules any [`HostFault`] on the host with the index `node`.
+    pub fn host_fault(self, node: u32, fault: HostFault) {
+        let scheduled = Scheduled::of_host(self.at, self.until(), node, fault);
+        self.world.orders(|orders| orders.faults.push(scheduled));
+    }
+
+    fn until(&self) -> u64 {
+        self.lasts.map_or(u64::MAX, |lasts| self.at.saturating_add(lasts))
     }
 }
 

@@ -1,11 +1,12 @@
 //! [`Cluster`]: processes on hosts, what the plan does to them, and the oracles that watch.
 
 mod agreement;
+mod hosts;
 mod impostors;
 mod observe;
 mod users;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -21,7 +22,7 @@ use crate::checker::views::{Views, id};
 use crate::checker::{Check, Violation};
 use crate::choices::{Choices, Odds, Site};
 use crate::clock::nanos;
-use crate::fault::{Fault, Plan, Return, Timed};
+use crate::fault::{Fault, HostFault, Plan, Return, Timed};
 use crate::host::FIRST_PORT;
 use crate::mutant::{Mutant, Mutation};
 use crate::trace::Story;
@@ -42,6 +43,9 @@ pub(crate) type Boot = Arc<dyn Fn(&Node, u32) -> Result<(), String> + Send + Syn
 /// How a node's builder is changed before it starts.
 pub(crate) type Configure =
     Arc<dyn Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync>;
+
+/// What is called with the index of a host when something befalls its process.
+pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
 
 /// What a cluster is made of.
 #[derive(Clone)]
@@ -66,6 +70,8 @@ struct Process {
     version: u64,
     last_stamp: Timestamp,
     has_left: bool,
+    /// The cluster shuts it down, and hears of its end by the post.
+    is_ending: bool,
     /// Where it knows others to be, or to have been.
     known: BTreeMap<u32, SocketAddr>,
 }
@@ -74,6 +80,8 @@ struct Process {
 #[derive(Default)]
 struct Operated {
     process: Option<Process>,
+    /// Its node is on its way to `process`.
+    is_starting: bool,
     port_offset: u16,
     /// The fault that ended its process: with that, it starts again.
     crashed_by: Option<usize>,
@@ -120,6 +128,11 @@ pub(crate) struct Cluster {
     is_over: Vec<bool>,
     /// Set when a node starts or goes; whoever looks clears it.
     pub(crate) has_new_nodes: bool,
+    /// The faults of the plan that only stand in for a fault of a host, by their numbers.
+    host_faults: BTreeMap<usize, HostFault>,
+    /// Power cuts that wait for a write.
+    crashes_due: BTreeSet<usize>,
+    pub(crate) on_crash: Vec<Hook>,
 }
 
 impl Cluster {
@@ -146,6 +159,9 @@ impl Cluster {
             has_begun: Vec::new(),
             is_over: Vec::new(),
             has_new_nodes: false,
+            host_faults: BTreeMap::new(),
+            crashes_due: BTreeSet::new(),
+            on_crash: Vec::new(),
             plan: Plan::default(),
             setup,
         };
@@ -203,16 +219,21 @@ impl Cluster {
     pub(crate) fn step(&mut self, until: u64) -> Result<bool, Violation> {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
-        match turn {
-            EngineStep::Ran(host) => self.observe(host)?,
-            EngineStep::Happened => {
-                while let Some(step) = self.engine.with(|state| state.steps.pop_front()) {
-                    self.take(step)?;
-                }
-            }
-            EngineStep::Idle => return Ok(false),
+        // Also after a task: its write may have been the one that a power cut waited for.
+        self.take_steps()?;
+        if let EngineStep::Ran(host) = turn {
+            self.observe(host)?;
         }
-        Ok(true)
+        Ok(turn != EngineStep::Idle)
+    }
+
+    /// Does what the world is to do now.
+    pub(crate) fn take_steps(&mut self) -> Check {
+        loop {
+            let step = self.engine.inner().state().steps.pop_front();
+            let Some(step) = step else { return Ok(()) };
+            self.take(step)?;
+        }
     }
 
     fn take(&mut self, step: Step) -> Check {
@@ -221,6 +242,7 @@ impl Cluster {
             Step::Begin(number) => (2, number as u64),
             Step::End(number) => (3, number as u64),
             Step::Flap(number) => (4, number as u64),
+            Step::Crash(number) => (9, number as u64),
         };
         self.engine.with(|state| state.hash.add(state.now, what << 32, number));
         match step {
@@ -228,6 +250,7 @@ impl Cluster {
             Step::Begin(number) => self.begin(number)?,
             Step::End(number) => self.end(number)?,
             Step::Flap(number) => self.flap(number),
+            Step::Crash(number) => self.crash_if_due(number),
         }
         Ok(())
     }
@@ -260,9 +283,10 @@ impl Cluster {
     /// A process starts on a host that has none: a node, and what runs on it.
     fn start(&mut self, host: u32) {
         let site = &mut self.sites[host as usize];
-        if site.process.is_some() || self.setup.absent.contains(&host) {
+        if site.process.is_some() || site.is_starting || self.setup.absent.contains(&host) {
             return;
         }
+        site.is_starting = true;
         self.engine.start(host);
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
@@ -291,14 +315,21 @@ impl Cluster {
 
     /// The process of `host` dies.
     fn crash(&mut self, host: u32, number: usize) {
-        if self.sites[host as usize].process.is_none() {
+        let chosen = self.host_faults.get(&number).map(|fault| *fault == HostFault::Kill);
+        let site = &self.sites[host as usize];
+        if site.process.is_none() {
+            // A host without a process can still lose its power.
+            if chosen == Some(false) && !site.is_starting && site.impostor.is_none() {
+                self.kill(host, false);
+            }
             return;
         }
-        let sends_reset = self.engine.with(|state| {
+        let sends_reset = chosen.unwrap_or_else(|| {
             let odds = Odds::chance(POWER_CUT_ODDS);
-            state.choose(Site::PowerCut, host, 0, odds) == 0
+            self.engine.with(|state| state.choose(Site::PowerCut, host, 0, odds) == 0)
         });
-        self.engine.kill(host, sends_reset);
+        self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
+        self.kill(host, sends_reset);
         let site = &mut self.sites[host as usize];
         site.crashed_by = Some(number);
         site.commands.clear();
@@ -310,6 +341,14 @@ impl Cluster {
             state.trace.record(state.now, host, || RecordKind::Stop { why: "crash".into() });
         });
         self.deaths.is(host, Truth::Down(self.engine.now()));
+    }
+
+    /// Ends whatever runs on `host`, and records what its disk has lost.
+    fn kill(&mut self, host: u32, sends_reset: bool) {
+        self.engine.kill(host, sends_reset);
+        for loss in self.engine.with(|state| std::mem::take(&mut state.disk_losses)) {
+            self.record(|| format!("node {host}: {loss}"));
+        }
     }
 
     /// Ends every node in good order as far as its process goes: no goodbye, no task, no socket.
@@ -327,7 +366,7 @@ impl Cluster {
     // ---- the plan ----
 
     fn begin(&mut self, number: usize) -> Check {
-        if self.is_over[number] {
+        if self.is_over[number] || self.has_begun[number] {
             return Ok(());
         }
         if self.puts_off(number) {
@@ -338,6 +377,10 @@ impl Cluster {
         self.has_begun[number] = true;
         self.clear.begin(self.engine.now(), &self.plan.faults[number]);
         let fault = self.plan.faults[number].fault.clone();
+        if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
+            self.begin_host_fault(number, host, of_host);
+            return Ok(());
+        }
         self.record(|| format!("begins: {fault:?}"));
         self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.node(host).is_some());
@@ -392,8 +435,14 @@ impl Cluster {
             return Ok(());
         }
         let fault = self.plan.faults[number].fault.clone();
-        self.record(|| format!("ends: {fault:?}"));
-        self.engine.end_fault(number, &fault);
+        self.crash_if_due(number);
+        if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
+            self.record(|| format!("ends: node {host} {of_host}"));
+            self.engine.with(|state| state.end_disk_fault(host, number));
+        } else {
+            self.record(|| format!("ends: {fault:?}"));
+            self.engine.end_fault(number, &fault);
+        }
         self.clear.end(self.engine.now(), &self.plan.faults[number]);
         let record = RecordKind::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
         self.engine.with(|state| state.trace.record(state.now, fault.node(), || record));

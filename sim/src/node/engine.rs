@@ -120,6 +120,12 @@ impl Engine {
         done
     }
 
+    /// Runs users' code on a host, or in the story, so that its log lines say where and when.
+    pub(crate) fn enter<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+        let moment = self.inner.state().moment(host);
+        moment.enter(work)
+    }
+
     /// Whether somebody was woken since the world last looked.
     pub(crate) fn is_anybody_woken(&self) -> bool {
         let state = &mut *self.inner.state();
@@ -152,7 +158,8 @@ impl Engine {
                 return None;
             }
         }
-        let polled = story.poll(&mut Context::from_waker(&self.inner.bells.story()));
+        let waker = self.inner.bells.story();
+        let polled = self.enter(None, || story.poll(&mut Context::from_waker(&waker)));
         self.tidy();
         match polled {
             Poll::Ready(done) => Some(done),
@@ -171,7 +178,7 @@ impl Engine {
             state.pick()
         };
         let turn = match picked {
-            Some(running) => self.poll_task(running),
+            Some(running) => self.enter(Some(running.host), || self.poll_task(running)),
             None if self.inner.state().happen(until) => EngineStep::Happened,
             None => EngineStep::Idle,
         };
@@ -192,7 +199,10 @@ impl Engine {
         discard(Some(running.future));
         let mut state = self.inner.state();
         state.tasks.end(id);
-        if let Err(panic) = polled {
+        // What a task does after its power has failed does not count.
+        if let Err(panic) = polled
+            && !state.has_lost_power(host)
+        {
             state.panics.push((host, message(&*panic)));
         }
         EngineStep::Ran(host)
@@ -209,7 +219,11 @@ impl Engine {
                 return;
             }
             wakers.into_iter().for_each(std::task::Waker::wake);
-            trash.into_iter().for_each(|task| discard(Some(task)));
+            for (host, task) in trash {
+                self.inner.state().is_discarding = true;
+                self.enter(Some(host), || discard(Some(task)));
+                self.inner.state().is_discarding = false;
+            }
         }
     }
 }

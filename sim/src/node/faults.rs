@@ -150,7 +150,7 @@ impl State {
     /// The thread of the process on `host` is blocked for so many nanoseconds from the end of the
     /// present poll on.
     pub(super) fn stall(&mut self, host: u32, time: u64) {
-        let (now, until) = (self.now, self.now + time);
+        let (now, until) = (self.now, self.now.saturating_add(time));
         let host_state = self.host_state(host);
         if host_state.stalled_until < now {
             host_state.stalled_since = now;

@@ -14,6 +14,8 @@
 //!   udp, tcp    sockets
 //!   names       what look-ups find
 //!   crypto      algorithms for encrypted streams that repeat
+//!   disks       who may use a disk, and how long that takes
+//!   moment      seed, host and time for log lines
 //!   faults      what goes wrong with hosts
 //! ```
 //!
@@ -23,9 +25,11 @@
 mod clear;
 mod cluster;
 mod crypto;
+mod disks;
 mod engine;
 mod faults;
 mod ledger;
+mod moment;
 mod names;
 mod oddities;
 mod recording;
@@ -38,10 +42,12 @@ mod tcp;
 mod udp;
 mod workload;
 
-pub(crate) use cluster::{Boot, Cluster, Configure, Setup};
+pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
+pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::{Inner, message};
 pub use ledger::Calls;
+pub use moment::Moment;
 pub use run::{run, run_with};
 pub(crate) use runtime::{Virtual, VirtualTimer};
 pub(crate) use tasks::{Unended, lock};

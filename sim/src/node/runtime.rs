@@ -45,7 +45,7 @@ impl Virtual {
             self.world.ring();
         } else {
             // Dropped later: what it owns may lock what the caller has locked.
-            state.trash.push(task);
+            state.trash.push((self.host, task));
         }
     }
 
@@ -98,6 +98,13 @@ impl Runtime for Virtual {
         self.begin(task, place, true);
     }
 
+    // A process that stands still runs no handler, also not for the story that calls it.
+    fn is_here(&self) -> bool {
+        let state = self.world.state();
+        !is_there(&state, self.host, self.process)
+            || !state.host_states[self.host as usize].conditions.is_paused()
+    }
+
     fn timer(&self) -> Box<dyn Timer> {
         Box::new(VirtualTimer::new(&self.world, Some(self.host)))
     }
@@ -119,13 +126,13 @@ impl Runtime for Virtual {
     }
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
-        let world = self.world.clone();
+        let (world, host) = (self.world.clone(), self.host);
         let dials = self.in_process(move |state, host| {
             state.network.descriptor(host).map(|()| state.dial(host, addr))
         });
         Box::pin(async move {
             let id = dials.await?;
-            let stream = VirtualStream { world, id, end: 0 };
+            let stream = VirtualStream { world, host, id, end: 0 };
             poll_fn(|cx| ready(stream.world.state().dialled(id, cx.waker()))).await?;
             Ok(Box::new(stream) as _)
         })
@@ -245,7 +252,9 @@ struct VirtualListener {
 impl Listener for VirtualListener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let accepted = ready(self.world.state().accept(self.host, self.bound.port(), cx.waker()));
-        accepted.map_ok(|id| Box::new(VirtualStream { world: self.world.clone(), id, end: 1 }) as _)
+        let (world, host) = (&self.world, self.host);
+        accepted
+            .map_ok(|id| Box::new(VirtualStream { world: world.clone(), host, id, end: 1 }) as _)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -262,6 +271,7 @@ impl Drop for VirtualListener {
 /// One end of a connection, also while it is dialled.
 struct VirtualStream {
     world: Arc<Inner>,
+    host: u32,
     id: u64,
     end: usize,
 }
@@ -276,7 +286,13 @@ impl Stream for VirtualStream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready(self.world.state().write(self.id, self.end, cx.waker(), bufs))
+        let mut state = self.world.state();
+        if state.is_in_disk(self.host) {
+            // The task runs again when its process does.
+            state.wake(Some(cx.waker().clone()));
+            return Poll::Pending;
+        }
+        ready(state.write(self.id, self.end, cx.waker(), bufs))
     }
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {

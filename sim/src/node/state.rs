@@ -10,6 +10,8 @@ use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::runtime::BoxFuture;
 
+use super::disks::HostDisk;
+use super::moment::Moment;
 use super::tasks::{Bells, PICKED_FROM_MAX, Running, Tasks, Woken};
 use super::tcp::{Conn, Listening};
 use super::udp::{Datagram, Udp};
@@ -65,6 +67,8 @@ pub(crate) enum Step {
     Begin(usize),
     /// It comes or goes.
     Flap(usize),
+    /// It is a power cut, and waits for a write no longer.
+    Crash(usize),
     /// It ends.
     End(usize),
 }
@@ -90,6 +94,7 @@ pub(crate) struct HostState {
     /// The true nanosecond from which on it has been blocked by that without a pause.
     pub(crate) stalled_since: u64,
     pub(crate) lookups: u32,
+    pub(crate) disk: HostDisk,
     /// Datagrams that wait in the host because it is blocked, and their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) unsent_len: usize,
@@ -135,7 +140,11 @@ pub(crate) struct State {
     wall_max: u64,
     /// To be woken, and to be dropped, once the lock is free.
     pub(crate) wakers: Vec<Waker>,
-    pub(crate) trash: Vec<BoxFuture<()>>,
+    pub(crate) trash: Vec<(u32, BoxFuture<()>)>,
+    /// A task of a dead process is being dropped.
+    pub(crate) is_discarding: bool,
+    /// What power cuts have destroyed, in words, until the cluster takes it for its story.
+    pub(crate) disk_losses: Vec<String>,
     pub(crate) names: BTreeMap<String, IpAddr>,
     /// Messages of tasks that panicked.
     pub(crate) panics: Vec<(u32, String)>,
@@ -180,6 +189,8 @@ impl State {
             wall_max: 0,
             wakers: Vec::new(),
             trash: Vec::new(),
+            is_discarding: false,
+            disk_losses: Vec::new(),
             names: BTreeMap::new(),
             panics: Vec::new(),
             hash: TraceHash::default(),
@@ -206,6 +217,11 @@ impl State {
             Some(host) => self.host_states[host as usize].clock.read(self.now),
             None => HostClock::right().read(self.now),
         }
+    }
+
+    /// The present moment on a host, or in the story.
+    pub(crate) fn moment(&self, host: Option<u32>) -> Moment {
+        Moment { seed: self.seed, host, time: std::time::Duration::from_nanos(self.now) }
     }
 
     /// The furthest that any host's wall clock has been, in microseconds.
@@ -469,7 +485,8 @@ impl State {
         host_state.unsent.clear();
         host_state.unsent_len = 0;
         let killed = self.tasks.kill(host);
-        self.trash.extend(killed);
+        self.trash.extend(killed.into_iter().map(|task| (host, task)));
+        self.crash_disk(host, !sends_reset);
         self.udp.retain(|port, _| port.0 != host);
         self.close_streams_of(host, sends_reset);
     }

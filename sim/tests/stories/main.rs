@@ -10,6 +10,7 @@ mod endings;
 mod frames;
 mod guests;
 mod head_of_line;
+mod hosts;
 mod identity;
 mod kinds;
 mod mistakes;

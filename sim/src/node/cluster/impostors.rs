@@ -53,7 +53,7 @@ impl Cluster {
             };
             let node = started.map_err(|error| failed(error.to_string()))?;
             if node.id() != id(host) {
-                (self.setup.boot)(&node, host).map_err(failed)?;
+                self.boot(&node, host).map_err(failed)?;
             }
             self.sites[host as usize].impostor = Some(node);
         }

@@ -2,7 +2,7 @@
 
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::protocol::rng::mix;
-use chinwag::{Event, State};
+use chinwag::{Event, Node, State};
 
 use super::{Cluster, Post, Process};
 use crate::checker::deaths::Truth;
@@ -33,7 +33,13 @@ impl Cluster {
         self.deafen();
         let Some(mut process) = self.sites[host as usize].process.take() else { return Ok(()) };
         let looked = self.look(host, &mut process);
+        let has_ended =
+            !process.has_left && !process.is_ending && process.node.runtime().has_ended();
         self.sites[host as usize].process = Some(process);
+        if has_ended {
+            // Its own code or the story has aborted it, or shut it down.
+            self.is_down(host);
+        }
         looked
     }
 
@@ -61,6 +67,7 @@ impl Cluster {
             if self.engine.with(|state| state.host_state(host).process) != run {
                 continue;
             }
+            self.sites[host as usize].is_starting = false;
             let (node, watch) = started.map_err(|error| Violation {
                 oracle: "start",
                 detail: format!("node {host} does not start: {error}"),
@@ -75,7 +82,7 @@ impl Cluster {
                 state.trace.record(state.now, host, || RecordKind::Start { epoch });
             });
             self.deaths.is(host, Truth::Up);
-            (self.setup.boot)(&node, host).map_err(|error| Violation {
+            self.boot(&node, host).map_err(|error| Violation {
                 oracle: "start",
                 detail: format!("node {host}: {error}"),
             })?;
@@ -88,6 +95,7 @@ impl Cluster {
                 version: u64::MAX,
                 last_stamp: if keeps_clock { last_stamp } else { chinwag::Timestamp::default() },
                 has_left: false,
+                is_ending: false,
                 known: std::collections::BTreeMap::new(),
             });
         }
@@ -107,18 +115,26 @@ impl Cluster {
         }
         for (host, run) in shut_down {
             if self.engine.with(|state| state.host_state(host).process) == run {
-                self.deaths.is(host, Truth::Down(self.engine.now()));
-                self.engine.with(|state| {
-                    state
-                        .trace
-                        .record(state.now, host, || RecordKind::Stop { why: "shut down".into() });
-                });
-                self.has_new_nodes = true;
-                self.sites[host as usize].process = None;
+                self.is_down(host);
                 self.nothing_is_left(host)?;
             }
         }
         Ok(())
+    }
+
+    /// The node on `host` has ended without a crash or a leave.
+    fn is_down(&mut self, host: u32) {
+        self.deaths.is(host, Truth::Down(self.engine.now()));
+        self.engine.with(|state| {
+            state.trace.record(state.now, host, || RecordKind::Stop { why: "shut down".into() });
+        });
+        self.has_new_nodes = true;
+        self.sites[host as usize].process = None;
+    }
+
+    /// Runs `boot` as the code of a node that has started.
+    pub(super) fn boot(&self, node: &Node, host: u32) -> Result<(), String> {
+        self.engine.enter(Some(host), || node.runtime().enter(|| (self.setup.boot)(node, host)))
     }
 
     fn look(&mut self, host: u32, process: &mut Process) -> Check {

@@ -65,8 +65,10 @@ impl Cluster {
     }
 
     /// The node on `host` is shut down. When it has ended, nothing of it may be left.
-    pub(crate) fn shut_down(&self, host: u32) {
-        let Some(node) = self.node(host).cloned() else { return };
+    pub(crate) fn shut_down(&mut self, host: u32) {
+        let Some(process) = &mut self.sites[host as usize].process else { return };
+        process.is_ending = true;
+        let node = process.node.clone();
         let run = self.engine.with(|state| state.host_state(host).process);
         let post = self.post.clone();
         // On the runtime, because a task of the node would end with the node.

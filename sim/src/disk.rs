@@ -1,0 +1,278 @@
+//! A disk for each simulated host: files that outlive its process, and that a power cut damages.
+//!
+//! ```
+//! use std::io::Write as _;
+//!
+//! use chinwag::Node;
+//! use chinwag_sim::{check, secs};
+//!
+//! check(0..3, |world| async move {
+//!     world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
+//!     let mut log = world.disk(0).append("log").expect("opened");
+//!     log.write_all(b"safe").expect("written");
+//!     log.sync_all().expect("synced");
+//!     log.write_all(b", at risk").expect("written");
+//!     world.now_goes_wrong().lasting(secs(1)).power_off(0);
+//!     world.run_for(secs(2)).await;
+//!     assert!(world.disk(0).read("log").expect("it is there").starts_with(b"safe"));
+//! });
+//! ```
+//!
+//! | after | a file holds |
+//! |---|---|
+//! | a leave or a shutdown | what was written, also by `Drop` |
+//! | a kill | what was written until then; `Drop` no longer reaches the disk |
+//! | a power cut | what was synced; of the rest nothing, all, a torn prefix, or some sectors |
+//!
+//! Names behave as in a journalling file system. Syncing a new file makes its name durable. A
+//! rename or a removal is durable after [`Disk::sync_dir`]. A power cut undoes the latest changes
+//! of names that were not synced, each as a whole. Directories need not be created.
+//!
+//! Operations take no time unless the disk is [slow](crate::fault::DiskFault::Slow).
+
+pub(crate) mod files;
+
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chinwag::protocol::time::Instant;
+use chinwag::runtime::Timer as _;
+
+use self::files::{FileId, Files};
+use crate::node::{Access, Inner, VirtualTimer};
+
+/// The disk of one host, as one process of that host sees it: from
+/// [`World::disk`](crate::World::disk). Cheap to clone.
+///
+/// Every operation fails once that process has crashed, and while the disk is
+/// [failing](crate::fault::DiskFault::Failing). Otherwise errors are those of [`std::fs`].
+#[derive(Clone)]
+pub struct Disk {
+    world: Arc<Inner>,
+    host: u32,
+    process: u32,
+}
+
+impl Disk {
+    pub(crate) fn new(world: Arc<Inner>, host: u32) -> Self {
+        let process = world.state().host_state(host).process;
+        Self { world, host, process }
+    }
+
+    /// Opens a file that exists, at its start.
+    pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let id = self.access(Access::Read, |files| files.open(path.as_ref()))?;
+        Ok(self.file(id))
+    }
+
+    /// Opens a file at its start, and creates it if there is none.
+    pub fn open_or_create(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let id = self.access(Access::Write, |files| files.open_or_create(path.as_ref()))?;
+        Ok(self.file(id))
+    }
+
+    /// Creates a file, or empties the one that exists.
+    pub fn create(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let file = self.open_or_create(path)?;
+        file.set_len(0)?;
+        Ok(file)
+    }
+
+    /// Opens a file so that every write goes to its end, and creates it if there is none.
+    pub fn append(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let mut file = self.open_or_create(path)?;
+        file.appends = true;
+        Ok(file)
+    }
+
+    /// Returns the contents of a file.
+    pub fn read(&self, path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+        let file = self.open(path)?;
+        self.access(Access::Read, |files| Ok(files.contents(file.id).to_vec()))
+    }
+
+    /// Replaces the contents of a file, or creates it. Like [`std::fs::write`], it syncs nothing.
+    pub fn write(&self, path: impl AsRef<Path>, contents: impl AsRef<[u8]>) -> io::Result<()> {
+        self.create(path)?.write_all(contents.as_ref())
+    }
+
+    /// Gives a file another name in one step, and replaces the file that had it.
+    pub fn rename(&self, from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+        self.access(Access::Write, |files| files.rename(from.as_ref(), to.as_ref()))
+    }
+
+    /// Removes the name of a file. Whoever has the file open keeps it.
+    pub fn remove_file(&self, path: impl AsRef<Path>) -> io::Result<()> {
+        self.access(Access::Write, |files| files.remove(path.as_ref()))
+    }
+
+    /// Makes the names in a directory durable. The top directory is `""` or `"."`.
+    pub fn sync_dir(&self, dir: impl AsRef<Path>) -> io::Result<()> {
+        self.access(Access::Write, |files| {
+            files.sync_dir(dir.as_ref());
+            Ok(())
+        })
+    }
+
+    /// Returns the paths of the files in a directory and below it, sorted.
+    pub fn list(&self, dir: impl AsRef<Path>) -> io::Result<Vec<PathBuf>> {
+        self.access(Access::Read, |files| Ok(files.list(dir.as_ref())))
+    }
+
+    /// Returns whether a file has this name.
+    pub fn exists(&self, path: impl AsRef<Path>) -> io::Result<bool> {
+        self.access(Access::Read, |files| Ok(files.find(path.as_ref()).is_ok()))
+    }
+
+    /// Runs `work` as a pool for blocking work does: the time that a slow disk takes for it is
+    /// awaited, and the process goes on meanwhile. Elsewhere a slow operation blocks the process.
+    pub async fn unblock<T>(&self, work: impl FnOnce() -> T) -> T {
+        struct Unblocked<'a>(&'a Disk);
+
+        impl Drop for Unblocked<'_> {
+            fn drop(&mut self) {
+                self.0.world.state().host_state(self.0.host).disk.unblocked -= 1;
+            }
+        }
+
+        self.world.state().host_state(self.host).disk.unblocked += 1;
+        let done = {
+            let _unblocked = Unblocked(self);
+            work()
+        };
+        let idle_at = self.world.state().host_state(self.host).disk.idle_at;
+        let mut timer = VirtualTimer::new(&self.world, None);
+        timer.reset(Instant::ZERO + std::time::Duration::from_nanos(idle_at));
+        timer.await;
+        done
+    }
+
+    fn file(&self, id: FileId) -> File {
+        File { disk: self.clone(), id, at: 0, appends: false, has_lock: false }
+    }
+
+    fn access<T>(
+        &self,
+        access: Access,
+        act: impl FnOnce(&mut Files) -> io::Result<T>,
+    ) -> io::Result<T> {
+        self.world.state().access_disk(self.host, self.process, access, act)
+    }
+}
+
+impl fmt::Debug for Disk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Disk").field("host", &self.host).field("process", &self.process).finish()
+    }
+}
+
+/// An open file of a [`Disk`], for reading and writing. It stands in for [`std::fs::File`]:
+/// `flush` does nothing, and only a sync makes writes durable. A file has at most 1 GiB.
+#[derive(Debug)]
+pub struct File {
+    disk: Disk,
+    id: FileId,
+    at: u64,
+    appends: bool,
+    has_lock: bool,
+}
+
+impl File {
+    /// Makes all that was written to the file survive a power cut.
+    pub fn sync_all(&self) -> io::Result<()> {
+        self.disk.access(Access::Write, |files| {
+            files.sync(self.id);
+            Ok(())
+        })
+    }
+
+    /// The same as [`File::sync_all`].
+    pub fn sync_data(&self) -> io::Result<()> {
+        self.sync_all()
+    }
+
+    /// Returns the length of the file, in bytes.
+    pub fn size(&self) -> io::Result<u64> {
+        self.disk.access(Access::Read, |files| Ok(files.contents(self.id).len() as u64))
+    }
+
+    /// Cuts the file off, or extends it with zeros.
+    pub fn set_len(&self, len: u64) -> io::Result<()> {
+        self.disk.access(Access::Write, |files| files.set_len(self.id, len))
+    }
+
+    /// Fills `buf` from `offset` on, without moving the position. Fails with
+    /// [`ErrorKind::UnexpectedEof`] if the file ends first.
+    pub fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        let len = self.disk.access(Access::Read, |files| Ok(files.read(self.id, offset, buf)))?;
+        if len == buf.len() { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
+    }
+
+    /// Writes all of `buf` at `offset`, without moving the position.
+    pub fn write_all_at(&self, mut buf: &[u8], mut offset: u64) -> io::Result<()> {
+        while !buf.is_empty() {
+            let len = self.disk.access(Access::Write, |files| files.write(self.id, offset, buf))?;
+            (buf, offset) = (&buf[len..], offset + len as u64);
+        }
+        Ok(())
+    }
+
+    /// Takes the file's advisory lock until this handle is dropped or its process crashes. Fails
+    /// with [`ErrorKind::WouldBlock`] if another handle has it.
+    pub fn try_lock(&mut self) -> io::Result<()> {
+        if !self.has_lock {
+            self.disk.access(Access::Read, |files| files.lock(self.id))?;
+            self.has_lock = true;
+        }
+        Ok(())
+    }
+}
+
+impl Read for File {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let len = self.disk.access(Access::Read, |files| Ok(files.read(self.id, self.at, buf)))?;
+        self.at += len as u64;
+        Ok(len)
+    }
+}
+
+impl Write for File {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        let (at, len) = self.disk.access(Access::Write, |files| {
+            let at = if self.appends { files.contents(self.id).len() as u64 } else { self.at };
+            Ok((at, files.write(self.id, at, buf)?))
+        })?;
+        self.at = at + len as u64;
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for File {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let at = match to {
+            SeekFrom::Start(at) => Some(at),
+            SeekFrom::Current(by) => self.at.checked_add_signed(by),
+            SeekFrom::End(by) => self.size()?.checked_add_signed(by),
+        };
+        let outside = || io::Error::new(ErrorKind::InvalidInput, "a file has no such position");
+        self.at = at.ok_or_else(outside)?;
+        Ok(self.at)
+    }
+}
+
+impl Drop for File {
+    fn drop(&mut self) {
+        let mut state = self.disk.world.state();
+        let host = state.host_state(self.disk.host);
+        // The crash of its process has closed it already.
+        if host.process == self.disk.process {
+            host.disk.files.close(self.id, self.has_lock);
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Faults of one host that only stories ask for. No swarm draws them, so they change no seed.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::{Fault, Timed};
+
+/// A way in which a host dies, or its disk goes wrong. [`At`](crate::check::At) has a method for
+/// each. A host that has died starts again at the end of the fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HostFault {
+    /// The process dies, as by `kill -9`. Its host resets its connections and refuses new ones, and
+    /// its disk keeps all that was written.
+    Kill,
+    /// The host loses power. It falls silent, and its disk loses or tears what was not synced.
+    PowerOff,
+    /// [`HostFault::PowerOff`] in the middle of the process's work on its disk: instead of one of
+    /// its next 16 writes and syncs, or after a second without that one.
+    PowerOffInWrite,
+    /// The disk goes wrong, for this process and the next ones.
+    Disk(DiskFault),
+}
+
+/// A way in which a [`Disk`](crate::disk::Disk) goes wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DiskFault {
+    /// Files grow by a few more bytes, and then writes that need room fail with
+    /// [`StorageFull`](std::io::ErrorKind::StorageFull). Removing a file makes room.
+    Full,
+    /// Each operation takes so long. It blocks the whole process, unless it runs in
+    /// [`Disk::unblock`](crate::disk::Disk::unblock).
+    Slow(Duration),
+    /// Each operation fails, and changes nothing.
+    Failing,
+}
+
+impl fmt::Display for HostFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kill => f.write_str("is killed"),
+            Self::PowerOff => f.write_str("loses power"),
+            Self::PowerOffInWrite => f.write_str("loses power while it writes"),
+            Self::Disk(DiskFault::Full) => f.write_str("has a full disk"),
+            Self::Disk(DiskFault::Slow(time)) => write!(f, "has a disk that takes {time:?}"),
+            Self::Disk(DiskFault::Failing) => f.write_str("has a failing disk"),
+        }
+    }
+}
+
+/// A fault of either type, with its span.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Scheduled {
+    /// For a [`HostFault`], the nearest [`Fault`], which is what the oracles know it as.
+    pub(crate) timed: Timed,
+    pub(crate) of_host: Option<HostFault>,
+}
+
+impl Scheduled {
+    pub(crate) fn of_host(at: u64, until: u64, node: u32, of_host: HostFault) -> Self {
+        let fault = match of_host {
+            // A process that waits for its disk stands still, and one whose disk fails may give up.
+            HostFault::Disk(_) => Fault::FullPause(node),
+            _ => Fault::Crash { node, moves: false, keeps_clock: false },
+        };
+        Self { timed: Timed { at, until, fault }, of_host: Some(of_host) }
+    }
+}
+
+impl From<Timed> for Scheduled {
+    fn from(timed: Timed) -> Self {
+        Self { timed, of_host: None }
+    }
+}
+
+impl fmt::Display for Scheduled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.of_host, self.timed.fault.node()) {
+            (Some(of_host), Some(node)) => write!(f, "node {node} {of_host}"),
+            _ => self.timed.fault.fmt(f),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! [`Moment`]: where and when in a simulation a thread is, for log lines.
+
+use std::cell::Cell;
+use std::fmt;
+use std::time::Duration;
+
+thread_local! {
+    static CURRENT: Cell<Option<Moment>> = const { Cell::new(None) };
+}
+
+/// The seed, host and virtual time of the code that a simulation runs.
+///
+/// All such code runs in a `tracing` span `sim` with these three fields, whose target is
+/// `chinwag_sim`. A line inside of another span shows the `sim` in which that span was opened. For
+/// the exact moment on every line, use this type as the subscriber's timer:
+///
+/// ```
+/// use chinwag_sim::check::Moment;
+/// use tracing_subscriber::fmt::format::Writer;
+///
+/// let timer: fn(&mut Writer<'_>) -> std::fmt::Result =
+///     |line| Moment::current().map_or(Ok(()), |moment| write!(line, "{moment}"));
+/// let _guard = tracing::subscriber::set_default(
+///     tracing_subscriber::fmt().with_timer(timer).with_test_writer().finish(),
+/// );
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Moment {
+    /// The seed of the run.
+    pub seed: u64,
+    /// The index of the host; `None` in the story itself.
+    pub host: Option<u32>,
+    /// True time since the world began.
+    pub time: Duration,
+}
+
+impl Moment {
+    /// Returns the moment of the calling code; `None` outside of a simulation.
+    pub fn current() -> Option<Self> {
+        CURRENT.get()
+    }
+
+    /// Runs `work` at this moment.
+    pub(crate) fn enter<T>(self, work: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Moment>);
+
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                CURRENT.set(self.0);
+            }
+        }
+
+        let _restore = Restore(CURRENT.replace(Some(self)));
+        let Self { seed, host, time } = self;
+        // At the level of errors, so that it is on wherever any line is.
+        tracing::error_span!(target: "chinwag_sim", parent: None, "sim", seed, host, ?time)
+            .in_scope(work)
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "seed {} at {:.6} s ", self.seed, self.time.as_secs_f64())?;
+        match self.host {
+            Some(host) => write!(f, "on host {host}"),
+            None => f.write_str("in the story"),
+        }
+    }
+}
