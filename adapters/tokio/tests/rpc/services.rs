@@ -210,11 +210,14 @@ mod endings {
             }
             let mut watch = nodes[0].watch();
             nodes[2].abort();
-            let status = nodes[2].client::<Probe>(1).call(&echo).await.err().expect("it fails");
+            let status = nodes[2].client::<Probe>(1).call(&echo).await.expect_err("it fails");
             assert!(status.to_string().contains("aborted"), "{status}");
             loop {
                 if let Event::Died(member) = watch.next().await.expect("node 1 runs") {
-                    assert_eq!(member.death.as_ref().map(|death| death.cause), Some(Cause::Refused));
+                    assert_eq!(
+                        member.death.as_ref().map(|death| death.cause),
+                        Some(Cause::Refused)
+                    );
                     break;
                 }
             }
