@@ -44,10 +44,10 @@ impl Test {
     /// writes past the harness, which would hold the lines back until the test has ended.
     pub(super) fn announce(&self, seed: u64, failed: &Failed) {
         let what = failed.violation.to_string();
-        let replay = self.command(&format!("SIM_REPLAY={seed}"), "--nocapture");
+        // No command: scripts take the first `SIM_REPLAY=` for the token of the small run.
         let text = format!(
-            "chinwag-sim: {}: found at seed {seed}: {}\n  making it small; as it is, run it with: \
-             {replay}\n",
+            "chinwag-sim: {}: found at seed {seed}: {}\n  making it small; meanwhile, SIM_REPLAY \
+             repeats it with the token {seed}\n",
             self.name,
             what.lines().next().unwrap_or_default()
         );

@@ -72,7 +72,7 @@ fn a_failure_is_printed_before_it_is_made_small() {
     let output = test.env_remove("SIM_SEEDS").env_remove("SIM_REPLAY").output().expect("it runs");
     assert!(output.status.success(), "it was repeated");
     let text = String::from_utf8_lossy(&output.stderr);
-    assert_says(&text, &["the books do not balance", "SIM_REPLAY=5 cargo test"]);
+    assert_says(&text, &["the books do not balance", "SIM_REPLAY", "the token 5"]);
 }
 
 #[test]
