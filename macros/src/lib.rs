@@ -40,3 +40,4 @@ macros_of!(chinwag: message, service, Layout);
 macros_of!(chinwag_tokio: tokio_message, tokio_service, TokioLayout);
 macros_of!(chinwag_smol: smol_message, smol_service, SmolLayout);
 macros_of!(chinwag_async_std: async_std_message, async_std_service, AsyncStdLayout);
+macros_of!(chinwag_compio: compio_message, compio_service, CompioLayout);
