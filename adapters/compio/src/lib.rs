@@ -2,8 +2,8 @@
 //!
 //! # Where to look
 //!
-//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Compio`] is the runtime,
-//! for [`Builder::start_on`] from another thread. [`chinwag`] has the whole map.
+//! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Compio`] is the
+//! runtime, for [`Builder::start_on`] from another thread. [`chinwag`] has the whole map.
 
 mod adapter;
 mod home;

@@ -141,8 +141,8 @@ fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
 
 /// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
 /// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
-/// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an input
-/// has reached finds the schedules that seeds meet by luck.
+/// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an
+/// input has reached finds the schedules that seeds meet by luck.
 ///
 /// # Panics
 /// If an invariant does not hold, or the story panics, or waits for what does not happen. The
@@ -206,7 +206,7 @@ where
         }
     };
     std::thread::scope(|scope| {
-        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(work))))
+        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(work))));
     });
     progress.end();
     failing.into_inner().unwrap_or_else(PoisonError::into_inner)

@@ -95,9 +95,9 @@ fn a_kill_is_known_at_once_and_a_power_cut_by_silence() {
             world.run_for(secs(3)).await;
             let (began, watch, at) = (world.now(), nodes[0].watch(), world.now_goes_wrong());
             if is_kill {
-                at.kill(2)
+                at.kill(2);
             } else {
-                at.power_off(2)
+                at.power_off(2);
             }
             assert_eq!(cause_of_death(watch).await == Cause::Refused, is_kill);
             assert_eq!(world.now() - began < secs(1), is_kill);
