@@ -1,0 +1,371 @@
+//! One node of the rolling upgrade, under load. This file is compiled against the release and
+//! against the tree, so it may use only what the release has.
+//!
+//! Arguments: `ID PORT FOLDER [SEED]...`. It prints `listening PORT`, `opened COUNT` with the
+//! number of entries in its file, `acked +KEY` or `acked -KEY` for each acknowledged write or
+//! delete, and `failed WHY`. Each of these commands on stdin is answered with `done COUNT`:
+//!
+//! | command | what the node does |
+//! |---|---|
+//! | `load` | waits for three replicas, and starts to send every kind of traffic |
+//! | `meet` | waits until every kind of traffic has worked again with both other nodes |
+//! | `read ±KEY...` | reads the keys at `Quorum`, and waits until its own replica has them |
+//! | `leave` | ends the load, and leaves the cluster |
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use chinwag_admin::Admin;
+use chinwag_store::{Keyspace, RedbStorage, Storage, Store, StoreExtension};
+use chinwag_tokio::{
+    Bytes, Cause, Config, Consistency, Context, Event, Handler, Incoming, Message, Methods, Node,
+    NodeId, Outgoing, Secret, Service, Status, StreamHandler, Streaming, View, Watch,
+};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// The longest wait for anything. The host may be very busy.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The time between two rounds of one kind of traffic.
+const PAUSE: Duration = Duration::from_millis(100);
+const KEYSPACE: &str = "rolling";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Traffic {
+    Call,
+    OneWay,
+    Stream,
+    Broadcast,
+    Direct,
+}
+
+/// The kinds of traffic that have worked with each peer since `meet` began.
+#[derive(Clone, Default)]
+struct Met(Arc<Mutex<BTreeSet<(Traffic, NodeId)>>>);
+
+impl Met {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<(Traffic, NodeId)>> {
+        self.0.lock().expect("a panic ends the process")
+    }
+
+    fn note(&self, traffic: Traffic, peer: NodeId) {
+        self.lock().insert((traffic, peer));
+    }
+
+    fn missing(&self, local: NodeId) -> Vec<(Traffic, NodeId)> {
+        use Traffic::{Broadcast, Call, Direct, OneWay, Stream};
+        let peers = (1..=3).map(NodeId::new).filter(|&peer| peer != local);
+        let all =
+            peers.flat_map(|peer| [Call, OneWay, Stream, Broadcast, Direct].map(|it| (it, peer)));
+        all.filter(|pair| !self.lock().contains(pair)).collect()
+    }
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Echo(String);
+
+impl Message for Echo {
+    type Reply = (u64, String);
+    const NAME: &'static str = "echo";
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Note(u32);
+
+impl Message for Note {
+    type Reply = ();
+    const NAME: &'static str = "note";
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Mirror(u32);
+
+impl Message for Mirror {
+    type Reply = u32;
+    const NAME: &'static str = "mirror";
+}
+
+impl Streaming for Mirror {
+    type In = String;
+    type Out = String;
+}
+
+struct Echoes(NodeId, Met);
+
+impl Service for Echoes {
+    const NAME: &'static str = "echoes";
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Echo>();
+        methods.add::<Note>();
+        methods.add_stream::<Mirror>();
+    }
+}
+
+impl Handler<Echo> for Echoes {
+    async fn handle(&self, _: &Context, echo: View<Echo>) -> Result<(u64, String), Status> {
+        Ok((self.0.get(), echo.0.to_string()))
+    }
+}
+
+impl Handler<Note> for Echoes {
+    async fn handle(&self, cx: &Context, _: View<Note>) -> Result<(), Status> {
+        self.1.note(Traffic::OneWay, cx.caller().id);
+        Ok(())
+    }
+}
+
+impl StreamHandler<Mirror> for Echoes {
+    async fn handle(
+        &self,
+        _: &Context,
+        _: View<Mirror>,
+        mut incoming: Incoming<String>,
+        mut outgoing: Outgoing<String>,
+    ) -> Result<u32, Status> {
+        let mut count = 0;
+        while let Some(chunk) = incoming.next().await {
+            outgoing.send(&chunk?.to_string()).await?;
+            count += 1;
+        }
+        Ok(count)
+    }
+}
+
+#[derive(Clone)]
+struct Worker {
+    node: Node,
+    store: Store,
+    keyspace: Keyspace,
+    met: Met,
+    is_leaving: Arc<AtomicBool>,
+}
+
+impl Worker {
+    /// Makes a burst of calls, one of which travels in fragments. Another node is always there to
+    /// take them, so none may fail.
+    async fn calls(&self) -> Outcome {
+        let mut calls = JoinSet::new();
+        for len in [100_000, 10_000].into_iter().chain(0..10) {
+            let (balanced, met) = (self.node.balanced::<Echoes>(), self.met.clone());
+            calls.spawn(async move {
+                let echo = Echo("e".repeat(len));
+                let reply = balanced.call(&echo).await?;
+                assert!(reply.1 == echo.0, "the echo of {len} bytes differs");
+                met.note(Traffic::Call, NodeId::new(reply.0.into()));
+                Ok::<(), Status>(())
+            });
+        }
+        Ok(calls.join_all().await.into_iter().collect::<Result<(), Status>>()?)
+    }
+
+    /// Sends everything that names its receiver. A peer that leaves or starts may refuse it.
+    async fn streams_and_messages(&self) -> Outcome {
+        self.node.broadcast(b"to all")?;
+        for peer in self.node.view().members().iter().map(|member| member.id) {
+            // `meet` fails if they never arrive.
+            let _may_be_gone = self.node.send(peer, b"to one");
+            let _may_be_gone = self.node.client::<Echoes>(peer).one_way(&Note(1));
+            match self.stream(peer).await {
+                Ok(()) => self.met.note(Traffic::Stream, peer),
+                Err(status) if !status.may_have_run() => {}
+                Err(status) => return Err(status.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Mirrors more bytes than a stream may send without credit.
+    async fn stream(&self, peer: NodeId) -> Result<(), Status> {
+        let mut call = self.node.client::<Echoes>(peer).open(&Mirror(1)).await?;
+        let chunk = "m".repeat(40_000);
+        for _ in 0..8 {
+            // If the call has ended, its reply says why.
+            if call.send(&chunk).await.is_err() {
+                break;
+            }
+            let Some(mirrored) = call.next().await else { break };
+            assert!(*mirrored? == chunk, "a chunk differs");
+        }
+        call.finish();
+        assert_eq!(call.reply().await?.body.to_native(), 8, "chunks that arrived");
+        Ok(())
+    }
+
+    /// Writes a new key at `Quorum`, and deletes every fourth key again.
+    async fn write(&self, round: u64) -> Outcome {
+        let key = format!("{}.{}.{round}", self.node.id(), self.node.epoch());
+        self.keyspace.put(key.as_str(), value_of(&key), Consistency::Quorum).await?;
+        let is_deleted = round % 4 == 0;
+        if is_deleted {
+            self.keyspace.delete(key.as_str(), Consistency::Quorum).await?;
+        }
+        println!("acked {}{key}", if is_deleted { '-' } else { '+' });
+        Ok(())
+    }
+
+    async fn load(&self, tasks: &mut JoinSet<()>) -> Outcome {
+        until("three replicas", || self.store.replicas().len() == 2 && self.store.is_ready())
+            .await?;
+        self.repeat(tasks, "a call", |it, _| async move { it.calls().await });
+        self.repeat(tasks, "a stream", |it, _| async move { it.streams_and_messages().await });
+        self.repeat(tasks, "a write", |it, round| async move { it.write(round).await });
+        Ok(())
+    }
+
+    fn repeat<F: Future<Output = Outcome> + Send>(
+        &self,
+        tasks: &mut JoinSet<()>,
+        what: &'static str,
+        work: impl Fn(Self, u64) -> F + Send + 'static,
+    ) {
+        let worker = self.clone();
+        tasks.spawn(async move {
+            for round in (0..).take_while(|_| !worker.is_leaving.load(Ordering::Relaxed)) {
+                if let Err(error) = work(worker.clone(), round).await {
+                    println!("failed {what}: {error}");
+                }
+                sleep(PAUSE).await;
+            }
+        });
+    }
+
+    async fn meet(&self) -> Outcome {
+        self.met.lock().clear();
+        let missing = || self.met.missing(self.node.id());
+        let met = until("traffic", || missing().is_empty()).await;
+        met.map_err(|error| format!("{error}: {:?}", missing()))?;
+        let exchanges = self.store.stats().exchanges;
+        until("exchanges of the store", || self.store.stats().exchanges >= exchanges + 2).await?;
+        let stats = self.node.stats().membership;
+        match stats.malformed + stats.foreign_version + stats.foreign_cluster {
+            0 => Ok(()),
+            _ => Err(format!("gossip was not understood: {stats:?}").into()),
+        }
+    }
+
+    async fn read(&self, acked: &[&str]) -> Outcome {
+        for acked in acked.chunks(500) {
+            // The local replica first: a read at `Quorum` could repair it.
+            let began = Instant::now();
+            while let Some(key) = self.first_lost(acked, Consistency::None).await? {
+                if began.elapsed() > PATIENCE {
+                    return Err(format!("the replica did not catch up with {key}").into());
+                }
+                sleep(PAUSE).await;
+            }
+            if let Some(key) = self.first_lost(acked, Consistency::Quorum).await? {
+                return Err(format!("the acknowledged {key} is lost").into());
+            }
+        }
+        Ok(())
+    }
+
+    async fn first_lost(&self, acked: &[&str], level: Consistency) -> Outcome<Option<String>> {
+        let values = self.keyspace.get_many(acked.iter().map(|key| &key[1..]), level).await?;
+        let is_lost = |key: &str, value| value != key.strip_prefix('+').map(value_of);
+        let lost = acked.iter().zip(values).find(|(key, value)| is_lost(key, value.clone()));
+        Ok(lost.map(|(key, _)| (*key).to_owned()))
+    }
+}
+
+fn value_of(key: &str) -> Bytes {
+    format!("the value of {key}").into()
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) -> Outcome {
+    let began = Instant::now();
+    while !holds() {
+        if began.elapsed() > PATIENCE {
+            return Err(format!("waited in vain for {what}").into());
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
+}
+
+async fn follow(mut watch: Watch, met: Met) {
+    while let Some(event) = watch.next().await {
+        match event {
+            Event::Broadcast { from, .. } => met.note(Traffic::Broadcast, from),
+            Event::Message { from, .. } => met.note(Traffic::Direct, from),
+            // The next run of a node can be known before its leave is.
+            Event::Died(member)
+                if member.death.as_ref().is_some_and(|it| it.cause == Cause::Superseded) => {}
+            Event::Died(_) | Event::Conflict { .. } | Event::ForeignCluster { .. } => {
+                println!("failed {event:?}");
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn start() -> Outcome<Worker> {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [id, port, folder, seeds @ ..] = &args[..] else { return Err("ID PORT FOLDER".into()) };
+    let (folder, met) = (PathBuf::from(folder), Met::default());
+    let secret = folder.join("secret");
+    if !secret.exists() {
+        Secret::generate()?.write_new(&secret)?;
+    }
+    let storage = RedbStorage::open(folder.join(format!("{id}.redb"))).await?;
+    println!("opened {}", storage.scan(KEYSPACE, None, 1_000_000).await?.len());
+    let (node, watch) = Node::builder(id.parse::<u64>()?, format!("127.0.0.1:{port}").parse()?)
+        .config(Config { pause_forgiven: PATIENCE / 3, ..Config::local() })
+        .cluster("rolling")
+        .secret(Secret::from_file(secret)?)
+        .seeds(seeds)
+        .call_timeout(PATIENCE)
+        .start_watched()
+        .await?;
+    tokio::spawn(follow(watch, met.clone()));
+    node.add_service(Echoes(node.id(), met.clone()))?;
+    node.add_extension(Admin::default()).await?;
+    let replica = StoreExtension::new(storage).replicas(3).timeout(PATIENCE);
+    let store = node.add_extension(replica.exchange_interval(3 * PAUSE)).await?;
+    println!("listening {}", node.local_addr().port());
+    let keyspace = store.keyspace(KEYSPACE)?;
+    Ok(Worker { node, store, keyspace, met, is_leaving: Arc::default() })
+}
+
+async fn run() -> Outcome {
+    let (worker, mut tasks) = (start().await?, JoinSet::new());
+    // This blocks the main thread alone. The end of stdin ends the node.
+    for line in std::io::stdin().lines() {
+        let line = line?;
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words[..] {
+            ["load"] => worker.load(&mut tasks).await?,
+            ["meet"] => worker.meet().await?,
+            ["read", ref acked @ ..] => worker.read(acked).await?,
+            ["leave"] => {
+                worker.is_leaving.store(true, Ordering::Relaxed);
+                while tasks.join_next().await.is_some() {}
+            }
+            _ => return Err(format!("no such command: {line}").into()),
+        }
+        let stats = worker.store.stats();
+        if line == "leave" {
+            worker.node.leave().await?;
+        }
+        println!("done {}", stats.documents + stats.tombstones);
+    }
+    Ok(())
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() {
+    std::panic::set_hook(Box::new(|panic| {
+        println!("failed {}", panic.to_string().replace('\n', " "));
+        std::process::exit(1);
+    }));
+    if let Err(error) = run().await {
+        println!("failed {error}");
+    }
+}
