@@ -82,6 +82,8 @@ extern crate alloc;
 
 pub mod address;
 pub mod clock;
+#[cfg(test)]
+mod golden;
 pub mod guest;
 pub mod id;
 pub mod layout;

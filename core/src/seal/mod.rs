@@ -88,4 +88,4 @@ pub trait Cryptography {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

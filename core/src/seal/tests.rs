@@ -26,7 +26,7 @@ use crate::wire::put;
 
 /// The algorithms, and how often something was decrypted.
 #[derive(Default)]
-struct RustCrypto {
+pub(crate) struct RustCrypto {
     opened: Cell<u32>,
 }
 

@@ -1,6 +1,8 @@
 //! The protocol level as users of the crate meet it: determinism, a slice of the swarm, and runs
 //! whose outcome is known.
 
+mod golden;
+
 use std::time::Duration;
 
 use chinwag_sim::args::parse_token;

@@ -4,6 +4,7 @@
 mod common;
 mod cut;
 mod encrypted;
+mod golden;
 mod layouts;
 mod load;
 mod macros;

@@ -5,6 +5,8 @@ mod catch_up;
 mod cluster;
 mod datacake;
 mod failing;
+#[cfg(feature = "redb")]
+mod golden;
 mod growing;
 mod leaks;
 mod levels;

@@ -111,3 +111,11 @@ fn who_is_gone_leaves_no_gap() {
         }
     }
 }
+
+#[test]
+fn the_order_is_that_of_the_release() {
+    let mut order = order(1, &Vec::from_iter(1..=20));
+    let probed = (100..120).map(|turn| order.probed(id_of(1), turn, id_of).expect("a member"));
+    let probed = std::format!("{:?}", Vec::from_iter(probed));
+    crate::golden::Golden::open("f48584e1/values.txt").assert("order of probes", probed);
+}

@@ -1,0 +1,125 @@
+//! This build against the files and values of the releases (`golden/README.md`), and against a
+//! program of the first one.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chinwag_tokio::{Config, Message, Method, Metric, Never, Node, Raw, Secret, Streaming};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn golden(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden/f48584e1").join(file)
+}
+
+/// Asserts that each line of `file` is among `lines`.
+#[track_caller]
+fn assert_lines(file: &str, lines: &[String]) {
+    let recorded = fs::read_to_string(golden(file)).expect("a golden file");
+    assert!(!recorded.is_empty());
+    for line in recorded.lines() {
+        assert!(lines.iter().any(|ours| ours == line), "`{line}` is not among {lines:#?}");
+    }
+}
+
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Order {
+    item: String,
+    count: u32,
+    note: Option<Vec<u16>>,
+}
+
+impl Message for Order {
+    type Reply = Vec<u64>;
+    const NAME: &'static str = "order";
+}
+
+impl Streaming for Order {
+    type In = Never;
+    type Out = String;
+}
+
+struct Upload;
+
+impl Method for Upload {
+    type Request = Raw;
+    type Reply = ();
+    const NAME: &'static str = "upload";
+}
+
+fn messages() -> Vec<String> {
+    let order = Order { item: "a rather long name".into(), count: 3, note: Some(vec![1, 2]) };
+    let archived = rkyv::to_bytes::<rkyv::rancor::Error>(&order).expect("archived");
+    vec![
+        format!("fingerprint of a message = {:x}", <Order as Message>::FINGERPRINT.get()),
+        format!("fingerprint of a stream = {:x}", Order::STREAM_FINGERPRINT.get()),
+        format!("fingerprint of raw bytes = {:x}", Upload::FINGERPRINT.get()),
+        format!("archive of a message = {:?}", archived.as_slice()),
+    ]
+}
+
+fn metrics() -> Vec<String> {
+    Metric::ALL.iter().map(|metric| format!("{} = {:?}", metric.name, metric.kind)).collect()
+}
+
+#[test]
+fn messages_keep_their_fingerprints_and_bytes() {
+    assert_lines("messages.txt", &messages());
+}
+
+#[test]
+fn metrics_keep_their_names() {
+    assert_lines("metrics.txt", &metrics());
+}
+
+#[tokio::test]
+async fn a_node_starts_from_the_secret_file_and_the_member_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    // Git does not keep the mode that makes the file private.
+    let secret_file = tempfile::NamedTempFile::new_in(&folder).expect("a private file");
+    fs::write(&secret_file, fs::read(golden("secret.txt")).expect("golden")).expect("written");
+    let builder = |id: u64, secret| {
+        let listen = "127.0.0.1:0".parse().expect("an address");
+        Node::builder(id, listen).config(Config::local()).secret(secret)
+    };
+    let counting = Secret::from_bytes(std::array::from_fn(|at| at.to_le_bytes()[0]));
+    let first = builder(1, counting).start().await.expect("started");
+
+    // Only the port is replaced, by that of the node which this test has started.
+    let recorded = fs::read_to_string(golden("members.txt")).expect("golden");
+    let port = recorded.trim_end().rsplit_once(':').expect("an address").1;
+    let members = folder.path().join("members");
+    fs::write(&members, recorded.replace(port, &first.local_addr().port().to_string()))
+        .expect("written");
+    let secret = Secret::from_file(secret_file.path()).expect("read");
+    let second = builder(2, secret).member_file(&members).start().await.expect("started");
+    second.wait_for(|view| view.live() == 2, PATIENCE).await.expect("joined");
+}
+
+#[tokio::test]
+#[expect(deprecated, reason = "a program of f4f2c7d")]
+async fn the_names_of_f4f2c7d_still_work() {
+    use chinwag_tokio::protocol::rpc;
+    use chinwag_tokio::{NodeId, NodeOn, Picks, Role, Tokio};
+
+    let config = Config { suspicion_mult: 1_000, told_deaths_doubted: false, ..Config::local() };
+    let windows = rpc::Config { request_window_max: 128 << 20, ..rpc::Config::default() };
+    let listen = "127.0.0.1:0".parse().expect("an address");
+    let started = NodeOn::<Tokio>::builder(1, listen).config(config).rpc(windows).start().await;
+    let node: Node = started.expect("started");
+    assert_eq!(node.id(), NodeId::new(1));
+
+    let side = |role| match role {
+        Role::Caller => "caller",
+        Role::Callee => "callee",
+    };
+    assert_eq!([Role::Outbound, Role::Inbound].map(side), ["caller", "callee"]);
+
+    let mut picks = Picks::new();
+    picks.extend_from_slice(&[4, 3, 2, 1].map(NodeId::new));
+    picks.sort();
+    picks.retain(|id| id.get() != 2);
+    assert_eq!(picks.pop(), Some(NodeId::new(4)));
+    assert_eq!(picks.into_vec(), [1, 3].map(NodeId::new));
+}

@@ -1,0 +1,75 @@
+//! This build against the bytes that the releases wrote (`golden/README.md`).
+
+extern crate std;
+
+mod datagrams;
+mod frames;
+mod values;
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt::Display;
+use core::iter::repeat_n;
+use core::time::Duration;
+
+use crate::time::{Instant, Now, WallTime};
+
+/// The cluster that all recorded nodes are in.
+const CLUSTER: &str = "golden";
+
+/// The time at which all recordings begin.
+const START: Now =
+    Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_700_000_000_000_000_000) };
+
+/// Returns the time `seconds` after [`START`].
+fn after(seconds: u64) -> Now {
+    let passed = Duration::from_secs(seconds);
+    Now { mono: START.mono + passed, wall: START.wall + passed }
+}
+
+/// A file of `golden/` whose lines are `name = value`.
+pub(crate) struct Golden {
+    file: &'static str,
+    text: String,
+}
+
+impl Golden {
+    pub(crate) fn open(file: &'static str) -> Self {
+        let path = format!("{}/../golden/{file}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+        Self { file, text }
+    }
+
+    fn value(&self, name: &str) -> &str {
+        let value = self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" ="));
+        value.unwrap_or_else(|| panic!("golden/{} has no `{name}`", self.file)).trim()
+    }
+
+    /// Returns a value that is bytes: words of hexadecimal digits, where `61*3` is `616161`.
+    fn bytes(&self, name: &str) -> Vec<u8> {
+        let byte = |digits: &str| u8::from_str_radix(digits, 16).expect("two hexadecimal digits");
+        let mut bytes = Vec::new();
+        for word in self.value(name).split_whitespace() {
+            match word.split_once('*') {
+                Some((digits, count)) => {
+                    bytes.extend(repeat_n(byte(digits), count.parse().expect("a count")));
+                }
+                None => bytes.extend((0..word.len()).step_by(2).map(|at| byte(&word[at..at + 2]))),
+            }
+        }
+        bytes
+    }
+
+    /// Asserts that this build has the value that the release had.
+    #[track_caller]
+    pub(crate) fn assert(&self, name: &str, value: impl Display) {
+        assert_eq!(value.to_string(), self.value(name), "`{name}` of golden/{}", self.file);
+    }
+
+    /// Asserts that this build writes the bytes that the release wrote.
+    #[track_caller]
+    fn assert_bytes(&self, name: &str, bytes: &[u8]) {
+        assert_eq!(bytes, self.bytes(name), "`{name}` of golden/{}", self.file);
+    }
+}

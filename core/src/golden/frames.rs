@@ -1,0 +1,305 @@
+//! A recorded conversation of two connections, with a frame of each kind. Each side of this build
+//! plays its part against the bytes that the other side of the release wrote.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::{CLUSTER, Golden, START, after};
+use crate::clock::SharedHlc;
+use crate::id::{Epoch, NodeId, fnv1a};
+use crate::rpc::{
+    Body, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello, InboundId,
+    MAGIC, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
+};
+use crate::time::Now;
+
+/// The kind of frame that grants credit. When it is sent is the sender's choice.
+const CREDIT: u8 = 18;
+/// The flag of a message whose body follows in further frames.
+const IN_FRAGMENTS: u8 = 0x10;
+
+/// One side of the conversation.
+struct End {
+    machine: Connection,
+    receiver: Receiver,
+    /// The last call of the peer.
+    inbound: Option<InboundId>,
+}
+
+impl End {
+    fn new(side: Side, id: u8) -> Self {
+        // Everything that shows in the bytes is set, so that defaults are free to change.
+        let config = Config {
+            in_flight_max: 64,
+            message_len_max: 1 << 20,
+            headers_len_max: 4_096,
+            methods_max: 100,
+            request_budget: 8 << 20,
+            response_window: 1 << 20,
+            fragment_len: 16 * 1024,
+            keepalive_idle: Duration::from_secs(30),
+            version_max: 1,
+            ..Config::default()
+        };
+        let hello = Hello {
+            cluster: CLUSTER.into(),
+            id: NodeId::new(id.into()),
+            epoch: Epoch::at(START.wall),
+            addr: ([10, 0, 0, id], 7000).into(),
+            is_guest: id == 1,
+        };
+        let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
+        let (machine, receiver) = Connection::new(side, Arc::new(config), hello, clock, START);
+        Self { machine, receiver, inbound: None }
+    }
+
+    fn write(&mut self, now: Now) -> Vec<u8> {
+        let (mut bytes, mut out) = (Vec::new(), Transmit::new());
+        while self.machine.poll_transmit(now, &mut out) > 0 {
+            while !out.is_empty() {
+                let before = bytes.len();
+                out.slices().for_each(|slice| bytes.extend_from_slice(slice));
+                out.advance(bytes.len() - before);
+            }
+        }
+        bytes
+    }
+
+    fn read(&mut self, now: Now, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let buffer = self.receiver.buffer();
+            let (taken, rest) = bytes.split_at(buffer.len().min(bytes.len()));
+            buffer[..taken.len()].copy_from_slice(taken);
+            self.machine.handle_received(now, &mut self.receiver, taken.len());
+            bytes = rest;
+        }
+    }
+
+    /// Takes all events, and returns them as text.
+    fn events(&mut self, now: Now) -> String {
+        let mut texts = Vec::new();
+        while let Some(event) = self.machine.poll_event() {
+            texts.extend(self.describe(now, event));
+        }
+        texts.join("; ")
+    }
+
+    fn describe(&mut self, now: Now, event: Event) -> Option<String> {
+        let method = |id| {
+            let name = self.machine.method(id).expect("a known method");
+            format!("{}.{} {:x}", name.service, name.method, name.fingerprint.get())
+        };
+        Some(match event {
+            Event::Connected(peer) => format!(
+                "connected to {} {} at {}, guest {}, limits {:?}",
+                peer.id,
+                peer.epoch,
+                peer.addr,
+                peer.is_guest,
+                [peer.in_flight_max, peer.message_len_max, peer.headers_len_max],
+            ),
+            Event::Request {
+                id,
+                method_id,
+                headers,
+                deadline,
+                body,
+                attachments,
+                shape,
+                depth,
+                ..
+            } => {
+                self.inbound = Some(id);
+                let left = deadline.map(|deadline| deadline.since(now.mono));
+                let streams = (shape.streams_in, shape.streams_out);
+                let content = content(&headers, &body, &attachments);
+                format!("request {} {content} {left:?} {streams:?} {depth}", method(method_id))
+            }
+            Event::OneWay { method_id, headers, stamp, body, attachments, .. } => {
+                let content = content(&headers, &body, &attachments);
+                format!("one-way {} {content} at {}", method(method_id), stamp.micros())
+            }
+            Event::Response { headers, result, attachments, held, .. } => {
+                self.machine.release(now, held);
+                match result {
+                    Ok(body) => format!("response {}", content(&headers, &body, &attachments)),
+                    Err(it) => format!("{:?} {:?}, ran {}", it.code, it.message, it.may_have_run()),
+                }
+            }
+            Event::Chunk { body, attachments, held, .. } => {
+                self.machine.release(now, held);
+                format!("chunk {}", content(&Headers::new(), &body, &attachments))
+            }
+            Event::Gossip(payload) => format!("gossip {payload:?}"),
+            Event::Cancelled(_) => "cancelled".into(),
+            Event::Finished(_) => "finished".into(),
+            Event::GoAway => "go-away".into(),
+            Event::Closed(reason) => format!("closed: {reason:?}"),
+            Event::Sendable(_) | Event::AnswerDropped(_) => return None,
+        })
+    }
+}
+
+fn content(headers: &Headers, body: &[u8], attachments: &[Bytes]) -> String {
+    let headers: Vec<_> = headers.iter().collect();
+    format!("{headers:?} {} bytes {:x} {attachments:?}", body.len(), fnv1a(body))
+}
+
+/// Splits what a side wrote into its hello and frames, without what a later release may choose:
+/// credit, further flags of the hello, and bytes after the hello's name.
+fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
+    let number = |bytes: &[u8]| bytes.iter().rfold(0, |sum, &byte| sum << 8 | usize::from(byte));
+    let padded = |len: usize| len.next_multiple_of(16);
+    let mut parts = Vec::new();
+    if bytes.starts_with(&MAGIC) {
+        let hello = &bytes[16..];
+        let name = &hello[80..80 + CLUSTER.len()];
+        parts.push([&hello[..68], &[hello[68] & 1], &hello[72..76], name].concat());
+        bytes = &hello[padded(number(&bytes[8..12]))..];
+    }
+    while !bytes.is_empty() {
+        let body_len = if bytes[9] & IN_FRAGMENTS == 0 { number(&bytes[..4]) } else { 0 };
+        let len = 16 + padded(number(&bytes[12..14])) + padded(body_len);
+        let (frame, rest) = bytes.split_at(len);
+        if frame[8] != CREDIT {
+            parts.push(frame.to_vec());
+        }
+        bytes = rest;
+    }
+    parts
+}
+
+struct Conversation {
+    golden: Golden,
+    caller: End,
+    callee: End,
+    now: Now,
+    /// The kinds of the frames that were compared.
+    kinds: BTreeSet<u8>,
+}
+
+impl Conversation {
+    /// Compares what each side writes, gives the other side the recorded bytes, and compares the
+    /// events of that side. It does so twice, for frames that the machines answer by themselves.
+    fn step(&mut self, name: &str) {
+        let Self { golden, caller, callee, now, kinds } = self;
+        let (mut from, mut to) = (caller, callee);
+        for (turn, writer) in [(1, "caller"), (1, "callee"), (2, "caller"), (2, "callee")] {
+            let name = format!("{name} {turn}, {writer}");
+            let written = from.write(*now);
+            let recorded = golden.bytes(&format!("{name} wrote"));
+            let parts = fixed_parts(&recorded);
+            assert_eq!(fixed_parts(&written), parts, "what the {name} wrote");
+            kinds.extend(parts.iter().skip(recorded.starts_with(&MAGIC).into()).map(|it| it[8]));
+            to.read(*now, &recorded);
+            golden.assert(&format!("{name} caused"), to.events(*now));
+            (from, to) = (to, from);
+        }
+    }
+
+    fn answer(&mut self, result: Result<Body<'_>, Status>) {
+        let id = self.callee.inbound.expect("a call");
+        let attachments = [Bytes::from_static(b"receipt")];
+        let attachments = if result.is_ok() { &attachments[..] } else { &[] };
+        let callee = &mut self.callee.machine;
+        callee.respond_with(self.now, id, &headers(), attachments, result).expect("open");
+    }
+}
+
+fn headers() -> Headers {
+    Headers::new().with("user", b"ada").expect("short enough")
+}
+
+fn request(body: &[u8]) -> Request<'_> {
+    Request {
+        service: "shop",
+        method: "order",
+        fingerprint: Fingerprint::new(0x0102_0304_0506_0708),
+        headers: headers(),
+        deadline: Some(Duration::from_secs(3)),
+        body: body.into(),
+        attachments: &[],
+        shape: Shape::UNARY,
+        chunk_len_max: 0,
+        depth: 0,
+        caller: 0,
+    }
+}
+
+fn unary_calls(talk: &mut Conversation) {
+    let attachments = &[Bytes::from_static(b"invoice")];
+    let nested = Request { attachments, depth: 2, ..request(b"one book") };
+    talk.caller.machine.request(START, nested).expect("taken");
+    talk.step("call");
+    talk.answer(Ok(b"sold".into()));
+    talk.step("answer");
+
+    talk.caller.machine.request(START, request(&[b'a'; 40_000])).expect("taken");
+    talk.step("large call");
+    talk.answer(Ok(Body::Borrowed(&[b'b'; 40_000])));
+    talk.step("large answer");
+
+    talk.caller.machine.request(START, request(b"two books")).expect("taken");
+    talk.step("refused call");
+    talk.answer(Err(Status::never_ran(Code::Overloaded, "busy")));
+    talk.step("refusal");
+
+    let call = talk.caller.machine.request(START, request(b"no book")).expect("taken");
+    talk.step("cancelled call");
+    assert!(talk.caller.machine.cancel(START, call));
+    talk.step("cancel");
+}
+
+fn a_stream(talk: &mut Conversation) {
+    let opening = Request { shape: Shape::BIDIRECTIONAL, ..request(b"many books") };
+    let ours = StreamRef::Call(talk.caller.machine.request(START, opening).expect("taken"));
+    talk.step("stream");
+    let theirs = StreamRef::Inbound(talk.callee.inbound.expect("a call"));
+    // Together more than a direction is promised, so the later chunks need the recorded credit.
+    for number in 1..=3 {
+        let chunk = || Body::Borrowed(&[b'c'; 60_000]);
+        talk.caller.machine.send(START, ours, chunk(), &[]).expect("there is credit");
+        talk.callee.machine.send(START, theirs, chunk(), &[]).expect("there is credit");
+        talk.step(&format!("chunks {number}, turn"));
+    }
+    talk.caller.machine.finish(START, ours).expect("open");
+    talk.step("finish");
+    talk.answer(Ok(Body::EMPTY));
+    talk.step("end of the stream");
+}
+
+#[test]
+fn each_kind_of_frame() {
+    let mut talk = Conversation {
+        golden: Golden::open("f48584e1/frames.txt"),
+        caller: End::new(Side::Dialer, 1),
+        callee: End::new(Side::Acceptor, 2),
+        now: START,
+        kinds: BTreeSet::new(),
+    };
+    talk.step("hello");
+    unary_calls(&mut talk);
+    a_stream(&mut talk);
+    talk.caller.machine.one_way(START, request(b"thanks")).expect("taken");
+    talk.callee.machine.gossip(START, b"news").expect("taken");
+    talk.step("one-way and gossip");
+    talk.now = after(31);
+    talk.caller.machine.handle_timeout(talk.now);
+    talk.step("ping");
+    talk.callee.machine.go_away(talk.now);
+    talk.step("go-away");
+    assert_eq!(talk.kinds, (1..=9).chain([16, 17]).collect());
+}
+
+#[test]
+fn the_hello_of_f4f2c7d_is_refused_as_too_old() {
+    let mut end = End::new(Side::Dialer, 1);
+    end.read(START, &Golden::open("f4f2c7d/wire.txt").bytes("hello"));
+    assert!(matches!(end.machine.poll_event(), Some(Event::Closed(CloseReason::TooOld))));
+}

@@ -1,0 +1,73 @@
+//! Values that nodes compute alike or that users keep: ids, timestamps, owners, codes, settings.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde_json::Value;
+
+use super::{Golden, START};
+use crate::clock::Timestamp;
+use crate::id::{Fence, NodeId};
+use crate::rpc::Code;
+use crate::select::{Picks, Rendezvous, Topology};
+use crate::{membership, rpc};
+
+const FILE: &str = "f48584e1/values.txt";
+
+#[test]
+fn ids_of_names() {
+    let golden = Golden::open(FILE);
+    for name in ["db-1", "shop", "Zürich"] {
+        golden.assert(&format!("id of {name}"), NodeId::from_name(name).get());
+        golden.assert(&format!("fence of {name}"), Fence::of(name).get());
+    }
+}
+
+#[test]
+fn timestamps_and_their_text() {
+    let golden = Golden::open(FILE);
+    let raw = Timestamp::at(START.wall + Duration::from_micros(123_456)).get() + 7;
+    golden.assert("timestamp", raw);
+    golden.assert("timestamp as text", Timestamp::from_raw(raw));
+    assert_eq!(golden.value("timestamp as text").parse(), Ok(Timestamp::from_raw(raw)));
+}
+
+#[test]
+fn owners_of_keys() {
+    let (golden, mut picks) = (Golden::open(FILE), Picks::new());
+    let topology = Topology::new(0, NodeId::new(1), "", (2..=20).map(|id| (NodeId::new(id), "")));
+    for key in ["ada", "grace", "a key of more than sixteen bytes"] {
+        Rendezvous::new(key.as_bytes()).owners(&topology, 5, &mut picks).expect("enough members");
+        let owners: Vec<String> = picks.iter().map(ToString::to_string).collect();
+        golden.assert(&format!("owners of {key}"), owners.join(" "));
+    }
+}
+
+#[test]
+fn numbers_of_status_codes() {
+    let golden = Golden::open(FILE);
+    for number in 1..=12 {
+        golden.assert(&format!("code {number}"), format!("{:?}", Code::from_raw(number)));
+    }
+}
+
+/// Asserts that the recorded settings are read, and are written again with each key and value.
+fn assert_settings<C: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> C {
+    let recorded: Value = serde_json::from_str(Golden::open(FILE).value(name)).expect("JSON");
+    let config: C = serde_json::from_value(recorded.clone()).expect("read");
+    let written = serde_json::to_value(&config).expect("written");
+    for (key, value) in recorded.as_object().expect("an object") {
+        assert_eq!(&written[key], value, "`{key}` of the {name}");
+    }
+    config
+}
+
+#[test]
+fn settings() {
+    let config: membership::Config = assert_settings("settings of membership");
+    assert_eq!((config.validate(), config.probe_interval), (Ok(()), Duration::from_secs(5)));
+    let config: rpc::Config = assert_settings("settings of rpc");
+    assert_eq!((config.validate(), config.in_flight_max), (Ok(()), 77));
+}

@@ -1,0 +1,124 @@
+//! The store files of the releases (`golden/README.md`): they open whole, and the last release can
+//! read the roster that this build leaves in them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::protocol::id::fnv1a;
+use chinwag_store::{Bytes, Consistency, MemoryStorage, RedbStorage, Storage, StoreExtension};
+use chinwag_tokio::{Config, Node, View};
+use tempfile::TempDir;
+
+const RELEASES: [&str; 2] = ["f4f2c7d", "f48584e1"];
+const PATIENCE: Duration = Duration::from_secs(60);
+const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+/// The flag of a replica that has left.
+const LEFT: u8 = 1;
+
+/// The mark `roster` as f48584e1 reads it.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+struct Roster {
+    /// The id, generation, horizon and flags of each replica.
+    members: Vec<(u64, u64, u64, u8)>,
+    rest: (u64, u64),
+    own: (u64, u64),
+    cleansed: u64,
+    floor: u64,
+}
+
+fn golden(release: &str, file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden").join(release).join(file)
+}
+
+/// Opens a copy of the release's file.
+async fn open(release: &str) -> (TempDir, Arc<RedbStorage>) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("store.redb");
+    fs::copy(golden(release, "store.redb"), &path).expect("copied");
+    (folder, Arc::new(RedbStorage::open(path).await.expect("it opens")))
+}
+
+async fn start(id: u64, seed: Option<&Node>) -> Node {
+    let builder = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
+    let builder = builder.cluster("golden").config(Config::local());
+    builder.seeds(seed.map(|seed| seed.local_addr().to_string())).start().await.expect("started")
+}
+
+/// Returns a replica that keeps its tombstones and its roster, however old the file is.
+fn replica(storage: impl Storage) -> StoreExtension {
+    StoreExtension::new(storage).purge_after(NEVER).forget_after(NEVER)
+}
+
+async fn roster(storage: &RedbStorage) -> Bytes {
+    storage.load_mark("roster").await.expect("read").expect("a roster")
+}
+
+/// Returns the id and the flags of each replica in the roster.
+async fn standings(storage: &RedbStorage) -> Vec<(u64, u8)> {
+    let roster = View::<Roster>::new(roster(storage).await).expect("the layout of f48584e1");
+    roster.members.iter().map(|member| (member.0.to_native(), member.3)).collect()
+}
+
+async fn documents(storage: &RedbStorage) -> String {
+    let mut text = String::new();
+    for name in storage.keyspaces().await.expect("read") {
+        for entry in storage.scan(&name, None, 100).await.expect("read") {
+            let (key, version) = (entry.key.as_bytes(), entry.version);
+            let found = storage.get(&name, std::slice::from_ref(&entry.key)).await.expect("read");
+            let document = found.into_iter().flatten().next().expect("it is listed");
+            assert_eq!(document.entry(entry.key.clone()), entry);
+            let value = document.value.map(|value| (value.len(), fnv1a(&value)));
+            let (stamp, node) = (version.stamp.get(), version.node.get());
+            text += &format!("{name} {key:?} = {stamp} of node {node}: {value:?}\n");
+        }
+    }
+    text
+}
+
+#[tokio::test]
+async fn files_open_with_all_versions_values_and_digests() {
+    for release in RELEASES {
+        let ((_folder, storage), node) = (open(release).await, start(1, None).await);
+        let held =
+            format!("{}roster = {:?}\n", documents(&storage).await, &roster(&storage).await[..]);
+        let store = node.add_extension(replica(storage)).await.expect("it opens");
+        let digests = store.digests().into_iter();
+        let digests: String =
+            digests.map(|(name, sum)| format!("digest of {name} = {sum}\n")).collect();
+        let recorded = fs::read_to_string(golden(release, "store.txt")).expect("golden");
+        assert_eq!(digests + &held, recorded, "{release}");
+        let grace = store.keyspace("users").expect("a name").get("grace", Consistency::None).await;
+        assert_eq!(grace.expect("read"), Some("Grace Hopper".into()), "{release}");
+    }
+}
+
+#[tokio::test]
+async fn the_roster_is_kept_in_the_layout_of_the_release() {
+    for release in RELEASES {
+        let ((_folder, storage), node) = (open(release).await, start(1, None).await);
+        let mut expected = standings(&storage).await;
+        assert_eq!(Vec::from_iter(expected.iter().map(|(id, _)| *id)), [2, 3, 4]);
+        node.add_extension(replica(storage.clone())).await.expect("it opens");
+
+        // A replica that comes and leaves makes this build write the roster.
+        let other = start(5, Some(&node)).await;
+        other.add_extension(replica(MemoryStorage::new())).await.expect("it opens");
+        until_listed(&storage, (5, 0)).await;
+        other.leave().await.expect("it leaves");
+        until_listed(&storage, (5, LEFT)).await;
+        expected.push((5, LEFT));
+        assert_eq!(standings(&storage).await, expected, "{release}");
+    }
+}
+
+async fn until_listed(storage: &RedbStorage, standing: (u64, u8)) {
+    let listed = async {
+        while !standings(storage).await.contains(&standing) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let listed = tokio::time::timeout(PATIENCE, listed).await;
+    assert!(listed.is_ok(), "{standing:?} is not among {:?}", standings(storage).await);
+}
