@@ -12,18 +12,20 @@
 //! their own, and reads a thread of the pool. This is where the crate meets the outside world.
 
 mod error;
+mod held;
 mod layout;
 mod writer;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fmt, fs, io};
 
 use async_channel::{Receiver, Sender};
 use blocking::unblock;
 use chinwag::Bytes;
+use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError};
 
 use crate::model::document::{Document, Entry, Version};
@@ -31,6 +33,7 @@ use crate::model::key::Key;
 use crate::storage::Storage;
 
 pub use error::RedbError;
+use held::Held;
 use layout::Reader;
 use writer::{Job, Write};
 
@@ -46,15 +49,16 @@ const JOBS_MAX: usize = 256;
 ///
 /// What a write's future has said `Ok` to survives `kill -9` at any moment, and, as far as the disk
 /// keeps its word about a sync, the loss of power. Writes that come while the disk is busy share
-/// the next transaction, so a hundred writers pay for one sync, not for a hundred. The file belongs
-/// to one storage at a time.
+/// the next transaction, so a hundred writers pay for one commit, not for a hundred. The file
+/// belongs to one storage at a time.
 ///
 /// After an error of the disk (it is full, say) the storage does nothing more until it is opened
 /// again, and every call says so: what the disk kept is known then, and not before.
 /// [`Store::close`](crate::Store::close) says how to do that while the node goes on.
 ///
 /// A start reads the whole file once and checks it, so what is damaged is an error then, and not a
-/// wrong answer later.
+/// wrong answer later. That holds for the last commit before a crash, too: a commit has two phases,
+/// and so two syncs, or redb would take a damaged one for unfinished and drop it.
 ///
 /// Dropping it waits, without a runtime, until the transaction that is open is done and the file is
 /// closed.
@@ -72,13 +76,29 @@ struct Lease {
     // In this order: who sees `closed` finds the file closed.
     database: Arc<Database>,
     _open: Sender<Infallible>,
+    has_failed: Arc<AtomicBool>,
+}
+
+impl Lease {
+    /// Runs `work`, unless the disk has failed before. redb alone would still answer from its
+    /// cache, which may lack a commit that the disk has kept.
+    fn run<T>(&self, work: impl FnOnce(&Database) -> Result<T, RedbError>) -> Result<T, RedbError> {
+        if self.has_failed.load(Ordering::Acquire) {
+            return Err(RedbError::Failed);
+        }
+        work(&self.database).inspect_err(|error| {
+            if matches!(error, RedbError::Io(_) | RedbError::Failed) {
+                self.has_failed.store(true, Ordering::Release);
+            }
+        })
+    }
 }
 
 impl RedbStorage {
     /// Opens the file, and creates it if there is none. Its directory has to be there.
     ///
     /// # Errors
-    /// See [`RedbError`]. What a file that is no store's holds is not touched.
+    /// See [`RedbError`]. A file that is refused is left as it is.
     pub async fn open(path: impl Into<PathBuf>) -> Result<Self, RedbError> {
         Self::open_with(path, CACHE_LEN_DEFAULT).await
     }
@@ -93,7 +113,14 @@ impl RedbStorage {
             if !path.exists() {
                 create(&path)?;
             }
-            Self::start(builder(cache_len).open(&path), path)
+            let file = fs::OpenOptions::new().read(true).write(true).open(&path)?;
+            if file.metadata()?.len() == 0 {
+                return Err(RedbError::NotAStore);
+            }
+            let held = Held::new(FileBackend::new(file).map_err(RedbError::at_open)?);
+            let storage = Self::start(builder(cache_len).create_with_backend(held.clone()), path)?;
+            held.release()?;
+            Ok(storage)
         })
         .await
     }
@@ -103,7 +130,7 @@ impl RedbStorage {
         let database = opened.map_err(RedbError::at_open)?;
         layout::prepare(&database)?;
         let (open, closed) = async_channel::bounded(1);
-        let lease = Lease { database: Arc::new(database), _open: open };
+        let lease = Lease { database: Arc::new(database), _open: open, has_failed: Arc::default() };
         let jobs = writer::start(lease.clone(), JOBS_MAX)?;
         Ok(Self { jobs: Some(jobs), lease: Some(lease), closed, path })
     }
@@ -127,7 +154,7 @@ impl RedbStorage {
         let lease = self.lease.clone().expect("taken by `drop` alone");
         unblock(move || {
             // The transaction before the lease, which is to be the last of the file.
-            let read = Reader::new(&lease.database).and_then(|reader| read(&reader));
+            let read = lease.run(|database| read(&Reader::new(database)?));
             drop(lease);
             read
         })

@@ -15,12 +15,17 @@ pub enum RedbError {
     /// The file is no store's: it is not redb's, or another program keeps other things in it. They
     /// were not touched.
     NotAStore,
-    /// The file is of another version of the store's format, or of redb's. It was not touched.
+    /// The file is of another version of the store's format. It was not touched.
     Format {
         /// The format version found in the file.
         found: u64,
         /// The version this program writes.
         known: u64,
+    },
+    /// The file is in a format of redb that this version of redb does not read. It was not touched.
+    RedbFormat {
+        /// The version of redb's format that the file states.
+        found: u8,
     },
     /// What is in the file contradicts itself.
     Corrupt(Arc<str>),
@@ -50,10 +55,15 @@ impl From<redb::Error> for RedbError {
     fn from(error: redb::Error) -> Self {
         match error {
             redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
-            redb::Error::UpgradeRequired(found) => {
-                Self::Format { found: found.into(), known: super::layout::FORMAT }
-            }
-            redb::Error::Corrupted(what) => Self::Corrupt(what.into()),
+            redb::Error::UpgradeRequired(found) => Self::RedbFormat { found },
+            // redb reports a later format as damage, and only its words tell the two apart.
+            redb::Error::Corrupted(what) => what
+                .strip_prefix("Expected file format version")
+                .and_then(|rest| rest.rsplit(' ').next()?.parse().ok())
+                .map_or_else(
+                    || Self::Corrupt(what.as_str().into()),
+                    |found| Self::RedbFormat { found },
+                ),
             redb::Error::Io(error) => error.into(),
             redb::Error::PreviousIo => Self::Failed,
             // The store makes its tables when it makes the file.
@@ -93,6 +103,11 @@ impl fmt::Display for RedbError {
             Self::Format { found, known } => {
                 write!(f, "the file has format {found}, and this program knows format {known}")
             }
+            Self::RedbFormat { found } => write!(
+                f,
+                "the file states format {found} of redb, which this program does not read: open it \
+                 with the release that wrote it"
+            ),
             Self::Corrupt(what) => write!(f, "the file is damaged: {what}"),
             Self::Io(error) => error.fmt(f),
             Self::Failed => {

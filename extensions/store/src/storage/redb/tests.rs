@@ -64,9 +64,14 @@ fn what_is_no_store_is_refused_and_left_alone() {
     let writes = database.begin_write().expect("begun");
     writes.open_table(others).expect("opened").insert(1, 2).expect("inserted");
     writes.commit().expect("committed");
+    let unclosed = fs::read(&path).expect("read");
     drop(database);
-    let error = block_on(RedbStorage::open(&path)).expect_err("another program's");
-    assert!(matches!(error, RedbError::NotAStore), "{error:?}");
+    for bytes in [Vec::new(), unclosed, fs::read(&path).expect("read")] {
+        fs::write(&path, &bytes).expect("written");
+        let error = block_on(RedbStorage::open(&path)).expect_err("another program's");
+        assert!(matches!(error, RedbError::NotAStore), "{error:?}");
+        assert!(fs::read(&path).expect("read") == bytes, "the file was changed");
+    }
     let database = Database::open(&path).expect("still that of the other program");
     let reads = redb::ReadableDatabase::begin_read(&database).expect("begun");
     assert_eq!(reads.list_tables().expect("listed").count(), 1);
@@ -93,6 +98,42 @@ fn a_later_format_is_refused_by_its_number() {
     let error = block_on(RedbStorage::open(&path)).expect_err("a later one");
     assert!(matches!(error, RedbError::Format { found: 7, known: layout::FORMAT }), "{error:?}");
     assert_eq!(error.to_string(), "the file has format 7, and this program knows format 1");
+}
+
+#[test]
+fn another_format_of_redb_is_refused_as_that() {
+    let directory = directory();
+    let path = directory.path().join("file");
+    drop(block_on(RedbStorage::open(&path)).expect("a new file"));
+    let mut bytes = fs::read(&path).expect("read");
+    for format in [2, 4] {
+        // The first byte of each of the two commit slots.
+        (bytes[64], bytes[192]) = (format, format);
+        fs::write(&path, &bytes).expect("written");
+        let error = block_on(RedbStorage::open(&path)).expect_err("another format");
+        assert!(matches!(error, RedbError::RedbFormat { found } if found == format), "{error:?}");
+    }
+}
+
+#[test]
+fn a_damaged_last_commit_is_an_error_after_a_crash() {
+    let directory = directory();
+    let (path, crashed) = (directory.path().join("file"), directory.path().join("crashed"));
+    let storage = block_on(RedbStorage::open(&path)).expect("a new file");
+    let last = b"the last acknowledged value";
+    for (key, value) in [(1, &b"an earlier value"[..]), (2, last)] {
+        block_on(storage.merge("k", vec![(Key::from(key), document(1, value))])).expect("merged");
+    }
+    let mut bytes = fs::read(&path).expect("read");
+    fs::write(&crashed, &bytes).expect("written");
+    let whole = block_on(RedbStorage::open(&crashed)).expect("it is recovered");
+    assert_eq!(block_on(whole.scan("k", None, 9)).expect("read").len(), 2);
+    drop(whole);
+    let at = bytes.windows(last.len()).position(|it| it == last).expect("it is in the file");
+    bytes[at] ^= 1;
+    fs::write(&crashed, &bytes).expect("written");
+    let error = block_on(RedbStorage::open(&crashed)).expect_err("a write would be lost");
+    assert!(matches!(error, RedbError::Corrupt(_)), "{error:?}");
 }
 
 /// One bit in a hundred places, and a hundred lengths: each file opens with all that was in it, or
@@ -152,6 +193,8 @@ struct DiskState {
     /// Changes that still go well.
     good: AtomicU64,
     syncs: AtomicU64,
+    /// Bytes that were written.
+    written: AtomicU64,
     /// Held by a test that keeps the disk busy.
     busy: Mutex<()>,
 }
@@ -159,8 +202,15 @@ struct DiskState {
 impl Disk {
     fn new() -> Self {
         let (room, good) = (AtomicU64::new(u64::MAX), AtomicU64::new(u64::MAX));
-        let (syncs, busy) = (AtomicU64::new(0), Mutex::new(()));
-        Self(Arc::new(DiskState { bytes: InMemoryBackend::new(), room, good, syncs, busy }))
+        let (syncs, written, busy) = Default::default();
+        Self(Arc::new(DiskState {
+            bytes: InMemoryBackend::new(),
+            room,
+            good,
+            syncs,
+            written,
+            busy,
+        }))
     }
 
     fn open(&self) -> Result<RedbStorage, RedbError> {
@@ -208,6 +258,7 @@ impl StorageBackend for Disk {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.change()?;
+        self.0.written.fetch_add(data.len() as u64, Ordering::SeqCst);
         self.0.bytes.write(offset, data)
     }
 }
@@ -234,6 +285,8 @@ fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
     let after =
         block_on(storage.merge("k", vec![(Key::from(0), document(2, b""))])).expect_err("still");
     assert!(matches!(after, RedbError::Failed), "{after:?}");
+    let cached = block_on(storage.get("k", &[Key::from(0)])).expect_err("reads, too");
+    assert!(matches!(cached, RedbError::Failed), "{cached:?}");
     drop(storage);
 
     disk.heal();
@@ -288,6 +341,21 @@ fn a_disk_that_goes_away_at_any_moment_loses_nothing_acknowledged_and_tears_noth
         }
     }
     assert!(was_cut > 20, "cut in {was_cut} places");
+}
+
+/// docs/protocol.md §6.4.6: batches in the order of keys, as a joining replica stores them.
+#[test]
+fn a_copy_in_the_order_of_keys_writes_little() {
+    let disk = Disk::new();
+    let storage = disk.open().expect("a new disk");
+    for batch in 0..3_u64 {
+        let before = disk.0.written.load(Ordering::SeqCst);
+        let keys = batch * 1_024..(batch + 1) * 1_024;
+        let documents = keys.map(|key| (Key::from(key), document(1, &[7; 100])));
+        block_on(storage.merge("k", documents.collect())).expect("merged");
+        let each = (disk.0.written.load(Ordering::SeqCst) - before) / 1_024;
+        assert!((100..1_000).contains(&each), "{each} bytes for a value of 100");
+    }
 }
 
 /// What waits while the disk is busy shares a transaction.

@@ -4,6 +4,7 @@ use std::thread;
 
 use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
+use redb::Database;
 
 use super::Lease;
 use super::error::RedbError;
@@ -61,7 +62,7 @@ pub(super) fn start(lease: Lease, jobs_max: usize) -> Result<Sender<Job>, RedbEr
 fn run(lease: &Lease, jobs: &Receiver<Job>) {
     while let Ok(first) = jobs.recv_blocking() {
         let group = gather(first, jobs);
-        let done = commit(lease, &group);
+        let done = lease.run(|database| commit(database, &group));
         for job in group {
             // Nobody waits any more: it is done all the same.
             let _ = job.answers.try_send(done.clone());
@@ -86,11 +87,13 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 
 /// All of them or, when one fails, none: what makes one fail is the disk, which none of the others
 /// has fared better with.
-fn commit(lease: &Lease, group: &[Job]) -> Result<(), RedbError> {
+fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }
-    let writes = lease.database.begin_write()?;
+    let mut writes = database.begin_write()?;
+    // After a crash, redb silently rolls back a damaged commit of one phase.
+    writes.set_two_phase_commit(true);
     {
         let mut tables = Tables::open(&writes)?;
         for job in group {
