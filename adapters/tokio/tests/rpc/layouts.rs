@@ -1,6 +1,6 @@
 //! Messages that change between two builds: each is refused by name, or is harmless.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,7 +86,7 @@ fn assert_refused(status: &Status, part: &str, method: &str) {
 macro_rules! table {
     ($test:ident, $is_taken:literal: $($row:ident { $($old:item)* } { $($new:item)* })*) => {
         #[tokio::test]
-        #[allow(dead_code, unused_imports)]
+        #[allow(dead_code, unused_imports, clippy::type_complexity)]
         async fn $test() {
             $(mod $row {
                 pub(super) mod old { use crate::layouts::*; $($old)* }
@@ -136,8 +136,8 @@ table! { changes_that_could_be_misread_are_refused, false:
         { #[message] pub(crate) enum T { Move { x: u32, y: u32 } } }
         { #[message] pub(crate) enum T { Move { y: u32, x: u32 } } }
     three_levels_down
-        { #[message] pub(crate) struct T(Option<Box<(u8, HashMap<String, [u16; 2]>)>>); }
-        { #[message] pub(crate) struct T(Option<Box<(u8, HashMap<String, [i16; 2]>)>>); }
+        { #[message] pub(crate) struct T(Option<Box<(u8, BTreeMap<u8, [u16; 2]>)>>); }
+        { #[message] pub(crate) struct T(Option<Box<(u8, BTreeMap<u8, [i16; 2]>)>>); }
     key_and_value
         { pub(crate) type T = BTreeMap<u32, i32>; } { pub(crate) type T = BTreeMap<i32, u32>; }
     ok_and_error

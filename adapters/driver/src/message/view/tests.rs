@@ -241,10 +241,11 @@ fn what_is_malformed_is_reported_without_addresses() {
         broken[at] ^= 0xff;
         if let Err(malformed) = View::<Rich>::new(broken.into()) {
             let text = malformed.to_string();
-            assert!(
-                !text.contains("0x") && !text.contains(|it: char| it.is_ascii_digit()),
-                "{text}"
-            );
+            // Its numbers are places in the message, and no addresses.
+            let mut numbers =
+                text.split(|it: char| !it.is_ascii_digit()).filter(|it| !it.is_empty());
+            let is_place = |number: &str| number.parse().is_ok_and(|at: usize| at <= bytes.len());
+            assert!(!text.contains("0x") && numbers.all(is_place), "{text}");
             assert!(std::error::Error::source(&malformed).is_some());
             reported += 1;
         }
