@@ -239,6 +239,8 @@ impl Story {
                     node.keys.insert(key);
                     if input.bit() {
                         node.seal.use_key(id).expect("installed");
+                        let announcer = NodeId::new(at as u64 + 1);
+                        self.nodes[1 - at].seal.handle_member(announcer, Epoch::new(1), Some(id));
                     }
                 }
             }

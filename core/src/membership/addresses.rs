@@ -9,14 +9,16 @@ use bytes::Bytes;
 
 use crate::id::{Epoch, NodeId};
 use crate::membership::state::context::Context;
-use crate::membership::state::outbox::{Body, Intent, Outbox, Plane};
+use crate::membership::state::outbox::{Body, Destination, Intent, Outbox, Plane};
 use crate::membership::state::rumors::Broadcast;
 use crate::membership::state::speaker::Speaker;
+use crate::membership::state::table::LOCAL;
 use crate::membership::{
     ADDRESSES_ASKED_MAX, BROADCASTS_KEPT_MAX, Event, MESSAGES_KEPT_MAX, Membership,
 };
 use crate::time::{Instant, Now};
-use crate::wire::datagram::{PING_LEN, Run};
+use crate::wire::Reader;
+use crate::wire::datagram::{Header, PING_LEN, Run};
 
 /// A ping to an address that a member was heard from, and what the member said from there until the
 /// address has answered.
@@ -149,6 +151,24 @@ impl Addresses {
 }
 
 impl Membership {
+    /// Pings the live member that sealed a datagram which may be a replay, unless a ping is under
+    /// way: its ack proves the session (`docs/protocol.md` §2.9). To be called when
+    /// [`Membership::handle_unproven`] has returned false.
+    pub fn ask_for_proof(&mut self, now: Now, bytes: &[u8]) {
+        let Ok(header) = Header::decode(&mut Reader::new(bytes)) else { return };
+        let (run, table) = (Run { id: header.sender, epoch: header.epoch }, self.claims.table());
+        let Some(slot) = table.find_live(run).filter(|&slot| slot != LOCAL && !self.is_done())
+        else {
+            return;
+        };
+        // At the member's own address, since whoever replays chooses the source.
+        let reply = Destination::new(table.addr(slot), Some(run.id));
+        let member =
+            Speaker { run, reply, plane: Plane::Datagram, slot: Some(slot), is_proven: true };
+        let ends = now.mono + self.prober.answer_wait(&self.config);
+        self.addresses.ask(now.mono, &member, ends, &mut self.out);
+    }
+
     /// Asks the address that a live member speaks from, if it is not known to be the member's.
     pub(super) fn ask_address(&mut self, now: Now, speaker: &Speaker) {
         let table = self.claims.table();

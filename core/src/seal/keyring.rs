@@ -71,6 +71,8 @@ pub enum KeyError {
     Full,
     /// The key is the one that is in use: use another one first.
     InUse(KeyId),
+    /// The keyring has a file, which could not be written. The node's log has the cause.
+    Unsaved,
 }
 
 impl fmt::Display for KeyError {
@@ -79,6 +81,7 @@ impl fmt::Display for KeyError {
             Self::Unknown(id) => write!(f, "the keyring has no key {id}: install it first"),
             Self::Full => write!(f, "the keyring has {KEYS_MAX} keys: remove one first"),
             Self::InUse(id) => write!(f, "key {id} is in use: use another one first"),
+            Self::Unsaved => f.write_str("the keyring file cannot be written: the log says why"),
         }
     }
 }

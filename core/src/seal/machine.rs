@@ -3,11 +3,12 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
-use core::time::Duration;
 
 use super::keyring::{Entry, KeyError, KeyId, Keyring};
 use super::opened::{Opened, Refusal, SealedBy, Stats};
 use super::peers::Peers;
+use super::runs::Runs;
+use super::sending::Sending;
 use super::sessions::{Session, Sessions, Subkey};
 use super::{Cryptography, SALT_LEN, Salt, TAG_LEN};
 use crate::clock::Timestamp;
@@ -28,13 +29,6 @@ const SENDER_AT: usize = HEAD_LEN;
 /// The bit of the first byte that says that a datagram is sealed.
 const SEALED: u8 = 0x80;
 
-/// How long a salt is used.
-const SALT_AGE_MAX: Duration = Duration::from_secs(600);
-
-/// How far the wall clock and the monotonic one may part before the salt is drawn anew: a machine
-/// that was suspended, or cloned, has its own session from then on.
-const CLOCKS_PART_MAX: Duration = Duration::from_secs(1);
-
 /// What a node with a secret does about nodes that do not encrypt (`docs/protocol.md` §2.10).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -46,15 +40,6 @@ pub enum Mode {
     /// For the time in which a running cluster is given a secret: it protects against nobody who
     /// can send packets.
     Transitional,
-}
-
-/// The session in which this node seals.
-struct Sending<C: Cryptography> {
-    key_id: KeyId,
-    salt: Salt,
-    subkey: Subkey<C>,
-    counter: u32,
-    began: Now,
 }
 
 /// Seals and opens the datagrams of one node.
@@ -69,6 +54,7 @@ pub struct Seal<C: Cryptography> {
     sessions: Sessions<C>,
     mode: Mode,
     peers: Peers,
+    runs: Runs,
     stats: Stats,
 }
 
@@ -95,6 +81,7 @@ impl<C: Cryptography> Seal<C> {
             sessions: Sessions::new(started),
             mode: Mode::Required,
             peers: Peers::default(),
+            runs: Runs::default(),
             stats: Stats::default(),
         }
     }
@@ -112,11 +99,13 @@ impl<C: Cryptography> Seal<C> {
     /// This run is a member, and says that it uses `key`; `None` if it has no secret.
     pub fn handle_member(&mut self, id: NodeId, epoch: Epoch, key: Option<KeyId>) {
         self.peers.joined(id, epoch, key);
+        self.runs.joined(id, epoch, key);
     }
 
     /// The node is no member any more.
     pub fn handle_gone(&mut self, id: NodeId) {
         self.peers.gone(id);
+        self.runs.gone(id);
     }
 
     /// Whether the node encrypts with a key that this one has. `None` if nothing is known of it.
@@ -135,18 +124,10 @@ impl<C: Cryptography> Seal<C> {
     /// Whether 32 random bytes are wanted before the next datagram is sealed
     /// (`docs/protocol.md` §2.8).
     pub fn poll_random(&self, now: Now) -> bool {
-        self.sending.as_ref().is_none_or(|sending| {
-            let (mono, wall) = (now.mono.since(sending.began.mono), now.wall);
-            let expected = sending.began.wall + mono;
-            mono >= SALT_AGE_MAX
-                || sending.counter == u32::MAX
-                || sending.key_id != self.keyring.in_use().id
-                || wall > expected + CLOCKS_PART_MAX
-                || expected > wall + CLOCKS_PART_MAX
-        })
+        self.sending.as_ref().is_none_or(|sending| sending.is_over(now, self.key_in_use()))
     }
 
-    /// Begins a session with a salt made of `random`, which the operating system gave.
+    /// Begins new sessions, with salts made of `random`, which the operating system gave.
     pub fn handle_random(&mut self, now: Now, epoch: Epoch, random: &[u8; 32]) {
         let hash = self.crypto.hash(&[
             random,
@@ -155,18 +136,14 @@ impl<C: Cryptography> Seal<C> {
             &now.mono.as_nanos().to_le_bytes(),
             &now.wall.as_nanos().to_le_bytes(),
         ]);
-        let mut salt = [0; SALT_LEN];
-        salt.copy_from_slice(&hash[..SALT_LEN]);
-        let salt = Salt::new(salt);
-        let entry = self.keyring.in_use();
-        let subkey = subkey(&self.crypto, &entry.root, &salt);
-        self.sending = Some(Sending { key_id: entry.id, salt, subkey, counter: 0, began: now });
+        self.sending = Some(Sending::new(hash, now, self.key_in_use()));
     }
 
     /// Leaves one counter of the session.
     #[cfg(test)]
     pub(super) fn use_up(&mut self) {
-        self.sending.as_mut().expect("a session").counter = u32::MAX - 1;
+        let sending = self.sending.as_mut().expect("a draw");
+        sending.session(&self.crypto, self.keyring.in_use()).counter = u32::MAX - 1;
     }
 
     /// Seals `payload`, which [`poll_transmit`](crate::membership::Membership::poll_transmit) has
@@ -174,12 +151,19 @@ impl<C: Cryptography> Seal<C> {
     /// no session to seal in: then `payload` is empty, for nothing may leave in clear. In
     /// [`Mode::Transitional`] it may, and `payload` stays as it is if the receiver is not known to
     /// encrypt.
+    ///
+    /// The key is the one that the receiver announces, if the keyring has it, and otherwise the one
+    /// in use. So a node that has only one of two keys hears everybody (`docs/protocol.md` §2.7).
     pub fn seal(&mut self, to: NodeId, payload: &mut Vec<u8>) -> bool {
         if self.mode == Mode::Transitional && self.encrypts(to) != Some(true) {
             self.stats.plain_out += 1;
             return true;
         }
-        let sending = self.sending.as_mut().filter(|sending| sending.counter < u32::MAX);
+        let in_use = self.keyring.in_use();
+        let other = self.runs.other_key(to, in_use.id).and_then(|id| self.keyring.get(id));
+        let key = other.unwrap_or(in_use);
+        let sending = self.sending.as_mut().map(|sending| sending.session(&self.crypto, key));
+        let sending = sending.filter(|sending| sending.counter < u32::MAX);
         let (Some(sending), true) = (sending, payload.len() >= HEADER_LEN) else {
             payload.clear();
             return false;
@@ -248,7 +232,7 @@ impl<C: Cryptography> Seal<C> {
         let subkey = if let Some(session) = &known {
             &session.subkey
         } else {
-            fresh = subkey(&self.crypto, &entry.root, &salt);
+            fresh = Subkey::new(&self.crypto, &entry.root, &salt);
             &fresh
         };
         let (head, body) = datagram.split_at_mut(HEAD_LEN);
@@ -260,6 +244,7 @@ impl<C: Cryptography> Seal<C> {
         let epoch = Epoch::new(u48(datagram, SENDER_AT + 8));
         let stamp =
             Timestamp::from_raw(u64::from_le_bytes(field(datagram, datagram::STAMP_AT.start)));
+        let by = SealedBy { salt, key_id, counter, stamp, sender, epoch };
         let is_proven = if let Some(session) = known {
             if session.sender != sender {
                 return Err(Refusal::Malformed);
@@ -267,19 +252,17 @@ impl<C: Cryptography> Seal<C> {
             if !session.take(counter.into(), stamp) {
                 return Err(Refusal::Replayed);
             }
-            true
+            // Looking it up marks it as used.
+            self.sessions.get(&salt).is_some()
         } else {
-            self.sessions.is_recent(key_id, stamp, now.wall)
+            let floor = self.sessions.floor(&by, self.runs.newest(sender, epoch), now.wall);
+            floor.inspect(|floor| self.begin(&by, *floor)).is_some()
         };
         // What a receiver knows goes before the rest, as the plain payload has it.
         datagram[0] &= !SEALED;
         datagram[1..HEAD_LEN].copy_from_slice(&self.fence.get().to_le_bytes());
         let len = datagram.len() - TAG_LEN;
-        let by = SealedBy { salt, key_id, counter, stamp, sender, epoch };
         if is_proven {
-            if self.sessions.get(&salt).is_none() {
-                self.begin(&by, self.sessions.floor(key_id));
-            }
             self.heard(&by);
         }
         Ok(Opened { len, by: Some(by), is_proven })
@@ -294,6 +277,7 @@ impl<C: Cryptography> Seal<C> {
     }
 
     fn heard(&mut self, by: &SealedBy) {
+        self.runs.heard(by);
         if self.mode == Mode::Transitional {
             self.peers.heard(by.sender, by.epoch);
         }
@@ -311,7 +295,7 @@ impl<C: Cryptography> Seal<C> {
 
     fn begin(&mut self, by: &SealedBy, floor: Timestamp) {
         let Some(entry) = self.keyring.get(by.key_id) else { return };
-        let subkey = subkey(&self.crypto, &entry.root, &by.salt);
+        let subkey = Subkey::new(&self.crypto, &entry.root, &by.salt);
         let mut session = Session::new(by.key_id, subkey, by.sender, floor);
         let _has_answered = session.take(by.counter.into(), by.stamp);
         self.sessions.insert(by.salt, Box::new(session));
@@ -328,7 +312,7 @@ impl<C: Cryptography> Seal<C> {
         Ok(id)
     }
 
-    /// Seals with this key from now on. Every member should have it by then.
+    /// Prefers this key from now on. Every member should have it by then.
     ///
     /// # Errors
     /// [`KeyError::Unknown`].
@@ -343,10 +327,18 @@ impl<C: Cryptography> Seal<C> {
     pub fn remove(&mut self, id: KeyId) -> Result<(), KeyError> {
         self.keyring.remove(id)?;
         self.sessions.remove_key(id);
+        if let Some(sending) = &mut self.sending {
+            sending.remove_key(id);
+        }
         Ok(())
     }
 
-    /// The key that this node seals with.
+    /// The id of the key that follows from `secret`, installed or not.
+    pub fn key_id(&self, secret: &[u8; 32]) -> KeyId {
+        Self::entry(&self.crypto, &self.context, secret).id
+    }
+
+    /// The key that this node announces, and seals with unless the receiver announces another.
     pub fn key_in_use(&self) -> KeyId {
         self.keyring.in_use().id
     }
@@ -377,12 +369,6 @@ impl<C: Cryptography> fmt::Debug for Seal<C> {
         let key = self.key_in_use();
         f.debug_struct("Seal").field("key_in_use", &key).finish_non_exhaustive()
     }
-}
-
-fn subkey<C: Cryptography>(crypto: &C, root: &C::Root, salt: &Salt) -> Subkey<C> {
-    let mut iv = [0; 12];
-    crypto.expand(root, &[b"datagram iv ", salt.bytes()], &mut iv);
-    Subkey { key: crypto.key(root, &[b"datagram key ", salt.bytes()]), iv }
 }
 
 /// As TLS 1.3 makes it: the session's own bytes, and the counter over the last of them.

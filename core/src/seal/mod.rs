@@ -14,6 +14,8 @@ mod keyring;
 mod machine;
 mod opened;
 mod peers;
+mod runs;
+mod sending;
 mod sessions;
 mod window;
 

@@ -7,6 +7,7 @@ use core::mem;
 use core::time::Duration;
 
 use super::keyring::KeyId;
+use super::opened::SealedBy;
 use super::window::Window;
 use super::{Cryptography, Salt};
 use crate::clock::Timestamp;
@@ -24,6 +25,15 @@ pub const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Subkey<C: Cryptography> {
     pub(super) key: C::Key,
     pub(super) iv: [u8; 12],
+}
+
+impl<C: Cryptography> Subkey<C> {
+    // docs/protocol.md §2.7
+    pub(super) fn new(crypto: &C, root: &C::Root, salt: &Salt) -> Self {
+        let mut iv = [0; 12];
+        crypto.expand(root, &[b"datagram iv ", salt.bytes()], &mut iv);
+        Self { key: crypto.key(root, &[b"datagram key ", salt.bytes()]), iv }
+    }
 }
 
 /// One session of one peer.
@@ -88,15 +98,21 @@ impl<C: Cryptography> Sessions<C> {
         found.map(|session| &mut **session)
     }
 
-    /// Whether a session may begin by the stamp of its first datagram alone: what was recorded
-    /// before this run, or before what is remembered, may be a replay.
-    pub(super) fn is_recent(&self, key: KeyId, stamp: Timestamp, wall: WallTime) -> bool {
-        stamp > self.floor(key) && stamp > Timestamp::at(wall - STAMP_AGE_MAX)
-    }
-
-    /// Nothing that was sealed with `key` up to this stamp opens a session by its stamp.
-    pub(super) fn floor(&self, key: KeyId) -> Timestamp {
-        self.forgotten.get(&key).map_or(self.started, |&newest| newest.max(self.started))
+    /// The floor of a session that may begin by the stamp of its first datagram alone. `None` if
+    /// that may be a replay: of what was recorded before this run, or before what is remembered.
+    ///
+    /// `newest` is the latest stamp that was believed of the sender's run. Stamps rise within a
+    /// run, so a later one was sealed after this node's start, whatever the wall clocks say.
+    pub(super) fn floor(
+        &self,
+        by: &SealedBy,
+        newest: Option<Timestamp>,
+        wall: WallTime,
+    ) -> Option<Timestamp> {
+        let forgotten = self.forgotten.get(&by.key_id).copied().unwrap_or_default();
+        let by_clock = (by.stamp > Timestamp::at(wall - STAMP_AGE_MAX)).then_some(self.started);
+        let floors = [by_clock, newest].into_iter().flatten().map(|floor| floor.max(forgotten));
+        floors.min().filter(|floor| by.stamp > *floor)
     }
 
     pub(super) fn insert(&mut self, salt: Salt, session: Box<Session<C>>) {

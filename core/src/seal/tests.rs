@@ -1,6 +1,7 @@
 //! [`Seal`] with the algorithms of the RustCrypto project; the driver's tests hold the same vectors
 //! against `ring`.
 
+mod runs;
 mod transition;
 
 use alloc::collections::BTreeSet;
