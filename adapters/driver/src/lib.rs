@@ -132,7 +132,7 @@ mod stats;
 
 #[cfg(feature = "fuzzing")]
 pub use base::secure::fuzzing;
-pub use base::{limits, runtime};
+pub use base::{limits, runtime, text};
 pub use bytes::Bytes;
 pub use chinwag_core as protocol;
 pub use chinwag_core::clock::{ParseTimestampError, Stamp, Timestamp};

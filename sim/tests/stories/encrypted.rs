@@ -1,6 +1,8 @@
 //! Clusters with a secret (`docs/protocol.md` §2.6 to §2.9, §5.13) under faults: damaged and
 //! repeated datagrams, wrong clocks, and keys that change while nodes crash and links break.
 
+mod rotation;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

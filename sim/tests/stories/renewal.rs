@@ -79,15 +79,18 @@ impl Authority {
         self.write("revoked.pem", &list.pem().expect("as PEM"));
     }
 
+    pub(crate) fn certificates(&self, id: u64) -> Certificates {
+        let file = |name: &str| self.folder.path().join(name);
+        let (chain, key) = (file(&format!("{id}.pem")), file(&format!("{id}.key")));
+        Certificates::new("example.org", chain, key, file("roots.pem"))
+            .revocation_lists(file("revoked.pem"))
+    }
+
     /// Starts `count` nodes with these certificates.
-    pub(crate) async fn cluster(&self, world: &World, count: usize) -> Vec<Node> {
-        let folder = self.folder.path().to_owned();
+    async fn cluster(&self, world: &World, count: usize) -> Vec<Node> {
+        let all: Vec<_> = (1..).take(count).map(|id| self.certificates(id)).collect();
         let configure = move |builder: chinwag::Builder<_>, host: u32| {
-            let own = |ending: &str| folder.join(format!("{}.{ending}", host + 1));
-            let roots = folder.join("roots.pem");
-            let certificates = Certificates::new("example.org", own("pem"), own("key"), roots);
-            let certificates = certificates.revocation_lists(folder.join("revoked.pem"));
-            builder.secret(secret(0)).certificates(certificates)
+            builder.secret(secret(0)).certificates(all[host as usize].clone())
         };
         world.cluster_with(count, config(), configure, |node: &Node| node.add_service(Adder)).await
     }

@@ -22,6 +22,7 @@ pub(crate) mod seeds;
 pub(crate) mod state;
 pub(crate) mod streak;
 pub(crate) mod sync;
+pub mod text;
 pub(crate) mod warned;
 pub(crate) mod watch;
 

@@ -10,7 +10,7 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
 use chinwag_core::rpc::Distrust;
 use chinwag_core::seal::{self, Opened, Refusal};
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 
@@ -23,6 +23,12 @@ pub(crate) enum Fault {}
 /// What a builder wants of encryption: nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted;
+
+impl Wanted {
+    pub(crate) fn certified_id(&self, _: &str) -> Option<NodeId> {
+        None
+    }
+}
 
 pub(crate) fn start(
     _: Wanted,
@@ -67,7 +73,7 @@ impl Security {
         match *self {}
     }
 
-    pub(crate) fn open(&self, _: Now, _: &mut [u8]) -> Result<Opened, Refusal> {
+    pub(crate) fn open(&self, _: Now, _: SocketAddr, _: &mut [u8]) -> Result<Opened, Refusal> {
         match *self {}
     }
 
@@ -104,6 +110,14 @@ impl Security {
     }
 
     pub(crate) fn datagram_stats(&self) -> seal::Stats {
+        match *self {}
+    }
+
+    pub(crate) fn review(&self, _: Now) -> Option<Instant> {
+        match *self {}
+    }
+
+    pub(crate) fn certificate_validity(&self) -> Option<(u64, u64)> {
         match *self {}
     }
 

@@ -1,20 +1,68 @@
-//! [`Warned`]: a peer that fails in the same way again and again fills no log.
+//! [`Warned`]: trouble that repeats neither fills the log nor vanishes from it.
 
-use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
-/// Pairs of a host and a reason that the log warns of. Further ones are logged at `DEBUG`.
-const WARNED_MAX: usize = 64;
+use chinwag_core::time::Instant;
 
-/// The hosts and reasons of which the log has warned.
+/// The time between two warnings for one reason, at least.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Reasons that are told apart at a time. Peers choose some, so further ones count as one.
+const REASONS_MAX: usize = 64;
+
+/// A rate limiter for warnings: the first comes at once, then one a minute for each reason, with
+/// the count of those that were left out.
 #[derive(Debug, Default)]
-pub(crate) struct Warned(BTreeSet<(Option<IpAddr>, String)>);
+pub(crate) struct Warned {
+    reasons: BTreeMap<String, Reason>,
+    others: Reason,
+}
+
+#[derive(Debug, Default)]
+struct Reason {
+    quiet_until: Option<Instant>,
+    left_out: u64,
+}
+
+/// The end of a warning: how many like it were left out. Empty if none was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Repeats(u64);
 
 impl Warned {
-    /// Returns whether this is worth a warning: true once for each host and reason.
-    pub(crate) fn is_news(&mut self, from: Option<SocketAddr>, why: &str) -> bool {
-        let Self(warned) = self;
-        warned.len() < WARNED_MAX && warned.insert((from.map(|addr| addr.ip()), why.to_owned()))
+    /// Counts one occurrence of `reason`. Returns the end of its warning, if one is due.
+    pub(crate) fn admit(&mut self, now: Instant, reason: &str) -> Option<Repeats> {
+        if !self.reasons.contains_key(reason) {
+            if self.reasons.len() >= REASONS_MAX {
+                self.reasons.retain(|_, reason| reason.is_quiet(now));
+            }
+            if self.reasons.len() < REASONS_MAX {
+                self.reasons.insert(reason.to_owned(), Reason::default());
+            }
+        }
+        let reason = self.reasons.get_mut(reason).unwrap_or(&mut self.others);
+        if reason.is_quiet(now) {
+            reason.left_out += 1;
+            return None;
+        }
+        reason.quiet_until = Some(now + INTERVAL);
+        Some(Repeats(std::mem::take(&mut reason.left_out)))
+    }
+}
+
+impl Reason {
+    fn is_quiet(&self, now: Instant) -> bool {
+        self.quiet_until.is_some_and(|until| now < until)
+    }
+}
+
+impl fmt::Display for Repeats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            0 => Ok(()),
+            count => write!(f, " ({count} more since the last warning)"),
+        }
     }
 }
 
@@ -22,11 +70,24 @@ impl Warned {
 mod tests {
     use super::*;
 
+    fn at(secs: u64) -> Instant {
+        Instant::ZERO + Duration::from_secs(secs)
+    }
+
     #[test]
-    fn a_host_is_news_once_whatever_its_port_and_memory_is_bounded() {
+    fn a_reason_warns_at_once_and_then_once_a_minute_with_a_count() {
         let mut warned = Warned::default();
-        let mut is_news = |host, port| warned.is_news(Some(([10, 0, 0, host], port).into()), "why");
-        assert!(is_news(0, 1) && !is_news(0, 2));
-        assert_eq!((1..=255).filter(|&host| is_news(host, 1)).count(), WARNED_MAX - 1);
+        let due = (0..150).filter_map(|secs| Some((secs, warned.admit(at(secs), "why")?.0)));
+        assert_eq!(due.collect::<Vec<_>>(), [(0, 0), (60, 59), (120, 59)]);
+        assert_eq!(warned.admit(at(150), "another"), Some(Repeats(0)));
+        assert_eq!(Repeats(59).to_string(), " (59 more since the last warning)");
+    }
+
+    #[test]
+    fn endless_reasons_fill_neither_memory_nor_the_log_and_silence_nothing_for_good() {
+        let mut warned = Warned::default();
+        let due = (0..1_000).filter_map(|reason| warned.admit(at(0), &reason.to_string()));
+        assert_eq!((due.count(), warned.reasons.len()), (REASONS_MAX + 1, REASONS_MAX));
+        assert_eq!(warned.admit(at(60), "new"), Some(Repeats(0)));
     }
 }

@@ -22,19 +22,21 @@ pub(super) fn log_end(
     if std::thread::panicking() {
         return;
     }
-    let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
-    match ended {
-        Some(
-            reason @ (CloseReason::Version { .. }
-            | CloseReason::Format { .. }
-            | CloseReason::TooOld),
-        ) if lock(warned).is_news(remote, &reason.to_string()) => {
+    let is_mismatch =
+        |it: &&CloseReason| matches!(it, CloseReason::Version { .. } | CloseReason::Format { .. });
+    if let Some(reason) = ended.filter(is_mismatch).map(ToString::to_string) {
+        let now = link.runtime.now().mono;
+        let repeats = lock(warned).admit(now, &reason);
+        if let Some(repeats) = repeats {
             let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
-            tracing::warn!(
+            return tracing::warn!(
                 target: "chinwag::link",
-                link, "cannot talk to the node at {addr}: {reason}"
+                link = link.key, "cannot talk to the node at {addr}: {reason}{repeats}"
             );
         }
+    }
+    let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
+    match ended {
         // Of a foreign cluster membership says so, once.
         Some(reason) => {
             tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");

@@ -304,15 +304,21 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.secret(secret))
     }
 
-    /// The guest's certificate, in a cluster whose members have some; [`GuestBuilder::id`] is the
-    /// one that it names.
+    /// A further secret that the guest accepts, as [`Builder::also_accept`].
+    #[cfg(feature = "secure")]
+    pub fn also_accept(self, secret: Secret) -> Self {
+        self.with(|node| node.also_accept(secret))
+    }
+
+    /// The guest's certificate, in a cluster whose members have some.
     #[cfg(feature = "secure")]
     pub fn certificates(self, certificates: Certificates) -> Self {
         self.with(|node| node.certificates(certificates))
     }
 
-    /// The id that the guest calls itself by. Default a number that it draws. That of a member
-    /// does no harm: the two are never taken for each other.
+    /// The id that the guest calls itself by. Default the one that its certificate names, or else
+    /// a number that it draws. That of a member does no harm: the two are never taken for each
+    /// other.
     pub fn id(self, id: impl Into<NodeId>) -> Self {
         Self { id: Some(id.into()), ..self }
     }
@@ -356,7 +362,9 @@ impl<R> GuestBuilder<R> {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn connect_on(mut self, runtime: Arc<dyn Runtime>) -> Result<Guest, ConnectError> {
-        self.node.id = self.id.unwrap_or_else(|| NodeId::new(runtime.seed()));
+        let cluster = self.node.cluster.as_ref().unwrap_or(&self.node.config.cluster);
+        let id = self.id.or_else(|| self.node.encryption.certified_id(cluster));
+        self.node.id = id.unwrap_or_else(|| NodeId::new(runtime.seed()));
         self.node
             .rpc
             .validate()

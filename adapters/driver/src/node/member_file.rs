@@ -1,8 +1,7 @@
 //! [`MemberFile`]: the addresses of the members that a node has known last, for a start at which no
 //! seed is there.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,13 +11,15 @@ use blocking::unblock;
 use chinwag_core::membership::SEEDS_MAX;
 
 use crate::base::seeds::Source;
+use crate::base::text;
+use crate::base::warned::Warned;
 use crate::node::handle::Node;
 
 /// How long after a change of the view the file is written: what changes together is written once.
 const WRITE_AFTER: Duration = Duration::from_secs(1);
 
-/// Bytes that are read at most: a node writes no more than [`SEEDS_MAX`] short lines.
-const LEN_MAX: u64 = 64 * 1_024;
+/// Bytes of the file at most: a node writes no more than [`SEEDS_MAX`] short lines.
+const LEN_MAX: usize = 64 * 1_024;
 
 /// A file with one address on each line. It is read and written on threads that may block.
 pub(super) struct MemberFile(Arc<Path>);
@@ -47,14 +48,15 @@ impl MemberFile {
     pub(super) fn keep(self, node: &Node) {
         let (mut watch, weak) = (node.watch(), node.downgrade());
         node.spawn(async move {
-            let mut written = Vec::new();
+            let (mut written, mut warned) = (Vec::new(), Warned::default());
             while watch.next().await.is_some() {
                 let Some(pause) = weak.upgrade().map(|node| node.sleep(WRITE_AFTER)) else {
                     return;
                 };
                 pause.await;
                 while watch.try_next().is_some() {}
-                let Some(view) = weak.upgrade().map(|node| node.view()) else { return };
+                let seen = weak.upgrade().map(|node| (node.view(), node.now().mono));
+                let Some((view, now)) = seen else { return };
                 let members = view.members().iter().take(SEEDS_MAX);
                 let addrs: Vec<_> = members.map(|member| member.addr).collect();
                 if addrs.is_empty() || addrs == written {
@@ -63,11 +65,14 @@ impl MemberFile {
                 let (path, text) = (self.0.clone(), text_of(&addrs));
                 match unblock(move || replace(&path, &text)).await {
                     Ok(()) => written = addrs,
-                    Err(error) => tracing::warn!(
-                        target: "chinwag::join",
-                        path = %self.0.display(),
-                        "the known members were not written: {error}"
-                    ),
+                    Err(error) => {
+                        let Some(repeats) = warned.admit(now, &error.to_string()) else { continue };
+                        tracing::warn!(
+                            target: "chinwag::join",
+                            path = %self.0.display(),
+                            "the known members were not written: {error}{repeats}"
+                        );
+                    }
                 }
             }
         });
@@ -78,27 +83,22 @@ fn text_of(addrs: &[SocketAddr]) -> String {
     addrs.iter().map(|addr| format!("{addr}\n")).collect()
 }
 
-/// The addresses in the file at `path`. A line that is none is passed over.
+/// The addresses in the file at `path`. Comments, and whatever else is no address, are passed over.
 fn read(path: &Path) -> io::Result<Vec<SocketAddr>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(LEN_MAX).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let addrs = text.lines().filter_map(|line| line.trim().parse().ok());
+    let text = text::read(path, LEN_MAX)?;
+    let lines = text.lines().filter_map(|line| line.split('#').next());
+    let addrs = lines.flat_map(text::seeds).filter_map(|seed| seed.parse().ok());
     Ok(addrs.take(SEEDS_MAX).collect())
 }
 
-/// Puts a file with `text` in the place of the one at `path`, whole or not at all.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push(".new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&fresh, path)
+    text::replace(path, text, 0o666)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -116,6 +116,12 @@ mod tests {
             .expect("written");
         assert_eq!(read(&path).expect("read")[..2], addrs[..]);
         fs::write(&path, vec![b'7'; 1 << 20]).expect("written");
-        assert!(read(&path).expect("read").is_empty());
+        assert_eq!(read(&path).expect_err("too large").kind(), io::ErrorKind::FileTooLarge);
+        for (way, bytes) in
+            text::tests::as_saved("10.0.0.1:7000, # db-1\n# a, 10.0.0.9:1\n[::1]:7000")
+        {
+            fs::write(&path, bytes).expect("written");
+            assert_eq!(read(&path).expect("read"), addrs, "{way}");
+        }
     }
 }

@@ -16,6 +16,7 @@ use chinwag_core::membership::{
 use crate::base::runtime::Alarm;
 use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source};
 use crate::base::sync::lock;
+use crate::base::text;
 use crate::base::watch::{Members, WaitError, Watch};
 use crate::node::handle::Node;
 use crate::node::start::is_own_address;
@@ -75,7 +76,8 @@ impl Node {
         let is_seen = |view: &Snapshot| {
             let seeds = lock(&self.shared().node.seeds);
             let mut live = view.members().iter().chain([view.local()]);
-            live.any(|member| seeds.addrs(seed).contains(&member.addr))
+            let names = || text::seeds(seed).chain([seed]);
+            live.any(|member| names().any(|name| seeds.addrs(name).contains(&member.addr)))
         };
         self.wait_for(is_seen, timeout).await
     }
@@ -89,9 +91,15 @@ impl Node {
         if self.has_ended() || self.is_leaving() {
             return Err(AddSeedError::HasLeft);
         }
-        let seed = seed.into();
-        let source = Source::of(&seed).map_err(AddSeedError::Malformed)?;
-        self.change_seeds(|seeds| seeds.add(seed, source));
+        let list = seed.into();
+        let mut names: Vec<_> = text::seeds(&list).collect();
+        if names.is_empty() {
+            names.push(&list);
+        }
+        let sources: Result<Vec<_>, _> = names.iter().map(|name| Source::of(name)).collect();
+        for (name, source) in names.into_iter().zip(sources.map_err(AddSeedError::Malformed)?) {
+            self.change_seeds(|seeds| seeds.add(name.to_owned(), source));
+        }
         Ok(())
     }
 
@@ -106,7 +114,8 @@ impl Node {
     /// Joins no more through the seed, or the provider, that was added as `name`; says whether it
     /// was there. Members that were found through it stay.
     pub fn remove_seed(&self, name: &str) -> bool {
-        self.change_seeds(|seeds| seeds.remove(name))
+        let remove = |name: &str| self.change_seeds(|seeds| seeds.remove(name));
+        remove(name) || text::seeds(name).filter(|seed| remove(seed)).count() > 0
     }
 
     /// The seeds, and the names of providers, in the order in which they were added.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Certified;
@@ -9,6 +10,7 @@ use chinwag_core::seal::{KEY_ID_KEY, KeyError, KeyId, Mode as SecurityMode};
 
 use crate::base::secure::{self, CertificateFault, RefusalReason, Secret};
 use crate::base::sync::lock;
+use crate::node::builder::Builder;
 use crate::node::handle::Node;
 
 /// The keys that a node accepts, and the one it uses. A cluster changes its secret in three steps,
@@ -45,8 +47,33 @@ pub enum RequireCertificatesError {
     Missing(Vec<NodeId>),
 }
 
+impl<R> Builder<R> {
+    /// A further secret that the node accepts from its start, as if it were
+    /// [installed](Security::install). A node that starts while the cluster changes its
+    /// secret is given both.
+    #[must_use]
+    pub fn also_accept(mut self, secret: Secret) -> Self {
+        self.encryption.also_accepted.push(secret);
+        self
+    }
+
+    /// A file of this node's own, in which it keeps its keys, so that a restart forgets no step of
+    /// a rotation. The node writes it with mode 600 before each change; a change that cannot be
+    /// written fails. Not for nodes in the simulator.
+    ///
+    /// Once the file is there, its keys count in place of [`Builder::secret`], which may have been
+    /// removed meanwhile. Only a secret that differs from the one of the last start, and that the
+    /// file does not have, replaces them all: that is how a node gets back in after it has missed a
+    /// whole rotation.
+    #[must_use]
+    pub fn keyring_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.encryption.keyring_file = Some(path.into());
+        self
+    }
+}
+
 impl Security<'_> {
-    /// The key that the node uses for what it sends.
+    /// The key that the node announces, and uses unless a peer announces another one.
     pub fn key_in_use(&self) -> KeyId {
         self.keys.key_in_use()
     }
@@ -156,19 +183,21 @@ impl Security<'_> {
     /// the same key id on every member. Installing one twice changes nothing.
     ///
     /// # Errors
-    /// [`KeyError::Full`].
+    /// [`KeyError::Full`], [`KeyError::Unsaved`].
     pub fn install(&self, secret: &Secret) -> Result<KeyId, KeyError> {
         let id = self.keys.install(secret)?;
         self.log("installed", id);
         Ok(id)
     }
 
-    /// Uses this key from now on. Every member should have it by then; one that does not have it
-    /// does not hear this node. New calls go over new connections, unless the node requires
-    /// certificates. Open calls and streams go on until the old key is removed.
+    /// Uses this key from now on. Every member should have it by then. A member that announces
+    /// another key of this keyring still hears this node, until that key is removed.
+    ///
+    /// New calls go over new connections, unless the node requires certificates. Open calls and
+    /// streams go on until the old key is removed.
     ///
     /// # Errors
-    /// [`KeyError::Unknown`].
+    /// [`KeyError::Unknown`], [`KeyError::Unsaved`].
     pub fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
         self.change(|keys| keys.use_key(id))?;
         // It fails only in a node that is leaving: then it does not matter any more.
@@ -196,7 +225,7 @@ impl Security<'_> {
     /// [`Security::remove`], whoever uses the key: they are shut out.
     ///
     /// # Errors
-    /// [`KeyError::Unknown`], [`KeyError::InUse`].
+    /// [`KeyError::Unknown`], [`KeyError::InUse`], [`KeyError::Unsaved`].
     pub fn remove_anyway(&self, id: KeyId) -> Result<(), KeyError> {
         self.keys.remove(id)?;
         self.log("removed", id);

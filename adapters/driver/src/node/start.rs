@@ -15,6 +15,7 @@ use crate::base::runtime::Runtime;
 use crate::base::secure;
 use crate::base::seeds::{SeedList, Source};
 use crate::base::state::{NodeParts, NodeState};
+use crate::base::text;
 use crate::node::builder::Builder;
 use crate::node::start_error::StartError;
 use crate::node::task::Sockets;
@@ -34,8 +35,13 @@ impl<R> Builder<R> {
     pub(super) fn seed_list(&self) -> Result<SeedList, StartError> {
         let mut seeds = SeedList::default();
         for (name, source) in &self.seeds {
-            let source = source.clone().map_or_else(|| Source::of(name), Ok);
-            seeds.add(name.clone(), source.map_err(StartError::Seed)?);
+            if let Some(source) = source {
+                seeds.add(name.clone(), source.clone());
+                continue;
+            }
+            for seed in text::seeds(name) {
+                seeds.add(seed.to_owned(), Source::of(seed).map_err(StartError::Seed)?);
+            }
         }
         Ok(seeds)
     }

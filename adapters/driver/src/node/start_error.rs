@@ -10,7 +10,7 @@ use chinwag_core::rpc;
 use crate::base::debug_as_display;
 use crate::base::secure;
 #[cfg(feature = "secure")]
-use crate::base::secure::CertificateFault;
+use crate::base::secure::{CertificateFault, SecretError};
 use crate::base::seeds::SeedError;
 
 /// Why a node did not start. Nothing of it is left.
@@ -37,11 +37,15 @@ pub enum StartError {
     RpcConfig(rpc::ConfigError),
     /// The metadata does not fit.
     Metadata(MetadataError),
-    /// Encryption could not be set up: the algorithms of the runtime lack one that is needed.
+    /// Encryption could not be set up: the algorithms of the runtime lack one that is needed, or
+    /// there are too many secrets.
     Security(String),
     /// The certificates cannot be used.
     #[cfg(feature = "secure")]
     Certificates(CertificateFault),
+    /// The [keyring file](crate::Builder::keyring_file) cannot be read or written.
+    #[cfg(feature = "secure")]
+    Keyring(SecretError),
     /// The caller is on no runtime of the builder's kind.
     NoRuntime(io::Error),
 }
@@ -52,6 +56,7 @@ impl StartError {
         match fault {
             secure::Fault::Algorithms(why) => Self::Security(why),
             secure::Fault::Certificates(fault) => Self::Certificates(fault),
+            secure::Fault::Keyring(error) => Self::Keyring(error),
         }
     }
 
@@ -94,6 +99,8 @@ impl fmt::Display for StartError {
             Self::Security(why) => write!(f, "encryption could not be set up: {why}"),
             #[cfg(feature = "secure")]
             Self::Certificates(fault) => fault.fmt(f),
+            #[cfg(feature = "secure")]
+            Self::Keyring(error) => error.fmt(f),
             Self::NoRuntime(error) => write!(f, "the node has no runtime to start on: {error}"),
         }
     }
@@ -109,6 +116,8 @@ impl std::error::Error for StartError {
             Self::Seed(error) => Some(error),
             #[cfg(feature = "secure")]
             Self::Certificates(fault) => Some(fault),
+            #[cfg(feature = "secure")]
+            Self::Keyring(error) => Some(error),
             Self::NoAddress(_) | Self::NoClusterName(_) | Self::Security(_) => None,
         }
     }

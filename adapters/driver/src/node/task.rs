@@ -23,6 +23,7 @@ use crate::base::limits::{
 };
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
+use crate::base::warned::Warned;
 use crate::node::dial;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
@@ -53,6 +54,9 @@ pub(crate) struct NodeTask {
     lifelines_at: Option<Instant>,
     /// When to accept again, after a failure.
     accept_at: Option<Instant>,
+    warned: Warned,
+    /// When to look at the lifetimes of certificates, if there are any.
+    review_at: Option<Instant>,
     events: Vec<Event>,
     published: u64,
     _ends: EndsWithRuntime,
@@ -74,6 +78,8 @@ impl NodeTask {
             lifelines: 0,
             lifelines_at: None,
             accept_at: None,
+            warned: Warned::default(),
+            review_at: review(shared, shared.node.runtime.now()),
             events: Vec::new(),
             published: shared.board.members().version(),
             _ends: EndsWithRuntime(shared.clone()),
@@ -92,11 +98,13 @@ impl NodeTask {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(stream)) => self.shared.links.accept(now, stream),
                 Poll::Ready(Err(error)) => {
-                    tracing::warn!(
-                        target: "chinwag::node",
-                        local = %self.shared.node.id,
-                        "a connection was not accepted: {error}"
-                    );
+                    if let Some(repeats) = self.warned.admit(now.mono, &error.to_string()) {
+                        tracing::warn!(
+                            target: "chinwag::node",
+                            local = %self.shared.node.id,
+                            "a connection was not accepted: {error}{repeats}"
+                        );
+                    }
                     self.shared.links.counters.accepts_failed.add(1);
                     self.shared.links.close_idle_stranger(now);
                     self.accept_at = Some(now.mono + ACCEPT_PAUSE);
@@ -200,10 +208,13 @@ impl NodeTask {
     /// Time, and nothing else: datagrams that wait have been taken in before.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
         let machine_at = lock(&self.shared.machine).poll_timeout();
-        let own = [machine_at, self.accept_at, self.lifelines_at];
+        let own = [machine_at, self.accept_at, self.review_at, self.lifelines_at];
         let deadline = own.into_iter().flatten().min();
         if self.alarm.poll_at(cx, now.mono, deadline).is_pending() {
             return false;
+        }
+        if self.review_at.is_some_and(|at| at <= now.mono) {
+            self.review_at = review(&self.shared, now);
         }
         self.hear_calls();
         lock(&self.shared.machine).handle_timeout(now);
@@ -371,18 +382,25 @@ impl NodeTask {
     }
 }
 
+/// Warns of certificates and revocation lists that expire. Returns when to look again.
+fn review(shared: &Shared, now: Now) -> Option<Instant> {
+    shared.node.security.as_ref()?.review(now)
+}
+
 /// Gives a datagram to the machine: opened first, where the cluster has a secret.
 fn take_in(shared: &Shared, now: Now, from: SocketAddr, datagram: &mut [u8]) {
     let Some(security) = &shared.node.security else {
         return lock(&shared.machine).handle_datagram(now, from, datagram);
     };
-    let Ok(opened) = security.open(now, datagram) else { return };
+    let Ok(opened) = security.open(now, from, datagram) else { return };
     let payload = opened.payload(datagram);
     // docs/protocol.md §2.9
     if !opened.is_proven() {
-        if !lock(&shared.machine).handle_unproven(from, payload) {
-            return;
+        let mut machine = lock(&shared.machine);
+        if !machine.handle_unproven(from, payload) {
+            return machine.ask_for_proof(now, payload);
         }
+        drop(machine);
         security.prove(&opened);
     }
     lock(&shared.machine).handle_datagram(now, from, payload);

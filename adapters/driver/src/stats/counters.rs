@@ -52,6 +52,11 @@ pub struct Stats {
     /// Connections that were not encrypted, either way, while the node was
     /// [transitional](seal::Mode::Transitional).
     pub connections_plain: u64,
+    /// When the node's certificate became valid, in seconds since 1970. Zero without one.
+    pub certificate_not_before: u64,
+    /// When the node's certificate, or another one of its chain, expires, in seconds since 1970.
+    /// Zero without one.
+    pub certificate_not_after: u64,
     /// Attempts at calls beyond the first, on other members.
     pub retries: u64,
     /// Retries that were not made because the budget for them was spent.
@@ -152,6 +157,8 @@ impl Counters {
         methods: Vec<MethodStats>,
         security: Option<&Security>,
     ) -> Stats {
+        let (certificate_not_before, certificate_not_after) =
+            security.and_then(Security::certificate_validity).unwrap_or_default();
         Stats {
             view: ViewStats::default(),
             membership: *membership,
@@ -171,6 +178,8 @@ impl Counters {
             seal: security.map(Security::datagram_stats).unwrap_or_default(),
             handshakes_refused: security.map_or(0, Security::handshakes_refused),
             connections_plain: security.map_or(0, Security::connections_plain),
+            certificate_not_before,
+            certificate_not_after,
             retries: self.retries.get(),
             retries_unaffordable: self.retries_unaffordable.get(),
             methods,

@@ -233,6 +233,12 @@ metrics! {
     /// Connections without encryption that were allowed.
     CONNECTIONS_PLAIN: Counter "chinwag_connections_plain_total" Count
         = Node(|s| s.connections_plain);
+    /// Unix time at which the certificate of this node became valid; 0 without one.
+    CERTIFICATE_NOT_BEFORE: Gauge "chinwag_certificate_not_before_seconds" Seconds
+        = Node(|s| s.certificate_not_before);
+    /// Unix time at which the certificate of this node expires; 0 without one.
+    CERTIFICATE_NOT_AFTER: Gauge "chinwag_certificate_not_after_seconds" Seconds
+        = Node(|s| s.certificate_not_after);
     /// Datagrams encrypted.
     SEAL_SEALED: Counter "chinwag_seal_sealed_total" Count = Node(|s| s.seal.sealed);
     /// Datagrams decrypted.

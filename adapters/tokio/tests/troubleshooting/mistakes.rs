@@ -158,9 +158,12 @@ pub(crate) fn with_secrets(lines: &mut Lines) {
     lines.insert("There is no such file", said(Secret::from_file(&file)));
     lines.insert("The secret is a passphrase", said("correct horse".parse()));
     secret(1).write_new(&file).expect("written");
-    let open = std::os::unix::fs::PermissionsExt::from_mode(0o644);
-    std::fs::set_permissions(&file, open).expect("set");
-    lines.insert("Others can read the secret's file", said(Secret::from_file(&file)));
+    #[cfg(unix)]
+    {
+        let open = std::os::unix::fs::PermissionsExt::from_mode(0o644);
+        std::fs::set_permissions(&file, open).expect("set");
+        lines.insert("Others can read the secret's file", said(Secret::from_file(&file)));
+    }
     std::fs::remove_dir_all(&folder).expect("removed");
 }
 

@@ -11,7 +11,9 @@ pub(crate) struct Row {
 pub(crate) fn rows() -> Vec<Row> {
     let lines = include_str!("expected.txt").lines().filter(|line| !line.is_empty());
     let lines: Vec<&str> = lines.collect();
-    lines.chunks(2).map(|pair| Row { mistake: pair[0], line: pair[1] }).collect()
+    let rows = lines.chunks(2).map(|pair| Row { mistake: pair[0], line: pair[1] });
+    // Only Unix has such permissions.
+    rows.filter(|row| cfg!(unix) || !row.line.contains("chmod")).collect()
 }
 
 /// Whether `said` is `line`, in which `…` stands for any text.

@@ -1,29 +1,28 @@
 //! [`Certificates`]: who a node is, in a form that others can check (`docs/protocol.md` §5.14).
 
 use std::fmt;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
-use webpki::{
-    EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList, VerifiedPath,
-    anchor_from_trusted_cert,
-};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
+use super::dates::{Validity, date};
+use super::fault::{CertificateFault, malformed};
+use super::pem::PemFile;
 use super::refusal::RefusalReason;
 use super::revocation::{RevocationLists, Terms};
 use super::secret::mode_of;
 use super::verifier::{Verified, Verify};
+use super::words::{self, Flaw};
 
 /// Certificates between a member's own and a root, at most.
 const INTERMEDIATES_MAX: usize = 4;
@@ -34,6 +33,8 @@ const INTERMEDIATES_MAX: usize = 4;
 ///
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
 /// a TLS server and client.
+///
+/// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     chain: PathBuf,
@@ -42,36 +43,6 @@ pub struct Certificates {
     revoked: Option<PathBuf>,
     domain: String,
     pub(super) is_transitional: bool,
-}
-
-/// The reason why certificates cannot be used.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum CertificateFault {
-    /// A file could not be read.
-    File {
-        /// The path of the file.
-        path: PathBuf,
-        /// The error from the operating system.
-        error: io::Error,
-    },
-    /// A file has nothing of what it should have.
-    Empty(PathBuf),
-    /// A file has something else, or what it has is damaged.
-    Malformed {
-        /// The path of the file.
-        path: PathBuf,
-        /// A description of what is wrong with the file.
-        why: String,
-    },
-    /// The key belongs to another certificate: a half-written pair, perhaps.
-    OtherKey,
-    /// The certificate is for another node or cluster: this is what it should say.
-    OtherName(String),
-    /// The node itself would refuse its certificate, and so would others.
-    Refused(String),
-    /// The node has no secret, so its datagrams would be in clear.
-    NoSecret,
 }
 
 impl Certificates {
@@ -99,7 +70,7 @@ impl Certificates {
 
     /// A PEM file of revocation lists. With one, every issuer must have a list. An issuer may have
     /// several, and a certificate that any of them names is refused. A list that has expired goes
-    /// on refusing what it lists, and the log warns when it reads one that has no successor.
+    /// on refusing what it lists, and the log warns of one that has no successor.
     #[must_use]
     pub fn revocation_lists(mut self, revoked: impl Into<PathBuf>) -> Self {
         self.revoked = Some(revoked.into());
@@ -118,79 +89,128 @@ impl Certificates {
         }
     }
 
-    /// Reads all files and checks the certificate as a peer would.
-    pub(super) fn load(
+    /// The node that the certificate names in `cluster`, if it can be read.
+    pub(super) fn id(&self, cluster: &str) -> Option<NodeId> {
+        let chain: Vec<CertificateDer<'_>> =
+            PemFile::read(&self.chain).ok()?.all("certificate").ok()?;
+        node_of(&chain[0], &self.prefix(cluster))
+    }
+
+    fn prefix(&self, cluster: &str) -> String {
+        format!("spiffe://{}/{cluster}/", self.domain)
+    }
+
+    /// Reads all files. The result is fit for use after [`Certificates::check_own`].
+    pub(super) fn read(
         &self,
         cluster: &str,
-        id: NodeId,
         time: &Arc<dyn TimeProvider>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Credentials, CertificateFault> {
-        let chain: Vec<CertificateDer<'static>> = read_all(&self.chain)?;
-        let roots: Vec<CertificateDer<'static>> = read_all(&self.roots)?;
-        let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|error| of(&self.key, error))?;
+        let chain: Vec<CertificateDer<'static>> = PemFile::read(&self.chain)?.certificates()?;
+        let roots: Vec<CertificateDer<'static>> = PemFile::read(&self.roots)?.certificates()?;
+        for root in &roots {
+            anchor_from_trusted_cert(root).map_err(|error| malformed(&self.roots, Flaw(error)))?;
+        }
         let mut files: Vec<Vec<u8>> = chain.iter().chain(&roots).map(|der| der.to_vec()).collect();
         let mut lists = RevocationLists::default();
         if let Some(path) = &self.revoked {
-            for der in read_all::<CertificateRevocationListDer<'_>>(path)? {
-                let list = OwnedCertRevocationList::from_der(&der);
-                lists.push(list.map_err(|error| malformed(path, &error))?.into());
+            let file = PemFile::read(path)?;
+            for der in file.all::<CertificateRevocationListDer<'_>>("revocation list")? {
+                lists.push(&der).map_err(|error| malformed(path, Flaw(error)))?;
                 files.push(der.to_vec());
             }
         }
-        for root in &roots {
-            anchor_from_trusted_cert(root).map_err(|error| malformed(&self.roots, &error))?;
-        }
+        let certified = Arc::new(self.with_key(chain, &roots, provider)?);
+        let own = validity(&certified.cert, now_of(&**time).as_secs());
+        let own = own.ok_or_else(|| malformed(&self.chain, "its dates cannot be read"))?;
+        let (prefix, provider, time) = (self.prefix(cluster), provider.clone(), time.clone());
+        let checks = Arc::new(Checks { roots, lists, own, prefix, provider, time });
+        Ok(Credentials { certified, checks, files })
+    }
+
+    /// Reads the private key, which has to be that of the first of `chain`.
+    fn with_key(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        roots: &[CertificateDer<'static>],
+        provider: &CryptoProvider,
+    ) -> Result<CertifiedKey, CertificateFault> {
+        let key = PemFile::read(&self.key)?.private_key()?;
+        let why_not = words::of_key(key.secret_der());
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|error| malformed(&self.key, &error))?;
-        let certified = CertifiedKey::new(chain, key);
-        certified.keys_match().map_err(|error| match error {
-            Error::InconsistentKeys(_) => CertificateFault::OtherKey,
-            other => malformed(&self.chain, &other),
-        })?;
-        let prefix = format!("spiffe://{}/{cluster}/", self.domain);
-        let checks =
-            Checks { roots, lists, prefix, provider: provider.clone(), time: time.clone() };
-        let now = checks.now();
-        let own = &certified.cert[0];
+        let key = key.map_err(|_| malformed(&self.key, why_not))?;
+        let is_of_key = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![certificate.clone()], key.clone()).keys_match().is_ok()
+        };
+        let why = match chain.iter().position(is_of_key) {
+            Some(0) => return Ok(CertifiedKey::new(chain, key)),
+            Some(_) => {
+                "its order is wrong: the node's certificate comes first, then its issuers".into()
+            }
+            None if roots.iter().any(is_of_key) => {
+                format!("the key's certificate is in {}: are files swapped?", self.roots.display())
+            }
+            None => match EndEntityCert::try_from(&chain[0]) {
+                Ok(_) => return Err(CertificateFault::OtherKey),
+                Err(error) => Flaw(error).to_string(),
+            },
+        };
+        Err(malformed(&self.chain, why))
+    }
+
+    /// Checks the certificate of node `id` as a peer would.
+    pub(super) fn check_own(
+        &self,
+        Credentials { certified, checks, .. }: &Credentials,
+        id: NodeId,
+    ) -> Result<(), CertificateFault> {
+        let (own, now) = (&certified.cert[0], checks.now());
         if checks.node_of(own) != Some(id) {
             return Err(CertificateFault::OtherName(format!("{}{id}", checks.prefix)));
         }
         for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
-            let checked = checks.check(own, &certified.cert[1..], now, usage);
-            let why = |error| match RefusalReason::of_certificate(&error) {
-                Some(reason) => reason.explain(&error),
-                None => error.to_string(),
-            };
-            checked.map_err(|error| CertificateFault::Refused(why(error)))?;
+            let Err(error) = checks.check(own, &certified.cert[1..], now, usage) else { continue };
+            let reason =
+                RefusalReason::of_certificate(&error).unwrap_or(RefusalReason::PeerInvalid);
+            let mut why = format!("{}: {}", self.chain.display(), reason.explain(&error));
+            if !checks.own.contains(now.as_secs()) {
+                let [from, to, now] =
+                    [checks.own.not_before, checks.own.not_after, now.as_secs()].map(date);
+                why +=
+                    &format!(": its time is from {from} to {to}, and this host's clock says {now}");
+            }
+            return Err(CertificateFault::Refused(why));
         }
-        let strict = checks.verify_chain(
-            own,
-            &certified.cert[1..],
-            now,
-            KeyUsage::server_auth(),
-            ExpirationPolicy::Enforce,
-        );
-        let is_list_old = strict.is_err();
-        let (certified, checks) = (Arc::new(certified), Arc::new(checks));
-        Ok(Credentials { certified, checks, files, is_list_old })
+        Ok(())
     }
 }
 
-/// Certificates as they were read, and found good.
+/// The time from the beginning of the node's own certificate to the first end in its chain. An
+/// issuer that has expired already is either not needed, or makes the check of the chain fail.
+fn validity(chain: &[CertificateDer<'_>], now: u64) -> Option<Validity> {
+    let own = Validity::of(&chain[0])?;
+    let ends = chain[1..].iter().filter_map(|issuer| Some(Validity::of(issuer)?.not_after));
+    Some(Validity {
+        not_after: ends.filter(|end| *end >= now).fold(own.not_after, u64::min),
+        ..own
+    })
+}
+
+/// Certificates as they were read.
 pub(super) struct Credentials {
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) checks: Arc<Checks>,
     /// What the files have, but for the private key, which belongs to the certificate.
     pub(super) files: Vec<Vec<u8>>,
-    /// Every revocation list of an issuer of this node has expired.
-    pub(super) is_list_old: bool,
 }
 
 /// What a peer's certificate is held against.
 pub(super) struct Checks {
     roots: Vec<CertificateDer<'static>>,
-    lists: RevocationLists,
+    pub(super) lists: RevocationLists,
+    /// The validity of the chain that this node shows in return.
+    pub(super) own: Validity,
     prefix: String,
     provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
@@ -199,18 +219,19 @@ pub(super) struct Checks {
 impl Checks {
     /// Returns the time that certificates are held against.
     pub(super) fn now(&self) -> UnixTime {
-        self.time.current_time().expect("a runtime always has a wall clock")
+        now_of(&*self.time)
     }
 
-    /// The node that the certificate names: the id of its only URI, in the one spelling that a
-    /// number has.
+    /// The node that the certificate names.
     pub(super) fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<NodeId> {
-        let certificate = EndEntityCert::try_from(certificate).ok()?;
-        let mut uris = certificate.valid_uri_names();
-        let uri = uris.next().filter(|_| uris.next().is_none())?;
-        let digits = uri.strip_prefix(&self.prefix)?;
-        let id: u64 = digits.parse().ok()?;
-        (id.to_string() == digits).then(|| NodeId::new(id))
+        node_of(certificate, &self.prefix)
+    }
+
+    /// Whether the lists name a certificate of `chain`, which is not empty.
+    pub(super) fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let checked =
+            self.verify_chain(&chain[0], &chain[1..], self.now(), KeyUsage::server_auth());
+        matches!(checked, Err(webpki::Error::CertRevoked))
     }
 
     fn verify_chain(
@@ -219,13 +240,12 @@ impl Checks {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
         usage: KeyUsage,
-        of_lists: ExpirationPolicy,
     ) -> Result<(), webpki::Error> {
         let checked = EndEntityCert::try_from(certificate)?;
         let anchors: Result<Vec<_>, _> = self.roots.iter().map(anchor_from_trusted_cert).collect();
         let algorithms = self.provider.signature_verification_algorithms.all;
         let anchors = anchors?;
-        let terms = Terms { algorithms, now, usage, expired_lists: of_lists };
+        let terms = Terms { algorithms, now, usage };
         let lists = |path: &VerifiedPath<'_>| self.lists.check(path, terms);
         checked
             .verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, Some(&lists))
@@ -245,9 +265,7 @@ impl Verify for Checks {
         if intermediates.len() > INTERMEDIATES_MAX {
             return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
         }
-        // By then it would refuse everybody, and stop the cluster.
-        let policy = ExpirationPolicy::Ignore;
-        self.verify_chain(certificate, intermediates, now, usage, policy).map_err(refused)?;
+        self.verify_chain(certificate, intermediates, now, usage).map_err(refused)?;
         match self.node_of(certificate) {
             Some(_) => Ok(()),
             None => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
@@ -286,7 +304,7 @@ fn refused(error: webpki::Error) -> Error {
         webpki::Error::CertExpired { .. } => CertificateError::Expired,
         webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
-        other => CertificateError::Other(OtherError(Arc::new(other))),
+        other => CertificateError::Other(OtherError(Arc::new(Flaw(other)))),
     })
 }
 
@@ -295,51 +313,16 @@ pub(super) fn unix_time(wall_nanos: u64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_nanos(wall_nanos))
 }
 
-fn read_all<T: PemObject>(path: &Path) -> Result<Vec<T>, CertificateFault> {
-    let items = T::pem_file_iter(path).map_err(|error| of(path, error))?;
-    let items: Result<Vec<T>, _> = items.collect();
-    let items = items.map_err(|error| of(path, error))?;
-    if items.is_empty() { Err(CertificateFault::Empty(path.to_owned())) } else { Ok(items) }
+fn now_of(time: &dyn TimeProvider) -> UnixTime {
+    time.current_time().expect("a runtime always has a wall clock")
 }
 
-fn of(path: &Path, error: pem::Error) -> CertificateFault {
-    match error {
-        pem::Error::Io(error) => CertificateFault::File { path: path.to_owned(), error },
-        pem::Error::NoItemsFound => CertificateFault::Empty(path.to_owned()),
-        other => malformed(path, &other),
-    }
-}
-
-fn malformed(path: &Path, why: &dyn fmt::Display) -> CertificateFault {
-    CertificateFault::Malformed { path: path.to_owned(), why: why.to_string() }
-}
-
-impl fmt::Display for CertificateFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File { path, error } => write!(f, "{}: {error}", path.display()),
-            Self::Empty(path) => {
-                write!(f, "{} has nothing of what it should have, in PEM", path.display())
-            }
-            Self::Malformed { path, why } => write!(f, "{} cannot be used: {why}", path.display()),
-            Self::OtherKey => f.write_str("the private key belongs to another certificate"),
-            Self::OtherName(wanted) => {
-                write!(f, "the certificate's only URI has to be {wanted}")
-            }
-            Self::Refused(why) => write!(f, "others would refuse this node's certificate: {why}"),
-            Self::NoSecret => f.write_str(
-                "certificates are for connections, and datagrams need a secret: give the node one \
-                 too",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for CertificateFault {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::File { error, .. } => Some(error),
-            _ => None,
-        }
-    }
+/// The id in the certificate's only URI, after `prefix`, in the one spelling that a number has.
+fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let mut uris = certificate.valid_uri_names();
+    let uri = uris.next().filter(|_| uris.next().is_none())?;
+    let digits = uri.strip_prefix(prefix)?;
+    let id: u64 = digits.parse().ok()?;
+    (id.to_string() == digits).then(|| NodeId::new(id))
 }

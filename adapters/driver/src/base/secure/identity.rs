@@ -45,6 +45,7 @@ const PRIVATE_PREFIX: [u8; 16] = [
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) id: KeyId,
+    pub(super) secret: Secret,
     public: Vec<u8>,
     certified: Arc<CertifiedKey>,
 }
@@ -68,7 +69,7 @@ impl Identity {
         let private = PrivatePkcs8KeyDer::from(&private[..]).clone_key();
         let key = provider.key_provider.load_private_key(private.into())?;
         let certified = CertifiedKey::new(vec![CertificateDer::from(public.clone())], key);
-        Ok(Self { id, public, certified: Arc::new(certified) })
+        Ok(Self { id, secret: secret.clone(), public, certified: Arc::new(certified) })
     }
 
     /// The id as the name of a certificate authority: an X.501 name with one common name, of eight

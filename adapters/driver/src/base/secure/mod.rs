@@ -3,20 +3,29 @@
 
 mod certificates;
 mod cipher;
+mod dates;
 mod dial;
+mod fault;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod identity;
+mod keyring_file;
+mod keys;
+mod pem;
 mod read_ahead;
 mod refusal;
 mod revocation;
 mod secret;
 mod stream;
 mod transition;
+mod trust;
 mod verifier;
+mod words;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -24,22 +33,26 @@ use arc_swap::ArcSwap;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
-use chinwag_core::seal::{self, KEY_ID_KEY, KeyError, KeyId, Mode, Opened, Refusal, Seal};
+use chinwag_core::seal::{self, KEY_ID_KEY, KeyId, Mode, Opened, Refusal, Seal};
 use chinwag_core::time::Now;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-pub use self::certificates::{CertificateFault, Certificates};
-use self::certificates::{Checks, Credentials, unix_time};
+pub use self::certificates::Certificates;
+use self::certificates::{Checks, unix_time};
 use self::cipher::Ring;
+pub use self::fault::CertificateFault;
 use self::identity::{Configs, Identity};
+use self::keyring_file::KeyringFile;
 pub use self::refusal::RefusalReason;
 use self::refusal::Refusals;
 pub use self::secret::{Secret, SecretError};
 use self::transition::Basis;
+use self::trust::Trust;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
+use crate::base::warned::Warned;
 
 /// The entry of a node's metadata that says that it has a certificate (docs/protocol.md §5.14.6).
 const CERTIFICATE_KEY: &str = "chinwag.certificate";
@@ -51,8 +64,9 @@ pub(crate) struct Security {
     provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
     seal: Mutex<Seal<Ring>>,
-    /// One for each key of the keyring.
+    /// One for each key of the keyring, that of the key in use first.
     identities: Mutex<Vec<Identity>>,
+    keyring_file: Option<KeyringFile>,
     /// Where there are certificates, streams rest on them and not on the secret.
     certificates: Option<Certificates>,
     id: NodeId,
@@ -62,6 +76,7 @@ pub(crate) struct Security {
     /// Rises whenever the node begins to show another key or certificate.
     renewals: AtomicU64,
     refusals: Arc<Refusals>,
+    warned: Mutex<Warned>,
     /// Connections that were not encrypted, in [`Mode::Transitional`].
     plain: Arc<AtomicU64>,
     /// Whether members have certificates, as they say themselves.
@@ -78,21 +93,12 @@ struct SetUp {
     trust: Option<Arc<Trust>>,
 }
 
-/// What the certificates rest on, as it was read.
-struct Trust {
-    checks: Arc<Checks>,
-    /// The node's own chain.
-    chain: Vec<CertificateDer<'static>>,
-    files: Vec<Vec<u8>>,
-    is_list_old: bool,
-}
-
 impl SetUp {
     /// What streams that rest on `basis` are set up with, and held against.
     fn of(&self, basis: Basis) -> (&Configs, Option<Arc<Checks>>) {
         match &self.of_secret {
             Some(configs) if basis == Basis::Secret => (configs, None),
-            _ => (&self.configs, self.trust.as_ref().map(|trust| trust.checks.clone())),
+            _ => (&self.configs, self.trust.as_ref().map(|trust| trust.credentials.checks.clone())),
         }
     }
 }
@@ -100,19 +106,29 @@ impl SetUp {
 /// Why encryption was not set up.
 #[derive(Debug)]
 pub(crate) enum Fault {
-    /// The algorithms lack something.
+    /// The algorithms lack something, or there are too many secrets.
     Algorithms(String),
     Certificates(CertificateFault),
+    Keyring(SecretError),
 }
 
 /// The encryption settings of a builder.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) secret: Option<Secret>,
+    pub(crate) also_accepted: Vec<Secret>,
+    pub(crate) keyring_file: Option<PathBuf>,
     pub(crate) certificates: Option<Certificates>,
     pub(crate) mode: Mode,
     /// The algorithms of connections, if not the runtime's.
     pub(crate) provider: Option<Arc<CryptoProvider>>,
+}
+
+impl Wanted {
+    /// The id that the certificate names in `cluster`, if there is one.
+    pub(crate) fn certified_id(&self, cluster: &str) -> Option<NodeId> {
+        self.certificates.as_ref()?.id(cluster)
+    }
 }
 
 /// The encryption of a node, if it has a secret.
@@ -123,8 +139,19 @@ pub(crate) fn start(
     id: NodeId,
     started: Timestamp,
 ) -> Result<Option<Arc<Security>>, Fault> {
-    let Wanted { secret, certificates, mode, provider } = wanted;
-    let Some(secret) = secret else {
+    let Wanted { secret, also_accepted, keyring_file, certificates, mode, provider } = wanted;
+    let mut secrets: Vec<Secret> = secret.into_iter().chain(also_accepted).collect();
+    let too_many = || Fault::Algorithms(format!("a node has {} secrets at most", seal::KEYS_MAX));
+    if secrets.len() > seal::KEYS_MAX {
+        return Err(too_many());
+    }
+    let mut file = None;
+    if let Some(path) = keyring_file {
+        let id_of = |it: &Secret| Seal::new(Ring, cluster, id, it.bytes(), started).key_in_use();
+        let opened = KeyringFile::open(path, secrets, id_of).map_err(Fault::Keyring)?;
+        (file, secrets) = (Some(opened.0), opened.1);
+    }
+    let Some(secret) = secrets.first().cloned() else {
         let is_asked = certificates.is_some();
         return if is_asked {
             Err(Fault::Certificates(CertificateFault::NoSecret))
@@ -136,7 +163,11 @@ pub(crate) fn start(
     let provider = provider.unwrap_or_else(|| runtime.crypto_provider());
     let parts =
         SecurityParts { runtime, cluster, id, secret, certificates, mode, provider, started };
-    Security::new(parts).map(|security| Some(Arc::new(security)))
+    let security = Security::new(parts)?;
+    for secret in &secrets[1..] {
+        security.install(secret).map_err(|_| too_many())?;
+    }
+    Ok(Some(Arc::new(Security { keyring_file: file, ..security })))
 }
 
 /// What [`Security::new`] is given.
@@ -167,8 +198,9 @@ impl Security {
                 SetUp { configs: configs.map_err(lacks)?, of_secret: None, trust: None }
             }
             Some(certificates) => {
-                let credentials = certificates.load(&cluster, id, &time, &provider);
+                let credentials = certificates.read(&cluster, &time, &provider);
                 let credentials = credentials.map_err(Fault::Certificates)?;
+                certificates.check_own(&credentials, id).map_err(Fault::Certificates)?;
                 certificates.warn_of_open_key();
                 let configs = Configs::of_certificates(&credentials, &provider, &time);
                 let of_secret = certificates.is_transitional.then(|| {
@@ -177,11 +209,12 @@ impl Security {
                 SetUp {
                     configs: configs.map_err(lacks)?,
                     of_secret: of_secret.transpose()?,
-                    trust: Some(Arc::new(trust(credentials, id, None))),
+                    trust: Some(Trust::new(credentials)),
                 }
             }
         };
-        Ok(Self {
+        let refusals = Arc::new(Refusals::new(id, runtime.clone()));
+        let security = Self {
             certificates,
             id,
             cluster,
@@ -193,10 +226,14 @@ impl Security {
             set_up: ArcSwap::from_pointee(set_up),
             trust_changes: AtomicU64::new(0),
             renewals: AtomicU64::new(0),
-            refusals: Arc::new(Refusals::new(id)),
+            refusals,
+            keyring_file: None,
+            warned: Mutex::default(),
             plain: Arc::default(),
             has_certificate: Mutex::default(),
-        })
+        };
+        security.review(security.runtime.now());
+        Ok(security)
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -225,10 +262,25 @@ impl Security {
 
     /// This run is a member now, or says something else about itself.
     pub(crate) fn handle_member(&self, member: &Member) {
-        lock(&self.seal).handle_member(member.id, member.epoch, key_of(member));
+        let key = key_of(member);
+        lock(&self.seal).handle_member(member.id, member.epoch, key);
+        if let Some(key) = key.filter(|key| !self.keys().contains(key)) {
+            self.warn_of_key(self.runtime.now(), key, format_args!("node {} uses", member.id));
+        }
         if self.certificates.is_some() {
             lock(&self.has_certificate).insert(member.id, has_certificate(member));
         }
+    }
+
+    /// Says that this node lacks `key`. `who` is the beginning of the sentence.
+    fn warn_of_key(&self, now: Now, key: KeyId, who: fmt::Arguments<'_>) {
+        // Anybody can send datagrams with key ids, so all of them share one warning a minute.
+        let Some(repeats) = lock(&self.warned).admit(now.mono, "key") else { return };
+        tracing::warn!(
+            target: "chinwag::security", local = %self.id,
+            "{who} key {key}, which this node lacks: if the secret is being changed, install \
+             both here{repeats}"
+        );
     }
 
     pub(crate) fn handle_gone(&self, id: NodeId) {
@@ -271,9 +323,13 @@ impl Security {
             if let Err(error) = self.runtime.random(&mut random) {
                 // A subscriber of the log is user code.
                 drop(seal);
-                tracing::error!(
-                    target: "chinwag::security", "nothing is sent without randomness: {error}"
-                );
+                let repeats = lock(&self.warned).admit(now.mono, "randomness");
+                if let Some(repeats) = repeats {
+                    tracing::error!(
+                        target: "chinwag::security",
+                        "nothing is sent without randomness: {error}{repeats}"
+                    );
+                }
                 payload.clear();
                 return false;
             }
@@ -282,88 +338,21 @@ impl Security {
         seal.seal(to, payload)
     }
 
-    pub(crate) fn open(&self, now: Now, datagram: &mut [u8]) -> Result<Opened, Refusal> {
-        lock(&self.seal).open(now, datagram)
+    pub(crate) fn open(
+        &self,
+        now: Now,
+        from: SocketAddr,
+        datagram: &mut [u8],
+    ) -> Result<Opened, Refusal> {
+        let opened = lock(&self.seal).open(now, datagram);
+        if let Err(Refusal::UnknownKey(key)) = opened {
+            self.warn_of_key(now, key, format_args!("a datagram from {from} is sealed with"));
+        }
+        opened
     }
 
     pub(crate) fn prove(&self, opened: &Opened) {
         lock(&self.seal).prove(opened);
-    }
-
-    pub(crate) fn install(&self, secret: &Secret) -> Result<KeyId, KeyError> {
-        let mut identities = lock(&self.identities);
-        let id = lock(&self.seal).install(secret.bytes())?;
-        if identities.iter().all(|identity| identity.id != id) {
-            let identity = Identity::new(&self.cluster, id, secret, &self.provider);
-            identities.push(identity.expect("a second key is made as the first one was"));
-        }
-        self.set_up(&identities);
-        Ok(id)
-    }
-
-    pub(crate) fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
-        let mut identities = lock(&self.identities);
-        let is_other = id != self.key_in_use();
-        lock(&self.seal).use_key(id)?;
-        identities.sort_by_key(|identity| identity.id != id);
-        self.set_up(&identities);
-        let is_renewed = is_other && self.certified() != Certified::All;
-        self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
-        Ok(())
-    }
-
-    pub(crate) fn remove(&self, id: KeyId) -> Result<(), KeyError> {
-        let mut identities = lock(&self.identities);
-        lock(&self.seal).remove(id)?;
-        identities.retain(|identity| identity.id != id);
-        self.set_up(&identities);
-        self.trust_changes.fetch_add(1, Ordering::SeqCst);
-        Ok(())
-    }
-
-    /// What is dialled or accepted from now on rests on these, unless it rests on certificates.
-    fn set_up(&self, identities: &[Identity]) {
-        let before = self.set_up.load();
-        if before.trust.is_some() && before.of_secret.is_none() {
-            return;
-        }
-        let configs = Configs::of_secrets(identities.to_vec(), &self.provider, &self.time);
-        let new = configs.expect("they are set up as the first one was");
-        let trust = before.trust.clone();
-        let (configs, of_secret) = match trust {
-            Some(_) => (before.configs.clone(), Some(new)),
-            None => (new, None),
-        };
-        self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
-    }
-
-    /// Reads the certificates again, and returns whether anything in the files has changed. Where
-    /// something is not good, what was there stays.
-    pub(crate) fn reload_certificates(&self) -> Result<bool, CertificateFault> {
-        let Some(certificates) = &self.certificates else { return Ok(false) };
-        let credentials = certificates.load(&self.cluster, self.id, &self.time, &self.provider)?;
-        let configs = Configs::of_certificates(&credentials, &self.provider, &self.time);
-        let configs = configs.map_err(|error| CertificateFault::Refused(error.to_string()))?;
-        let before = self.set_up.load();
-        let before = before.trust.as_deref();
-        let has_changed = before.is_none_or(|before| before.files != credentials.files);
-        let is_renewed = before.is_none_or(|before| before.chain != credentials.certified.cert);
-        // It may log, which is user code: nothing is locked yet.
-        let trust = Some(Arc::new(trust(credentials, self.id, before)));
-        let _no_other_change = lock(&self.identities);
-        let of_secret = self.set_up.load().of_secret.clone();
-        self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
-        self.trust_changes.fetch_add(has_changed.into(), Ordering::SeqCst);
-        self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
-        Ok(has_changed)
-    }
-
-    pub(crate) fn key_in_use(&self) -> KeyId {
-        lock(&self.seal).key_in_use()
-    }
-
-    pub(crate) fn keys(&self) -> Vec<KeyId> {
-        lock(&self.seal).keys()
     }
 
     pub(crate) fn datagram_stats(&self) -> seal::Stats {
@@ -383,18 +372,6 @@ impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security").field("key_in_use", &self.key_in_use()).finish_non_exhaustive()
     }
-}
-
-/// What is kept of the certificates. The log has a revocation list that has expired, once.
-fn trust(credentials: Credentials, local: NodeId, before: Option<&Trust>) -> Trust {
-    let Credentials { certified, checks, files, is_list_old, .. } = credentials;
-    if is_list_old && !before.is_some_and(|before| before.is_list_old) {
-        tracing::warn!(
-            target: "chinwag::security", %local,
-            "a revocation list has expired: it still refuses what it lists, and nothing newer"
-        );
-    }
-    Trust { checks, chain: certified.cert.clone(), files, is_list_old }
 }
 
 /// Whether a member says that it has a certificate.

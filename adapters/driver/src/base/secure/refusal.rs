@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use chinwag_core::id::NodeId;
 use rustls::{AlertDescription as Alert, CertificateError, Error, OtherError, PeerIncompatible};
 
+use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
 
@@ -109,6 +110,10 @@ impl RefusalReason {
                 format!("{self}: {why}")
             }
             _ if matches!(self, Self::PeerInvalid | Self::Other) => format!("{self}: {error}"),
+            // A peer with certificates may send the same alert.
+            Error::AlertReceived(_) if self == Self::OtherSecret => {
+                format!("{self}, or it requires certificates")
+            }
             _ => self.to_string(),
         }
     }
@@ -142,30 +147,33 @@ impl fmt::Display for RefusalReason {
 }
 
 /// The connections that were refused.
-#[derive(Debug)]
 pub(crate) struct Refusals {
     local: NodeId,
+    runtime: Arc<dyn Runtime>,
     by_reason: Mutex<BTreeMap<RefusalReason, u64>>,
     warned: Mutex<Warned>,
 }
 
 impl Refusals {
-    pub(super) fn new(local: NodeId) -> Self {
-        Self { local, by_reason: Mutex::default(), warned: Mutex::default() }
+    pub(super) fn new(local: NodeId, runtime: Arc<dyn Runtime>) -> Self {
+        Self { local, runtime, by_reason: Mutex::default(), warned: Mutex::default() }
     }
 
     pub(super) fn by_reason(&self) -> BTreeMap<RefusalReason, u64> {
         lock(&self.by_reason).clone()
     }
 
-    /// Counts a refusal and logs `why`: once for each host and reason as a warning.
+    /// Counts a refusal and logs `why`: as a warning, unless there has just been one.
     pub(super) fn note(&self, from: Option<SocketAddr>, reason: RefusalReason, why: &str) {
         *lock(&self.by_reason).entry(reason).or_default() += 1;
-        let is_news = lock(&self.warned).is_news(from, why);
+        let now = self.runtime.now().mono;
+        let repeats = lock(&self.warned).admit(now, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;
-        if is_news {
-            tracing::warn!(target: "chinwag::security", %local, "no connection with {from}: {why}");
+        if let Some(repeats) = repeats {
+            tracing::warn!(
+                target: "chinwag::security", %local, "no connection with {from}: {why}{repeats}"
+            );
         } else {
             tracing::debug!(
                 target: "chinwag::security", %local, "no connection with {from}: {why}"

@@ -1,14 +1,22 @@
 //! [`RevocationLists`]: every list of an issuer counts (`docs/protocol.md` §5.14.2).
 
+use std::collections::BTreeMap;
+
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use webpki::{
-    CertRevocationList, Error, ExpirationPolicy, KeyUsage, RevocationOptionsBuilder,
-    UnknownStatusPolicy, VerifiedPath,
+    CertRevocationList, Error, ExpirationPolicy, KeyUsage, OwnedCertRevocationList,
+    RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath,
 };
+
+use super::dates::next_update;
 
 /// The revocation lists of a node, in any order and of any age.
 #[derive(Default)]
-pub(super) struct RevocationLists(Vec<CertRevocationList<'static>>);
+pub(super) struct RevocationLists {
+    lists: Vec<CertRevocationList<'static>>,
+    /// When the last list of each issuer expires, in seconds since 1970.
+    expiries: BTreeMap<Vec<u8>, u64>,
+}
 
 /// The terms under which a chain of certificates is verified.
 #[derive(Clone, Copy)]
@@ -16,12 +24,20 @@ pub(super) struct Terms {
     pub(super) algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
     pub(super) now: UnixTime,
     pub(super) usage: KeyUsage,
-    pub(super) expired_lists: ExpirationPolicy,
 }
 
 impl RevocationLists {
-    pub(super) fn push(&mut self, list: CertRevocationList<'static>) {
-        self.0.push(list);
+    pub(super) fn push(&mut self, der: &[u8]) -> Result<(), Error> {
+        let list = CertRevocationList::from(OwnedCertRevocationList::from_der(der)?);
+        let expiry = self.expiries.entry(list.issuer().to_vec()).or_default();
+        *expiry = next_update(der).unwrap_or(u64::MAX).max(*expiry);
+        self.lists.push(list);
+        Ok(())
+    }
+
+    /// When the first issuer has none but expired lists, in seconds since 1970.
+    pub(super) fn expire_at(&self) -> Option<u64> {
+        self.expiries.values().copied().min()
     }
 
     /// Refuses a path if a list of any issuer on it names the certificate below, or if an issuer
@@ -29,7 +45,7 @@ impl RevocationLists {
     ///
     /// webpki consults only the first list with the issuer's name, so it is given one at a time.
     pub(super) fn check(&self, path: &VerifiedPath<'_>, terms: Terms) -> Result<(), Error> {
-        if self.0.is_empty() {
+        if self.lists.is_empty() {
             return Ok(());
         }
         let is_on_path = |list: &&CertRevocationList<'_>| {
@@ -37,14 +53,13 @@ impl RevocationLists {
             above.chain([path.end_entity().issuer()]).any(|issuer| issuer == list.issuer())
         };
         let mut usable = Vec::new();
-        for list in self.0.iter().filter(is_on_path) {
+        for list in self.lists.iter().filter(is_on_path) {
             match verify(path, &[list], UnknownStatusPolicy::Allow, terms) {
                 Ok(()) => usable.push(list),
-                // The list is of another issuer with the same name, or a later one may replace it.
+                // The list is of another issuer with the same name.
                 Err(
                     Error::InvalidCrlSignatureForPublicKey
-                    | Error::UnsupportedCrlSignatureAlgorithmForPublicKeyContext(_)
-                    | Error::CrlExpired { .. },
+                    | Error::UnsupportedCrlSignatureAlgorithmForPublicKeyContext(_),
                 ) => {}
                 Err(error) => return Err(error),
             }
@@ -60,9 +75,11 @@ fn verify(
     unlisted: UnknownStatusPolicy,
     terms: Terms,
 ) -> Result<(), Error> {
-    let Terms { algorithms, now, usage, expired_lists } = terms;
+    let Terms { algorithms, now, usage } = terms;
     let options = RevocationOptionsBuilder::new(lists).or(Err(Error::UnknownRevocationStatus))?;
-    let options = options.with_status_policy(unlisted).with_expiration_policy(expired_lists);
+    // A list that nobody renews must not stop the cluster.
+    let options =
+        options.with_status_policy(unlisted).with_expiration_policy(ExpirationPolicy::Ignore);
     let between: Vec<CertificateDer<'_>> =
         path.intermediate_certificates().map(|certificate| certificate.der()).collect();
     let root = [path.anchor().clone()];

@@ -1,18 +1,20 @@
 //! [`Secret`]: what the members of a cluster have in common and nobody else has.
 
 use std::fmt;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::base::debug_as_display;
+use crate::base::{debug_as_display, text};
 
 /// Bytes of a secret.
 const LEN: usize = 32;
+
+/// Bytes of a file with secrets at most.
+const FILE_LEN_MAX: usize = 64 << 10;
 
 /// A cluster's secret: 32 random bytes. Whoever has it is a member, and can speak for any member.
 ///
@@ -24,7 +26,7 @@ pub struct Secret(Zeroizing<[u8; LEN]>);
 /// The reason why a secret could not be obtained.
 #[non_exhaustive]
 pub enum SecretError {
-    /// The file could not be read or written.
+    /// The file could not be read or written, is empty or too large, or is of another kind.
     File {
         /// The path of the file.
         path: PathBuf,
@@ -64,14 +66,16 @@ impl Secret {
 
     /// Reads what [`Secret::write_new`] has written. On Unix, a file that everybody can read, or
     /// that its group can write, is refused; of one that its group can read, the log warns.
+    /// It is read by [`text::read`], and has at most 64 KiB.
     ///
     /// # Errors
     /// [`SecretError`].
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, SecretError> {
         let path = path.as_ref();
-        check_mode(path)?;
-        let read = fs::read_to_string(path);
-        let text = Zeroizing::new(read.map_err(|error| of_file(path, error))?);
+        let text = read_private(path)?;
+        if text.contains("-----BEGIN ") {
+            return Err(invalid(path, "the file is PEM, and a secret is 64 hexadecimal digits"));
+        }
         text.parse()
     }
 
@@ -81,10 +85,11 @@ impl Secret {
     /// [`SecretError::File`], also when there is a file of this name.
     pub fn write_new(&self, path: impl AsRef<Path>) -> Result<(), SecretError> {
         let path = path.as_ref();
-        let mut options = OpenOptions::new();
-        options.write(true).create_new(true);
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        text::write_new(path, &self.line(), 0o600).map_err(|error| of_file(path, error))
+    }
+
+    /// The secret as a line of a file.
+    pub(super) fn line(&self) -> Zeroizing<String> {
         let mut line = Zeroizing::new(String::with_capacity(2 * LEN + 1));
         for byte in &*self.0 {
             for digit in [byte >> 4, byte & 0xf] {
@@ -92,11 +97,7 @@ impl Secret {
             }
         }
         line.push('\n');
-        let written = options.open(path).and_then(|mut file| {
-            file.write_all(line.as_bytes())?;
-            file.sync_all()
-        });
-        written.map_err(|error| of_file(path, error))
+        line
     }
 
     pub(crate) fn bytes(&self) -> &[u8; LEN] {
@@ -110,7 +111,7 @@ impl FromStr for Secret {
     /// Reads 64 hexadecimal digits; white space around them is ignored.
     fn from_str(text: &str) -> Result<Self, SecretError> {
         let mut bytes = Zeroizing::new([0; LEN]);
-        let digits = text.trim().as_bytes();
+        let digits = text::trim(text).as_bytes();
         if digits.len() != 2 * LEN {
             return Err(SecretError::Format);
         }
@@ -130,7 +131,22 @@ impl fmt::Debug for Secret {
     }
 }
 
-fn of_file(path: &Path, error: io::Error) -> SecretError {
+/// Reads a file with secrets, which must be closed to others and not be empty.
+pub(super) fn read_private(path: &Path) -> Result<Zeroizing<String>, SecretError> {
+    let text =
+        Zeroizing::new(text::read(path, FILE_LEN_MAX).map_err(|error| of_file(path, error))?);
+    if text.trim().is_empty() {
+        return Err(invalid(path, "the file is empty"));
+    }
+    check_mode(path)?;
+    Ok(text)
+}
+
+pub(super) fn invalid(path: &Path, why: &str) -> SecretError {
+    of_file(path, io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+pub(super) fn of_file(path: &Path, error: io::Error) -> SecretError {
     SecretError::File { path: path.to_owned(), error }
 }
 
@@ -138,7 +154,7 @@ fn of_file(path: &Path, error: io::Error) -> SecretError {
 #[cfg(unix)]
 pub(super) fn mode_of(path: &Path) -> io::Result<u32> {
     use std::os::unix::fs::PermissionsExt as _;
-    Ok(fs::metadata(path)?.permissions().mode() & 0o777)
+    Ok(std::fs::metadata(path)?.permissions().mode() & 0o777)
 }
 
 /// Other systems have no such permissions, so every file counts as private.

@@ -102,7 +102,18 @@ impl TlsStream {
             // The alert that says why.
             let _sent_or_not = self.poll_send(cx);
             let reason = RefusalReason::of(&error, self.first, self.checks.is_some());
-            let why = reason.explain(&error);
+            // TLS has one alert for a certificate that has expired and one that is not valid yet.
+            let why = match &self.checks {
+                Some(checks)
+                    if reason == RefusalReason::OwnExpired
+                        && checks.own.contains(checks.now().as_secs()) =>
+                {
+                    "the peer refuses this node's certificate as expired or not valid yet, although \
+                     it is valid by this host's clock: the clocks differ"
+                        .into()
+                }
+                _ => reason.explain(&error),
+            };
             // So a node with a secret alone answers who shows no key that follows from it.
             self.is_other_kind = matches!(
                 error,

@@ -2,6 +2,8 @@
 //! time. How nodes use both is tested on every runtime.
 
 pub(crate) mod certificates;
+mod files;
+mod keyring;
 mod transition;
 
 use std::collections::VecDeque;

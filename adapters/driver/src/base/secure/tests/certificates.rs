@@ -19,7 +19,7 @@ use super::*;
 /// A certificate authority, whose files are in a folder.
 pub(crate) struct Authority {
     folder: TempDir,
-    issuer: Issuer<'static, KeyPair>,
+    pub(super) issuer: Issuer<'static, KeyPair>,
 }
 
 /// What a certificate says.
@@ -63,7 +63,7 @@ impl Authority {
     }
 
     /// A good certificate of node `id`, whose serial number is its id.
-    fn issue_to(&self, id: u64) {
+    pub(super) fn issue_to(&self, id: u64) {
         self.issue_in("demo", id);
     }
 
@@ -79,7 +79,7 @@ impl Authority {
     }
 
     /// Returns such a list as PEM.
-    fn list(&self, serials: &[u64], last_year: i32) -> String {
+    pub(super) fn list(&self, serials: &[u64], last_year: i32) -> String {
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: date_time_ymd(2001, 1, 1),
@@ -102,23 +102,23 @@ impl Authority {
         Certificates::new("example.org", file("pem"), file("key"), self.path("roots.pem"))
     }
 
-    fn security(&self, id: u64) -> Security {
+    pub(super) fn security(&self, id: u64) -> Security {
         node(id, self.certificates(&id.to_string())).expect("its certificate is good")
     }
 
     /// A node that looks at the list.
-    fn careful(&self, id: u64) -> Security {
+    pub(super) fn careful(&self, id: u64) -> Security {
         let certificates = self.certificates(&id.to_string());
         let certificates = certificates.revocation_lists(self.path("revoked.pem"));
         node(id, certificates).expect("its certificate is good")
     }
 }
 
-fn node(id: u64, certificates: Certificates) -> Result<Security, Fault> {
+pub(super) fn node(id: u64, certificates: Certificates) -> Result<Security, Fault> {
     node_on(&Arc::default(), id, certificates)
 }
 
-fn node_on(
+pub(super) fn node_on(
     runtime: &Arc<FakeRuntime>,
     id: u64,
     certificates: Certificates,
@@ -135,15 +135,16 @@ fn node_on(
     })
 }
 
-fn fault(certificates: Certificates) -> String {
+pub(super) fn fault(certificates: Certificates) -> String {
     match node(1, certificates) {
         Ok(_) => "none".into(),
         Err(Fault::Certificates(fault)) => fault.to_string(),
         Err(Fault::Algorithms(why)) => why,
+        Err(Fault::Keyring(error)) => error.to_string(),
     }
 }
 
-fn says(data: &Result<Vec<u8>, (Option<String>, Option<String>)>) -> String {
+pub(super) fn says(data: &Result<Vec<u8>, (Option<String>, Option<String>)>) -> String {
     match data {
         Ok(_) => "let in".into(),
         Err((near, far)) => format!("{near:?} {far:?}"),

@@ -1,0 +1,79 @@
+//! The dates in certificates and revocation lists, which webpki checks and does not give out. Only
+//! the log and the metrics rest on them. Times are seconds since 1970.
+
+use std::fmt;
+use std::time::{Duration, UNIX_EPOCH};
+
+const SEQUENCE: u8 = 0x30;
+const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
+
+/// The time in which a certificate is valid, both ends included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Validity {
+    pub(super) not_before: u64,
+    pub(super) not_after: u64,
+}
+
+impl Validity {
+    /// Reads it from a certificate (RFC 5280, §4.1).
+    pub(super) fn of(certificate: &[u8]) -> Option<Self> {
+        // After the signature's algorithm and the issuer.
+        let (_, validity) = signed(certificate)?.filter(|(tag, _)| *tag == SEQUENCE).nth(2)?;
+        let mut times = fields(validity).map(time);
+        Some(Self { not_before: times.next()??, not_after: times.next()?? })
+    }
+
+    pub(super) fn contains(self, time: u64) -> bool {
+        (self.not_before..=self.not_after).contains(&time)
+    }
+}
+
+/// When a revocation list is due to be replaced (RFC 5280, §5.1).
+pub(super) fn next_update(list: &[u8]) -> Option<u64> {
+    signed(list)?.filter_map(time).nth(1)
+}
+
+/// A time as people read it.
+pub(super) fn date(time: u64) -> impl fmt::Display {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time))
+}
+
+/// The fields of the signed part of a certificate or a list.
+fn signed(der: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
+    let (_, whole) = fields(der).next()?;
+    Some(fields(fields(whole).next()?.1))
+}
+
+/// The tags and contents of DER values that follow each other, up to the first damaged one.
+fn fields(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    std::iter::from_fn(move || {
+        let (&[tag, first], rest) = der.split_first_chunk()?;
+        let (len, rest) = match first {
+            0..=0x7f => (usize::from(first), rest),
+            0x81..=0x84 => {
+                let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
+                (digits.iter().fold(0, |len, digit| len << 8 | usize::from(*digit)), rest)
+            }
+            _ => return None,
+        };
+        let content;
+        (content, der) = rest.split_at_checked(len)?;
+        Some((tag, content))
+    })
+}
+
+fn time((tag, content): (u8, &[u8])) -> Option<u64> {
+    let century: &[u8] = match (tag, content) {
+        (UTC_TIME, [b'5'..=b'9', ..]) => b"19",
+        (UTC_TIME, _) => b"20",
+        (GENERALIZED_TIME, _) => b"",
+        _ => return None,
+    };
+    let mut text = String::from_utf8([century, content].concat()).ok();
+    let text = text.as_mut().filter(|text| text.len() == 15 && text.is_ascii())?;
+    for (at, separator) in [(12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {
+        text.insert(at, separator);
+    }
+    Some(humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}

@@ -1,0 +1,97 @@
+//! Changes of the keyring, for datagrams, streams and the keyring file alike (`docs/protocol.md`
+//! §2.7, §5.13.5).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chinwag_core::membership::Certified;
+use chinwag_core::seal::{KEYS_MAX, KeyError, KeyId, Seal};
+
+use super::cipher::Ring;
+use super::identity::{Configs, Identity};
+use super::{Secret, Security, SetUp};
+use crate::base::sync::lock;
+
+impl Security {
+    pub(crate) fn install(&self, secret: &Secret) -> Result<KeyId, KeyError> {
+        let id = lock(&self.seal).key_id(secret.bytes());
+        let add = |all: &mut Vec<Identity>| {
+            if all.len() < KEYS_MAX && all.iter().all(|identity| identity.id != id) {
+                let identity = Identity::new(&self.cluster, id, secret, &self.provider);
+                all.push(identity.expect("a second key is made as the first one was"));
+            }
+        };
+        self.change_keys(add, |seal| seal.install(secret.bytes()))
+    }
+
+    pub(crate) fn use_key(&self, id: KeyId) -> Result<(), KeyError> {
+        let put_first = |all: &mut Vec<Identity>| all.sort_by_key(|identity| identity.id != id);
+        let before = self.change_keys(put_first, |seal| {
+            let before = seal.key_in_use();
+            seal.use_key(id).map(|()| before)
+        })?;
+        let is_renewed = before != id && self.certified() != Certified::All;
+        self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
+        Ok(())
+    }
+
+    pub(crate) fn remove(&self, id: KeyId) -> Result<(), KeyError> {
+        let take_out = |all: &mut Vec<Identity>| {
+            let in_use = all[0].id;
+            all.retain(|identity| identity.id != id || id == in_use);
+        };
+        self.change_keys(take_out, |seal| seal.remove(id))?;
+        self.trust_changes.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Makes one change. `of_identities` changes nothing where `of_seal` fails. The file is written
+    /// first, so that a restart brings back no key that was reported as removed.
+    fn change_keys<T>(
+        &self,
+        of_identities: impl FnOnce(&mut Vec<Identity>),
+        of_seal: impl FnOnce(&mut Seal<Ring>) -> Result<T, KeyError>,
+    ) -> Result<T, KeyError> {
+        let mut identities = lock(&self.identities);
+        let mut next = identities.clone();
+        of_identities(&mut next);
+        let is_other = next.iter().map(|it| it.id).ne(identities.iter().map(|it| it.id));
+        if let Some(file) = self.keyring_file.as_ref().filter(|_| is_other)
+            && let Err(error) = file.save(next.iter().map(|identity| &identity.secret))
+        {
+            // A subscriber of the log is user code.
+            drop(identities);
+            let local = self.id;
+            tracing::error!(target: "chinwag::security", %local, "the keys stay as they are: {error}");
+            return Err(KeyError::Unsaved);
+        }
+        let changed = of_seal(&mut lock(&self.seal))?;
+        *identities = next;
+        self.set_up(&identities);
+        Ok(changed)
+    }
+
+    /// What is dialled or accepted from now on rests on these, unless it rests on certificates.
+    fn set_up(&self, identities: &[Identity]) {
+        let before = self.set_up.load();
+        if before.trust.is_some() && before.of_secret.is_none() {
+            return;
+        }
+        let configs = Configs::of_secrets(identities.to_vec(), &self.provider, &self.time);
+        let new = configs.expect("they are set up as the first one was");
+        let trust = before.trust.clone();
+        let (configs, of_secret) = match trust {
+            Some(_) => (before.configs.clone(), Some(new)),
+            None => (new, None),
+        };
+        self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
+    }
+
+    pub(crate) fn key_in_use(&self) -> KeyId {
+        lock(&self.seal).key_in_use()
+    }
+
+    pub(crate) fn keys(&self) -> Vec<KeyId> {
+        lock(&self.seal).keys()
+    }
+}

@@ -1,0 +1,100 @@
+//! [`PemFile`]: certificates, keys and revocation lists, as tools and people save them.
+
+use std::fmt;
+use std::path::Path;
+
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::{Error, PemObject};
+use zeroize::Zeroizing;
+
+use super::fault::{CertificateFault, malformed};
+use crate::base::text;
+
+/// Bytes of a file at most: a revocation list of 300,000 entries fits.
+const LEN_MAX: usize = 16 << 20;
+
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+const DASHES: &str = "-----";
+
+pub(super) struct PemFile<'a> {
+    path: &'a Path,
+    /// With each marker on a line of its own: the parser skips any other block without a word.
+    text: Zeroizing<String>,
+}
+
+impl<'a> PemFile<'a> {
+    pub(super) fn read(path: &'a Path) -> Result<Self, CertificateFault> {
+        let read = text::read(path, LEN_MAX);
+        let read = read.map_err(|error| CertificateFault::File { path: path.to_owned(), error })?;
+        let read = Zeroizing::new(read);
+        if !read.contains(BEGIN) {
+            let is_binary = read.contains(['\u{2}', '\u{fffd}']) && read.starts_with('0');
+            return Err(match is_binary {
+                true => malformed(path, "it is binary (DER or PKCS #12): convert it to PEM"),
+                false => CertificateFault::Empty(path.to_owned()),
+            });
+        }
+        let mut text = Zeroizing::new(String::with_capacity(2 * read.len()));
+        for (number, mut rest) in (1..).zip(read.lines().map(str::trim)) {
+            while !rest.is_empty() && !rest.starts_with('#') {
+                let (line, after) = rest.split_at(end_marker_len(rest).unwrap_or(rest.len()));
+                if line.contains(BEGIN) && (!line.starts_with(BEGIN) || line.contains(END)) {
+                    let why = format!("line {number}: a BEGIN marker needs a line of its own");
+                    return Err(malformed(path, why));
+                }
+                text.extend([line, "\n"]);
+                rest = after.trim_start();
+            }
+        }
+        Ok(Self { path, text })
+    }
+
+    /// Every item of one kind, which is called `wanted`: one at least.
+    pub(super) fn all<T: PemObject>(&self, wanted: &str) -> Result<Vec<T>, CertificateFault> {
+        let items: Result<Vec<T>, _> = T::pem_slice_iter(self.text.as_bytes()).collect();
+        let items = items.map_err(|error| match error {
+            Error::MissingSectionEnd { .. } => self.fault("a block has no END line: it is cut off"),
+            _ => self.fault("a block is damaged: it is cut off, or has more than Base64 in it"),
+        })?;
+        if items.is_empty() {
+            let found = self.labels().next().unwrap_or("a comment");
+            return Err(self.fault(format!("it has no {wanted}, but {found}: are files swapped?")));
+        }
+        Ok(items)
+    }
+
+    pub(super) fn certificates<T: PemObject>(&self) -> Result<Vec<T>, CertificateFault> {
+        let skipped = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
+        if let Some(label) = self.labels().find(|label| skipped.contains(label)) {
+            tracing::warn!(
+                target: "chinwag::security",
+                "a block {label} in {} is skipped: convert it to a plain CERTIFICATE",
+                self.path.display()
+            );
+        }
+        self.all("certificate")
+    }
+
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, CertificateFault> {
+        let is_encrypted = self.labels().any(|label| label == "ENCRYPTED PRIVATE KEY")
+            || self.text.contains("Proc-Type: 4,ENCRYPTED");
+        if is_encrypted {
+            return Err(self.fault("the private key is encrypted: decrypt it with `openssl pkey`"));
+        }
+        Ok(self.all("private key")?.swap_remove(0))
+    }
+
+    fn labels(&self) -> impl Iterator<Item = &str> {
+        self.text.lines().filter_map(|line| line.strip_prefix(BEGIN)?.strip_suffix(DASHES))
+    }
+
+    fn fault(&self, why: impl fmt::Display) -> CertificateFault {
+        malformed(self.path, why)
+    }
+}
+
+/// The length of the END marker with which `line` begins, if it does.
+fn end_marker_len(line: &str) -> Option<usize> {
+    Some(END.len() + line.strip_prefix(END)?.find(DASHES)? + DASHES.len())
+}

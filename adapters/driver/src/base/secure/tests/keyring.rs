@@ -1,0 +1,107 @@
+//! The keyring file, and what a node says of keys that it lacks.
+
+use std::fs;
+use std::path::Path;
+
+use chinwag_core::seal::{KEYS_MAX, KeyError};
+
+use super::*;
+
+fn secret(seed: u8) -> Secret {
+    Secret::from_bytes([seed; 32])
+}
+
+fn key(seed: u8) -> KeyId {
+    security(seed).key_in_use()
+}
+
+/// Starts a node with the file at `path`, and with these secrets.
+fn started(path: &Path, seeds: &[u8]) -> Result<Arc<Security>, Fault> {
+    let mut secrets = seeds.iter().copied().map(secret);
+    let wanted = Wanted {
+        secret: secrets.next(),
+        also_accepted: secrets.collect(),
+        keyring_file: Some(path.to_owned()),
+        ..Wanted::default()
+    };
+    let runtime: Arc<dyn Runtime> = Arc::new(FakeRuntime::default());
+    let started =
+        super::super::start(wanted, &runtime, "demo", NodeId::new(1), Timestamp::default());
+    started.map(|security| security.expect("it has a secret"))
+}
+
+/// The keys after a start, the one in use first.
+fn keys_after(path: &Path, seeds: &[u8]) -> Vec<KeyId> {
+    let node = started(path, seeds).expect("it starts");
+    assert_eq!(node.keys()[0], node.key_in_use());
+    node.keys()
+}
+
+#[test]
+fn a_restart_forgets_no_step_of_a_rotation() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("keyring");
+    let node = || started(&path, &[1]).expect("it starts");
+    node().install(&secret(2)).expect("room");
+    assert_eq!(keys_after(&path, &[1]), [key(1), key(2)]);
+    node().use_key(key(2)).expect("installed");
+    assert_eq!(node().remove(key(2)), Err(KeyError::InUse(key(2))));
+    assert_eq!(keys_after(&path, &[1]), [key(2), key(1)]);
+    node().remove(key(1)).expect("not in use");
+    for seeds in [&[1][..], &[], &[1], &[2]] {
+        assert_eq!(keys_after(&path, seeds), [key(2)], "a removed key stays out: {seeds:?}");
+    }
+    assert_eq!(keys_after(&path, &[3, 4]), [key(3), key(4)], "it has missed a rotation");
+    assert_eq!(keys_after(&path, &[4]), [key(3), key(4)], "a known secret changes nothing");
+    #[cfg(unix)]
+    assert_eq!(super::super::secret::mode_of(&path).expect("it is there"), 0o600);
+    assert_eq!(fs::read_dir(folder.path()).expect("listed").count(), 1, "nothing else is left");
+}
+
+#[test]
+fn a_change_that_cannot_be_saved_is_not_made() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = started(&folder.path().join("keyring"), &[1, 2]).expect("it starts");
+    folder.close().expect("removed");
+    assert_eq!(node.install(&secret(3)), Err(KeyError::Unsaved));
+    assert_eq!(node.use_key(key(2)), Err(KeyError::Unsaved));
+    assert_eq!(node.remove(key(2)), Err(KeyError::Unsaved));
+    assert_eq!((node.key_in_use(), node.keys()), (key(1), vec![key(1), key(2)]));
+}
+
+#[test]
+fn a_keyring_that_cannot_be_used_stops_the_start_and_stays_as_it_is() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("keyring");
+    let why = |path: &Path, seeds| format!("{:?}", started(path, seeds).expect_err("refused"));
+    assert!(why(&path, &[]).contains("keyring"), "neither a file nor a secret");
+    assert!(why(&folder.path().join("no/folder"), &[1]).contains("no/folder"));
+    assert!(why(&path, &[1; KEYS_MAX + 1]).contains("8 secrets at most"));
+    started(&path, &[1]).expect("it starts");
+    for (text, part) in [("", "empty"), ("# none\n", "no secret"), ("\nabc\n", "line 2")] {
+        fs::write(&path, text).expect("written");
+        assert!(why(&path, &[1]).contains(part), "{}", why(&path, &[1]));
+        assert_eq!(fs::read_to_string(&path).expect("read"), text);
+    }
+}
+
+#[test]
+fn the_log_names_a_key_that_the_node_lacks() {
+    let addr: SocketAddr = ([10, 0, 0, 2], 7_000).into();
+    let mut member = Member::new(NodeId::new(2), Epoch::new(5), addr);
+    member.metadata = security(2).own(&Metadata::new()).expect("it fits");
+    assert!(logged(|| security(2).handle_member(&member)).is_empty());
+    let announced = logged(|| security(1).handle_member(&member));
+    let sealed = logged(|| {
+        let (one, now) = (security(1), FakeRuntime::default().now());
+        for _ in 0..3 {
+            let mut datagram = vec![1; 64];
+            assert!(security(2).seal(now, Epoch::new(5), NodeId::new(1), &mut datagram));
+            assert!(one.open(now, addr, &mut datagram).is_err());
+        }
+    });
+    for (log, who) in [(announced, "node 2 uses"), (sealed, "10.0.0.2:7000 is sealed with")] {
+        let wanted = format!("{who} key {}, which this node lacks", key(2));
+        assert!(matches!(&log[..], [line] if line.contains(&wanted)), "{log:#?}");
+    }
+}

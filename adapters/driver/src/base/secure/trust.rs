@@ -1,0 +1,131 @@
+//! [`Trust`]: the certificates that a node works with, from one reading of their files to the next
+//! (`docs/protocol.md` §5.14.4).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use chinwag_core::rpc::Distrust;
+use chinwag_core::time::{Instant, Now};
+
+use super::certificates::{Credentials, unix_time};
+use super::dates::date;
+use super::fault::CertificateFault;
+use super::identity::Configs;
+use super::{Security, SetUp};
+use crate::base::sync::lock;
+
+/// How often the lifetimes are looked at.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
+
+const DAY: u64 = 86_400;
+
+/// The log warns in the last fifth of a certificate's life, since issuers renew at a half or two
+/// thirds of it, but no sooner than this many seconds before its end.
+const NOTICE_MAX: u64 = 14 * DAY;
+
+/// The credentials in use, and what the log has said of them.
+pub(super) struct Trust {
+    pub(super) credentials: Credentials,
+    /// When the log next warns of the certificate's end, in seconds since 1970.
+    warn_at: AtomicU64,
+    has_warned_of_lists: AtomicBool,
+    /// The last lists that were read name this node's certificate.
+    is_revoked: AtomicBool,
+}
+
+impl Trust {
+    pub(super) fn new(credentials: Credentials) -> Arc<Self> {
+        let own = credentials.checks.own;
+        let notice = (own.not_after.saturating_sub(own.not_before) / 5).min(NOTICE_MAX);
+        Arc::new(Self {
+            credentials,
+            warn_at: AtomicU64::new(own.not_after - notice),
+            has_warned_of_lists: AtomicBool::new(false),
+            is_revoked: AtomicBool::new(false),
+        })
+    }
+}
+
+impl Security {
+    /// Reads the certificates again, and returns whether anything in the files has changed. Where
+    /// something is not good, what was there stays.
+    pub(crate) fn reload_certificates(&self) -> Result<bool, CertificateFault> {
+        let (Some(certificates), Some(before)) = (&self.certificates, self.trust()) else {
+            return Ok(false);
+        };
+        let credentials = certificates.read(&self.cluster, &self.time, &self.provider)?;
+        let shown = &before.credentials.certified.cert;
+        before.is_revoked.store(credentials.checks.is_revoked(shown), Ordering::Relaxed);
+        certificates.check_own(&credentials, self.id)?;
+        let has_changed = before.credentials.files != credentials.files;
+        if has_changed {
+            let configs = Configs::of_certificates(&credentials, &self.provider, &self.time);
+            let configs = configs.map_err(|error| CertificateFault::Refused(error.to_string()))?;
+            let is_renewed = *shown != credentials.certified.cert;
+            let _no_other_change = lock(&self.identities);
+            let (of_secret, trust) =
+                (self.set_up.load().of_secret.clone(), Trust::new(credentials));
+            self.set_up.store(Arc::new(SetUp { configs, of_secret, trust: Some(trust) }));
+            self.trust_changes.fetch_add(1, Ordering::SeqCst);
+            self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
+        }
+        self.review(self.runtime.now());
+        Ok(has_changed)
+    }
+
+    /// Warns of a certificate that is near its end or past it, and of revocation lists that have
+    /// expired. Returns when to be called again; `None` without certificates.
+    pub(crate) fn review(&self, now: Now) -> Option<Instant> {
+        let (trust, local) = (self.trust()?, self.id);
+        let (checks, wall) = (&trust.credentials.checks, unix_time(now.wall.as_nanos()).as_secs());
+        if wall >= trust.warn_at.load(Ordering::Relaxed) {
+            let (left, at) = (checks.own.not_after.checked_sub(wall), date(checks.own.not_after));
+            let pause = (left.unwrap_or(0) / 4).clamp(REVIEW_INTERVAL.as_secs(), DAY);
+            trust.warn_at.store(wall + pause, Ordering::Relaxed);
+            match left.map(|left| humantime::format_duration(Duration::from_secs(left))) {
+                Some(left) => tracing::warn!(
+                    target: "chinwag::security", %local,
+                    "this node's certificate expires in {left}, at {at}: renew it, and call \
+                     `reload_certificates`"
+                ),
+                None => tracing::error!(
+                    target: "chinwag::security", %local,
+                    "this node's certificate has expired at {at}, so others refuse its \
+                     connections: renew it, and call `reload_certificates`"
+                ),
+            }
+        }
+        if checks.lists.expire_at().is_some_and(|at| wall > at)
+            && !trust.has_warned_of_lists.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                target: "chinwag::security", %local,
+                "a revocation list has expired: it still refuses what it lists, and nothing newer"
+            );
+        }
+        Some(now.mono + REVIEW_INTERVAL)
+    }
+
+    /// When the node's chain of certificates became valid and when it expires, in seconds since
+    /// 1970.
+    pub(crate) fn certificate_validity(&self) -> Option<(u64, u64)> {
+        let own = self.trust()?.credentials.checks.own;
+        Some((own.not_before, own.not_after))
+    }
+
+    /// Why others refuse this node's certificate, as far as it can know by itself.
+    #[cfg_attr(not(test), allow(dead_code))]
+    pub(crate) fn certificate_trouble(&self) -> Option<Distrust> {
+        let trust = self.trust()?;
+        let checks = &trust.credentials.checks;
+        if trust.is_revoked.load(Ordering::Relaxed) {
+            return Some(Distrust::Revoked);
+        }
+        (checks.now().as_secs() > checks.own.not_after).then_some(Distrust::Expired)
+    }
+
+    fn trust(&self) -> Option<Arc<Trust>> {
+        self.set_up.load().trust.clone()
+    }
+}

@@ -1,0 +1,121 @@
+//! Files and lists as people save and type them.
+//!
+//! Secrets, keyrings, certificates, member files and fault plans are all read by [`read`].
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::Path;
+
+/// Reads a text file, whichever editor or shell has saved it.
+///
+/// The file may be UTF-8 or UTF-16. Byte order marks are dropped wherever they stand, since files
+/// get concatenated. Every line ends with `\n`, or with the text. Bytes that are no character
+/// become U+FFFD, so that a comment in another encoding does no harm.
+///
+/// # Errors
+/// Those of the operating system, and [`ErrorKind::FileTooLarge`] for more than `len_max` bytes.
+/// The caller adds the path.
+pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
+    let too_large = || {
+        let limit = match len_max {
+            _ if len_max.trailing_zeros() >= 20 => format!("{} MiB", len_max >> 20),
+            _ if len_max.trailing_zeros() >= 10 => format!("{} KiB", len_max >> 10),
+            _ => format!("{len_max} bytes"),
+        };
+        let why = format!("the file is too large: the limit is {limit}");
+        io::Error::new(ErrorKind::FileTooLarge, why)
+    };
+    let file = File::open(path)?;
+    let len = usize::try_from(file.metadata()?.len()).ok().filter(|len| *len <= len_max);
+    let mut bytes = Vec::with_capacity(len.ok_or_else(too_large)? + 1);
+    // A pipe or a device does not say how long it is.
+    let len = file.take((len_max as u64).saturating_add(1)).read_to_end(&mut bytes)?;
+    let text = if len > len_max { Err(too_large()) } else { Ok(decode(&bytes)) };
+    // They may be a secret.
+    bytes.fill(0);
+    std::hint::black_box(&bytes);
+    text
+}
+
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units = bytes.chunks_exact(2).map(move |pair| unit([pair[0], pair[1]]));
+        let chars = char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER));
+        tidy(chars, bytes.len())
+    };
+    match bytes {
+        [0xff, 0xfe, ..] | [1..0x80, 0, 1..0x80, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..0x80, 0, 1..0x80, ..] => utf16(u16::from_be_bytes),
+        _ => tidy(String::from_utf8_lossy(bytes).chars(), bytes.len()),
+    }
+}
+
+/// Drops what nobody sees, and gives all lines one ending.
+fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
+    let (mut text, mut follows_return) = (String::with_capacity(len), false);
+    for char in chars.filter(|char| !is_invisible(*char)) {
+        match char {
+            '\n' if follows_return => {}
+            '\r' => text.push('\n'),
+            '\u{a0}' => text.push(' '),
+            _ => text.push(char),
+        }
+        follows_return = char == '\r';
+    }
+    text
+}
+
+/// Whether it is a byte order mark, a zero-width space, or the end-of-file mark of DOS.
+const fn is_invisible(char: char) -> bool {
+    matches!(char, '\u{feff}' | '\u{200b}' | '\u{1a}')
+}
+
+/// Returns `text` without the white space and the invisible characters around it.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|char: char| char.is_whitespace() || is_invisible(char))
+}
+
+/// Splits a list of seeds at commas, semicolons and white space, and drops empty entries. Whether
+/// each is `host:port` is not checked.
+///
+/// ```
+/// let seeds: Vec<_> = chinwag::text::seeds("db-1:7000, db-2:7000 [::1]:7000,").collect();
+/// assert_eq!(seeds, ["db-1:7000", "db-2:7000", "[::1]:7000"]);
+/// ```
+pub fn seeds(list: &str) -> impl Iterator<Item = &str> {
+    let entries = list.split([',', ';', '\n', '\r']).flat_map(|entry| {
+        // `db 1:7000` is one seed with a mistake, and is reported whole.
+        let are_several = entry.split_whitespace().all(|word| word.contains(':'));
+        entry.split(move |char: char| are_several && char.is_whitespace())
+    });
+    entries.map(trim).filter(|seed| !seed.is_empty())
+}
+
+/// Puts a file with `text` in the place of the one at `path`, whole or not at all. On Unix it has
+/// the permissions `mode`, less those that the process masks.
+pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let mut fresh = path.as_os_str().to_owned();
+    fresh.push(".new");
+    // One that a crash has left behind would keep its permissions.
+    let _missing = fs::remove_file(&fresh);
+    write_new(fresh.as_ref(), text, mode)?;
+    fs::rename(&fresh, path)?;
+    // The new name lasts once its folder is synced. Not every system can open a folder.
+    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    let _unsupported = File::open(folder).and_then(|folder| folder.sync_all());
+    Ok(())
+}
+
+/// Writes a file that is not there yet, with permissions as for [`replace`].
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
+pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    let mut file = options.write(true).create_new(true).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
