@@ -51,9 +51,11 @@ pub(crate) struct Cluster {
         default_value = "chinwag"
     )]
     pub(crate) name: String,
-    /// The file with the cluster's secret, if it has one
-    #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_SECRET_FILE")]
-    pub(crate) secret: Option<PathBuf>,
+    /// The file with the cluster's secret, if it has one; repeat it while the secret is changed
+    #[arg(long = "secret", global = true, value_name = "FILE", env = "CHINWAG_SECRET_FILE")]
+    pub(crate) secrets: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) certificate: Certificate,
     /// How long a member may take to answer a question
     #[arg(
         long,
@@ -63,6 +65,37 @@ pub(crate) struct Cluster {
         value_parser = humantime::parse_duration
     )]
     pub(crate) timeout: Duration,
+}
+
+/// Who the tool is, in a cluster with certificates.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Certificate {
+    /// The tool's certificate, with those that lead to a root after it, if the cluster has
+    /// certificates
+    #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_CERT_FILE")]
+    pub(crate) cert: Option<PathBuf>,
+    /// The certificate's private key
+    #[arg(long = "key", global = true, value_name = "FILE", env = "CHINWAG_KEY_FILE")]
+    pub(crate) private_key: Option<PathBuf>,
+    /// The roots that the certificates of members have to lead to
+    #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_CA_FILE")]
+    pub(crate) ca: Option<PathBuf>,
+    /// Revocation lists, by which the tool refuses members
+    #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_CRL_FILE")]
+    pub(crate) crl: Option<PathBuf>,
+    /// The trust domain: a certificate names spiffe://DOMAIN/CLUSTER/ID
+    #[arg(
+        long,
+        alias = "domain",
+        global = true,
+        value_name = "DOMAIN",
+        env = "CHINWAG_TRUST_DOMAIN",
+        default_value = "chinwag"
+    )]
+    pub(crate) trust_domain: String,
+    /// The id that the tool calls itself by [default: that of its certificate]
+    #[arg(long = "id", global = true, value_name = "N")]
+    pub(crate) own_id: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -149,9 +182,14 @@ pub(crate) enum Keys {
         key: KeyId,
     },
     /// Remove a key from every member, once nobody uses it
+    ///
+    /// Running guests that have only this key are shut out: give them the new secret first.
     Remove {
         /// The key's id, as `list` prints it
         key: KeyId,
+        /// Succeed although members have died of silence, and may only be paused
+        #[arg(long)]
+        ignore_dead: bool,
     },
 }
 

@@ -1,20 +1,25 @@
 //! `keys`: one secret after another, on every member while the cluster runs.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use chinwag_admin::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
-use chinwag_tokio::{KeyId, NodeId, Secret};
+use chinwag_admin::{InstallKey, Keys, ListGone, ListKeys, RemoveKey, UseKey};
+use chinwag_tokio::chinwag::text;
+use chinwag_tokio::protocol::seal::KEY_ID_KEY;
+use chinwag_tokio::{Cause, KeyId, Member, NodeId, Secret};
 use serde_json::json;
 
 use crate::members::silent;
 use crate::output::{self, Table};
-use crate::session::{Answered, Failure, Session, any_answered, reason};
+use crate::session::{Answered, Failure, Session, any_answered, read_secret, reason};
 
 /// How often a member that did not remove a key is asked again.
 const REMOVE_EVERY: Duration = Duration::from_millis(200);
+
+/// Guests are in nobody's view, so no command reaches them.
+const GUESTS: &str = "running guests need the new secret from their operator";
 
 /// What the members do with one key.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -56,7 +61,11 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
         }
     }
     table.print()?;
-    failures(session, &answers)
+    failures(session, &answers)?;
+    match failed(&answers)[..] {
+        [] => Ok(()),
+        ref ids => Err(Failure::Refused(format!("the keys of {} are unknown", joined(ids)))),
+    }
 }
 
 fn standings(answers: &[Answered<Keys>]) -> BTreeMap<KeyId, Standing> {
@@ -87,58 +96,141 @@ pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failur
         let why = "a secret is only sent encrypted: give the present one with `--secret`";
         return Err(Failure::Refused(why.into()));
     };
-    // Read as nodes read it, so that what is wrong with the file is found before anything changes.
-    let key = Secret::from_file(file).map_err(|error| error.to_string());
-    let key = key.and_then(|secret| security.install(&secret).map_err(|error| error.to_string()));
-    let key = key.map_err(Failure::Refused)?;
-    let secret = fs::read_to_string(file).map_err(Failure::System)?;
+    // What is wrong with the file is found before anything changes.
+    let key = security.install(&read_secret(file)?);
+    let key = key.map_err(|error| Failure::Refused(error.to_string()))?;
+    let secret = text::read(file, 64 << 10).map_err(Failure::System)?;
     let answers = session.ask_all(&InstallKey { secret }).await?;
     report(session, answers, key, ["installed", "on"])
 }
 
 pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure> {
-    let mut lacking = any_answered(session.ask_all(&ListKeys).await?)?;
-    lacking
-        .retain(|answer| !matches!(&answer.result, Ok(keys) if keys.accepted.contains(&key.get())));
-    if !lacking.is_empty() {
-        return Err(Failure::Refused(format!(
-            "key {key} is not known to be accepted by {}, which would not hear the others: install \
-             it there first",
-            joined(lacking.iter().map(|answer| answer.member.id))
-        )));
+    let listed = any_answered(session.ask_all(&ListKeys).await?)?;
+    let (mut lacking, mut unknown, mut answers) = (Vec::new(), Vec::new(), Vec::new());
+    for Answered { member, took, result } in listed {
+        match result {
+            Ok(keys) if keys.accepted.contains(&key.get()) => {}
+            Ok(_) => lacking.push(member.id),
+            Err(_) if announces(&member, key) => {
+                answers.push(Answered { member, took, result: Ok(()) })
+            }
+            Err(status) => unknown.push(format!("node {}: {}", member.id, reason(&status))),
+        }
     }
-    let answers = session.ask_all(&UseKey { key: key.get() }).await?;
-    report(session, answers, key, ["used", "by"])
+    let mut why = Vec::new();
+    if !lacking.is_empty() {
+        why.push(format!(
+            "key {key} is not accepted by {}, so install it there first",
+            joined(&lacking)
+        ));
+    }
+    if !unknown.is_empty() {
+        why.push(format!("it is unknown whether all accept key {key}: {}", unknown.join("; ")));
+    }
+    if !why.is_empty() {
+        return Err(Failure::Refused(why.join("; ")));
+    }
+    let is_asked = |id| answers.iter().all(|done: &Answered<()>| done.member.id != id);
+    let asked = session.ask_some(&UseKey { key: key.get() }, is_asked).await?;
+    answers.extend(asked);
+    report(session, answers, key, ["used", "by"])?;
+    match session.json {
+        true => Ok(()),
+        false => output::line(&format!("{GUESTS} before the old key is removed")),
+    }
 }
 
-pub(crate) async fn remove(session: &Session, key: KeyId) -> Result<(), Failure> {
-    if session.guest.security().is_some_and(|security| security.key_in_use() == key) {
+/// Whether the member's metadata says that it uses `key`.
+fn announces(member: &Member, key: KeyId) -> bool {
+    member.metadata.get(KEY_ID_KEY).is_some_and(|announced| announced.parse() == Ok(key))
+}
+
+pub(crate) async fn remove(
+    session: &Session,
+    key: KeyId,
+    ignores_dead: bool,
+) -> Result<(), Failure> {
+    if let Some(own) = session.guest.security().filter(|own| own.key_in_use() == key) {
+        let other = own.keys().into_iter().find(|other| *other != key);
+        if other.is_none_or(|other| own.use_key(other).is_err()) {
+            return Err(Failure::Refused(format!(
+                "key {key} is that of the secret given with `--secret`: give the new secret"
+            )));
+        }
+    }
+    let listed = any_answered(session.ask_all(&ListKeys).await?)?;
+    let Standing { mut used_by, accepted_by, .. } =
+        standings(&listed).remove(&key).unwrap_or_default();
+    let silent = listed.iter().filter(|it| it.result.is_err() && announces(&it.member, key));
+    used_by.extend(silent.map(|it| it.member.id));
+    if !used_by.is_empty() {
+        return Err(Failure::Refused(format!("key {key} is still used by {}", joined(&used_by))));
+    }
+    let answers = remove_from(session, key, accepted_by).await?;
+    let is_accepted = !answers.is_empty();
+    if is_accepted {
+        report(session, answers, key, ["removed", "from"])?;
+        // Scripts read the one line above, and take anything on stderr for a failure.
+        if io::stderr().is_terminal() {
+            let _ = writeln!(io::stderr(), "{GUESTS}");
+        }
+    }
+    failures(session, &listed)?;
+    let (unknown, mut why) = (failed(&listed), Vec::new());
+    if !unknown.is_empty() {
+        why.push(format!("no answer came from {}", joined(&unknown)));
+    }
+    let dead = if ignores_dead { Vec::new() } else { maybe_running(session, &listed).await? };
+    if !dead.is_empty() {
+        let dead = joined(&dead);
+        why.push(format!("{dead} died, but may be paused or cut off (see `--ignore-dead`)"));
+    }
+    if !why.is_empty() {
         return Err(Failure::Refused(format!(
-            "key {key} is that of the secret given with `--secret`: give the new secret"
+            "it is unknown whether key {key} is still accepted: {}; repeat the command later",
+            why.join("; ")
         )));
     }
-    let mut standings = standings(&any_answered(session.ask_all(&ListKeys).await?)?);
-    let Some(Standing { used_by, accepted_by: mut asked, .. }) = standings.remove(&key) else {
-        return Err(Failure::Refused(format!("no member accepts key {key}")));
-    };
-    if !used_by.is_empty() {
-        let users = joined(used_by.into_iter());
-        return Err(Failure::Refused(format!("key {key} is still used by {users}")));
-    }
+    is_accepted
+        .then_some(())
+        .ok_or_else(|| Failure::Refused(format!("no member accepts key {key}")))
+}
+
+/// Asks these members to remove `key`, until all have or the time is over.
+async fn remove_from(
+    session: &Session,
+    key: KeyId,
+    mut asked: Vec<NodeId>,
+) -> Result<Vec<Answered<()>>, Failure> {
     let until = session.guest.now().mono + session.timeout;
-    let (command, mut answers) = (RemoveKey { key: key.get() }, Vec::new());
-    loop {
-        answers.extend(session.ask_some(&command, |id| asked.contains(&id)).await?);
-        let refused = |answer: &Answered<()>| answer.result.is_err();
-        asked = answers.iter().filter(|it| refused(it)).map(|answer| answer.member.id).collect();
+    let (command, mut answers) = (RemoveKey { key: key.get() }, BTreeMap::new());
+    while !asked.is_empty() {
+        // One that has gone meanwhile is not asked, and its last refusal stays.
+        let round = session.ask_some(&command, |id| asked.contains(&id)).await?;
+        asked = failed(&round);
+        answers.extend(round.into_iter().map(|answer| (answer.member.id, answer)));
         if asked.is_empty() || session.guest.now().mono >= until {
-            answers.sort_by_key(|answer| answer.member.id);
-            return report(session, answers, key, ["removed", "from"]);
+            break;
         }
         // A member refuses until gossip has told it that all others use another key.
-        answers.retain(|answer| !refused(answer));
         session.guest.sleep(REMOVE_EVERY).await;
     }
+    Ok(answers.into_values().collect())
+}
+
+/// The members that were declared dead without proof that their process has ended. They come back
+/// with the keys that they have.
+async fn maybe_running(
+    session: &Session,
+    listed: &[Answered<Keys>],
+) -> Result<Vec<NodeId>, Failure> {
+    let Some(id) = listed.iter().find(|it| it.result.is_ok()).map(|it| it.member.id) else {
+        return Ok(Vec::new());
+    };
+    let gone = session.ask(id, &ListGone).await.map_err(|status| Failure::of(id, &status))?;
+    let ended = [Cause::Refused, Cause::Superseded, Cause::Evicted].map(Cause::name);
+    let dead = gone.iter().filter(|it| it.cause.as_deref().is_some_and(|it| !ended.contains(&it)));
+    Ok(dead.map(|it| NodeId::new(it.id)).collect())
 }
 
 /// Says which members did what they were asked, and why others did not.
@@ -148,23 +240,31 @@ fn report(
     key: KeyId,
     [done, at]: [&str; 2],
 ) -> Result<(), Failure> {
-    let answers = any_answered(answers)?;
+    let mut answers = any_answered(answers)?;
+    answers.sort_by_key(|answer| answer.member.id);
     let members = answers.iter().filter(|answer| answer.result.is_ok());
     let members: Vec<NodeId> = members.map(|answer| answer.member.id).collect();
     if session.json {
         let members: Vec<u64> = members.iter().map(|id| id.get()).collect();
         output::json(&json!({ "key": key.to_string(), "event": done, "members": members }))?;
     } else {
-        output::line(&format!("key {key} is {done} {at} {}", joined(members.iter().copied())))?;
+        output::line(&format!("key {key} is {done} {at} {}", joined(&members)))?;
     }
     failures(session, &answers)?;
-    match answers.len() - members.len() {
-        0 => Ok(()),
-        failed => Err(Failure::Refused(format!(
-            "{failed} of {} members did not do it: repeat the command before the next step",
-            answers.len()
+    match failed(&answers)[..] {
+        [] => Ok(()),
+        ref ids => Err(Failure::Refused(format!(
+            "{} of {} members did not do it ({}): repeat the command before the next step",
+            ids.len(),
+            answers.len(),
+            joined(ids)
         ))),
     }
+}
+
+/// The members that have not done or answered what they were asked.
+fn failed<R>(answers: &[Answered<R>]) -> Vec<NodeId> {
+    answers.iter().filter(|answer| answer.result.is_err()).map(|answer| answer.member.id).collect()
 }
 
 /// Says why some members have not done or answered what they were asked.
@@ -180,6 +280,6 @@ fn failures<R>(session: &Session, answers: &[Answered<R>]) -> Result<(), Failure
     Ok(())
 }
 
-fn joined(ids: impl Iterator<Item = NodeId>) -> String {
-    ids.map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
+fn joined(ids: &[NodeId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

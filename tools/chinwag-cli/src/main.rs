@@ -73,7 +73,9 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Keys(Keys::List) => keys::list(&session).await,
         Command::Keys(Keys::Install { file }) => keys::install(&session, &file).await,
         Command::Keys(Keys::Use { key }) => keys::switch(&session, key).await,
-        Command::Keys(Keys::Remove { key }) => keys::remove(&session, key).await,
+        Command::Keys(Keys::Remove { key, ignore_dead }) => {
+            keys::remove(&session, key, ignore_dead).await
+        }
         Command::Completions { .. } | Command::Keys(Keys::Generate { .. }) => Ok(()),
     }
 }

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_admin::Administration;
 use chinwag_tokio::{
-    Code, ConnectError, Guest, Handler, Member, Message, NodeId, Payload, Secret, Status, View,
+    Certificates, Code, ConnectError, Guest, Handler, Member, Message, NodeId, Payload, Secret,
+    SecretError, Status, View,
 };
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize};
 
-use crate::args::Args;
+use crate::args::{Args, Certificate};
 
 /// A connected guest, and how its answers are printed.
 #[derive(Clone)]
@@ -46,9 +48,23 @@ impl Session {
     pub(crate) async fn begin(args: &Args) -> Result<Self, Failure> {
         let cluster = &args.cluster;
         let mut builder = Guest::builder(cluster.seeds.iter().cloned()).cluster(&cluster.name);
-        if let Some(file) = &cluster.secret {
-            let secret = Secret::from_file(file);
-            builder = builder.secret(secret.map_err(|error| Failure::Refused(error.to_string()))?);
+        let certificates = certificates(&cluster.certificate)?;
+        let mut secrets = cluster.secrets.iter().map(|file| read_secret(file));
+        if let Some(first) = secrets.next() {
+            builder = builder.secret(first?);
+        } else if certificates.is_some() {
+            // The cluster's secret is for datagrams then, and a guest sends none.
+            let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
+            builder = builder.secret(any);
+        }
+        for secret in secrets {
+            builder = builder.also_accept(secret?);
+        }
+        if let Some(certificates) = certificates {
+            builder = builder.certificates(certificates);
+        }
+        if let Some(id) = cluster.certificate.own_id {
+            builder = builder.id(id);
         }
         let guest = builder.connect().await.map_err(Failure::Connect)?;
         let (name, timeout) = (cluster.name.clone(), cluster.timeout);
@@ -115,6 +131,27 @@ impl Session {
     }
 }
 
+fn certificates(given: &Certificate) -> Result<Option<Certificates>, Failure> {
+    let Certificate { cert, private_key, ca, crl, trust_domain, .. } = given;
+    let certificates = match (cert, private_key, ca) {
+        (Some(cert), Some(key), Some(ca)) => Certificates::new(trust_domain, cert, key, ca),
+        (None, None, None) if crl.is_none() => return Ok(None),
+        _ => return Err(Failure::Usage("a certificate needs `--cert`, `--key` and `--ca`")),
+    };
+    Ok(Some(match crl {
+        Some(crl) => certificates.revocation_lists(crl),
+        None => certificates,
+    }))
+}
+
+/// Reads a secret as nodes read it.
+pub(crate) fn read_secret(file: &Path) -> Result<Secret, Failure> {
+    Secret::from_file(file).map_err(|error| match error {
+        SecretError::Format => Failure::Refused(format!("{}: {error}", file.display())),
+        _ => Failure::Refused(error.to_string()),
+    })
+}
+
 fn taken_out<R: Answer>(answer: &View<R>) -> Result<R, Status> {
     rkyv::deserialize(&**answer)
         .map_err(|error: Error| Status::new(Code::Internal, error.to_string()))
@@ -159,6 +196,8 @@ pub(crate) enum Failure {
     Connect(ConnectError),
     /// The cluster or a member refused, or an argument does not fit the cluster.
     Refused(String),
+    /// Options do not fit each other.
+    Usage(&'static str),
     /// The output could not be written, or another thing of this host failed.
     System(io::Error),
 }
@@ -172,7 +211,7 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             // Such as a seed that is not `host:port`.
-            Self::Connect(ConnectError::Start(_)) => ExitCode::from(2),
+            Self::Connect(ConnectError::Start(_)) | Self::Usage(_) => ExitCode::from(2),
             Self::Connect(_) => ExitCode::from(3),
             Self::Refused(_) | Self::System(_) => ExitCode::FAILURE,
         }
@@ -184,6 +223,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Connect(error) => error.fmt(f),
             Self::Refused(why) => f.write_str(why),
+            Self::Usage(why) => f.write_str(why),
             Self::System(error) => error.fmt(f),
         }
     }

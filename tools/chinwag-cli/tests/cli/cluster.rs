@@ -93,8 +93,17 @@ impl Cluster {
 pub(crate) fn tool(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chinwag"));
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
-    for variable in ["CHINWAG_SEEDS", "CHINWAG_CLUSTER", "CHINWAG_SECRET_FILE"] {
-        command.env_remove(variable);
+    for name in [
+        "SEEDS",
+        "CLUSTER",
+        "SECRET_FILE",
+        "CERT_FILE",
+        "KEY_FILE",
+        "CA_FILE",
+        "CRL_FILE",
+        "TRUST_DOMAIN",
+    ] {
+        command.env_remove(format!("CHINWAG_{name}"));
     }
     command
 }

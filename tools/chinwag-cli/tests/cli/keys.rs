@@ -1,11 +1,14 @@
 //! A cluster changes its secret by the tool alone.
 
 use std::fs;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use chinwag_admin::Admin;
-use chinwag_tokio::Secret;
+use chinwag_tokio::{Certificates, Config, Node, Secret, Tokio};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, GENEROUS, ended, failure, tool};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_changes_its_secret_and_nobody_prints_it() {
@@ -59,4 +62,110 @@ async fn no_secret_is_sent_in_clear() {
     Secret::generate().and_then(|secret| secret.write_new(&file)).expect("a new file");
     let (exit, line) = cluster.fails(&["keys", "install", &file.to_string_lossy()]).await;
     assert_eq!((exit, line.contains("only sent encrypted")), (1, true), "{line}");
+}
+
+/// Nodes 1 and 2 with the secrets of `files`, both using the last. Node 2 has a thread of its own.
+async fn pair(files: &[String], config: Config, apart: &tokio::runtime::Runtime) -> Vec<Node> {
+    let mut nodes: Vec<Node> = Vec::new();
+    for (id, runtime) in [(1, tokio::runtime::Handle::current()), (2, apart.handle().clone())] {
+        let read = |at: usize| Secret::from_file(&files[at]).expect("it was written");
+        let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).config(config.clone());
+        let node = node.seeds(nodes.first().map(|first| first.local_addr().to_string()));
+        let node = node.secret(read(1)).also_accept(read(0));
+        let node = Node::from(node.start_on(Arc::new(Tokio::new(runtime))).await.expect("a port"));
+        node.add_extension(Admin::default()).await.expect("it is new");
+        nodes.push(node);
+    }
+    for node in &nodes {
+        node.wait_for(|view| view.live() == 2, GENEROUS).await.expect("they find each other");
+    }
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_member_is_named_and_the_command_fails() {
+    for is_declared_dead in [false, true] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let files =
+            ["old", "new"].map(|name| folder.path().join(name).to_string_lossy().into_owned());
+        for file in &files {
+            Secret::generate().and_then(|secret| secret.write_new(file)).expect("a new file");
+        }
+        let mut apart = tokio::runtime::Builder::new_multi_thread();
+        let apart = apart.worker_threads(1).enable_all().build().expect("a runtime");
+        let patient = Config { pause_forgiven: Duration::from_secs(600), ..Config::lan() };
+        let nodes =
+            pair(&files, if is_declared_dead { Config::local() } else { patient }, &apart).await;
+        let keys = |at: usize| nodes[at].security().expect("it has a secret").keys();
+        let [new, old] = [0, 1].map(|at| keys(0)[at].to_string());
+        let seed = nodes[0].local_addr().to_string();
+        let command = |args: &[&str], timeout| {
+            let given = ["-s", &seed, "--secret", &files[0], "--secret", &files[1]];
+            tool(&[&["keys"], args, &given, &["--timeout", timeout]].concat())
+        };
+
+        let (resume, paused) = mpsc::channel::<()>();
+        apart.spawn(async move { paused.recv() });
+        if is_declared_dead {
+            nodes[0].wait_for(|view| view.live() == 1, GENEROUS).await.expect("it is silent");
+        }
+        let (removed, listed, used) = tokio::join!(
+            failure(command(&["remove", &old], "2s")),
+            ended(command(&["list"], "2s")),
+            ended(command(&["use", &new], "2s")),
+        );
+        let named = if is_declared_dead { "2 died" } else { "no answer came from 2" };
+        assert_eq!((removed.0, removed.1.contains(named)), (1, true), "{}", removed.1);
+        assert_eq!((keys(0).len(), keys(1).len()), (1, 2));
+        assert_eq!(listed.status.code(), Some(i32::from(!is_declared_dead)));
+        assert!(used.status.success(), "the silent member announces the key: {used:?}");
+        assert!(String::from_utf8_lossy(&used.stdout).contains("running guests need"));
+        if is_declared_dead {
+            let (_, line) = failure(command(&["remove", &old, "--ignore-dead"], "60s")).await;
+            assert!(line.starts_with("no member accepts"), "{line}");
+        }
+
+        drop(resume);
+        nodes[0].wait_for(|view| view.live() == 2, GENEROUS).await.expect("it is back");
+        let removed = ended(command(&["remove", &old], "60s")).await;
+        assert!(removed.status.success() && keys(1).len() == 1, "{removed:?}");
+        apart.shutdown_background();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tool_gets_into_a_cluster_with_certificates() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
+    let mut root = CertificateParams::new(Vec::new()).expect("no names");
+    root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().expect("a key");
+    fs::write(file("ca.pem"), root.self_signed(&key).expect("signed").pem()).expect("written");
+    let issuer = Issuer::new(root, key);
+    for id in [1, 99] {
+        let mut params = CertificateParams::new(Vec::new()).expect("no names");
+        let uri = format!("spiffe://example.org/chinwag/{id}").try_into().expect("ASCII");
+        params.subject_alt_names = vec![SanType::URI(uri)];
+        let key = KeyPair::generate().expect("a key");
+        let pem = params.signed_by(&key, &issuer).expect("signed").pem();
+        fs::write(file(&format!("{id}.pem")), pem).expect("written");
+        fs::write(file(&format!("{id}.key")), key.serialize_pem()).expect("written");
+    }
+    let own = Certificates::new("example.org", file("1.pem"), file("1.key"), file("ca.pem"));
+    let node = Node::builder(1, ([127, 0, 0, 1], 0).into()).certificates(own);
+    let node = node.secret(Secret::from_bytes([1; 32])).start().await.expect("a free port");
+    node.add_extension(Admin::default()).await.expect("it is new");
+    let seeds = format!(" {0}, {0},", node.local_addr());
+    let (cert, key, ca) = (file("99.pem"), file("99.key"), file("ca.pem"));
+    let given = ["-s", &seeds, "--trust-domain", "example.org", "--cert", &cert, "--key", &key];
+    let with = |args: &[&str]| tool(&[&given, args].concat());
+    let in_use = node.security().expect("it has a secret").key_in_use().to_string();
+    for args in [&["ping", "1", "-c", "1", "--id", "99"][..], &["keys", "use", &in_use]] {
+        let output = ended(with(&[args, &["--ca", &ca]].concat())).await;
+        assert!(output.status.success(), "{output:?}");
+    }
+    for (args, part) in [(&["members"][..], "`--ca`"), (&["members", "--ca", &key], "99.key")] {
+        let (exit, line) = failure(with(args)).await;
+        assert_eq!((exit, line.contains(part)), (2, true), "{line}");
+    }
 }
