@@ -10,6 +10,7 @@
 //! can be forgotten.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
@@ -67,25 +68,66 @@ pub(crate) fn human<S: Serializer>(duration: &Option<Duration>, to: S) -> Result
 }
 
 /// What a configuration begins with: the fields that are given change this one.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Preset {
-    Local,
-    Fast,
-    Lan,
-    Wan,
-}
+#[derive(Clone, Copy)]
+struct Preset(fn() -> membership::Config);
 
 impl Preset {
     fn or(given: Option<Self>, default: membership::Config) -> membership::Config {
-        match given {
-            Some(Self::Local) => membership::Config::local(),
-            Some(Self::Fast) => membership::Config::fast(),
-            Some(Self::Lan) => membership::Config::lan(),
-            Some(Self::Wan) => membership::Config::wan(),
-            None => default,
-        }
+        given.map_or(default, |Self(preset)| preset())
     }
+}
+
+impl<'de> Deserialize<'de> for Preset {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        use membership::Config;
+        let known = [
+            ("local", Self(Config::local)),
+            ("fast", Self(Config::fast)),
+            ("lan", Self(Config::lan)),
+            ("wan", Self(Config::wan)),
+        ];
+        one_of(from, "preset", &known)
+    }
+}
+
+/// [`Planes`] as people write them.
+#[derive(Clone, Copy, Serialize)]
+#[serde(transparent)]
+struct NamedPlanes(Planes);
+
+impl From<Planes> for NamedPlanes {
+    fn from(planes: Planes) -> Self {
+        Self(planes)
+    }
+}
+
+impl From<NamedPlanes> for Planes {
+    fn from(named: NamedPlanes) -> Self {
+        named.0
+    }
+}
+
+impl<'de> Deserialize<'de> for NamedPlanes {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        one_of(from, "planes", &[("both", Planes::Both), ("stream_only", Planes::StreamOnly)])
+            .map(Self)
+    }
+}
+
+/// Reads one of the `known` names, of which only the letters count, in either case.
+fn one_of<'de, D: Deserializer<'de>, T: Copy>(
+    from: D,
+    what: &str,
+    known: &[(&str, T)],
+) -> Result<T, D::Error> {
+    let given = String::deserialize(from)?;
+    let letters = |name: &str| name.trim().replace(['_', '-', ' '], "").to_ascii_lowercase();
+    let found = known.iter().find(|(name, _)| letters(name) == letters(&given));
+    found.map(|(_, value)| *value).ok_or_else(|| {
+        let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
+        let names = names.join("`, `");
+        D::Error::custom(format_args!("unknown {what} `{given}`, expected one of `{names}`"))
+    })
 }
 
 /// Reads and writes a configuration, each field as the type beside it.
@@ -133,7 +175,7 @@ fields! {
     (deprecated: suspicion_mult, told_deaths_doubted),
     [preset: Preset],
     cluster: String,
-    planes: Planes,
+    planes: NamedPlanes,
     datagram_len_max: usize,
     probe_interval: Human,
     probe_timeout_max: Human,

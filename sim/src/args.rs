@@ -13,7 +13,7 @@ pub const PRESETS: [&str; 4] = ["local", "fast", "lan", "wan"];
 
 /// A preset by its name, with plain SWIM's detector if wanted.
 pub fn preset(name: &str) -> Option<Config> {
-    match name {
+    match &*name.trim().to_ascii_lowercase() {
         "local" => Some(Config::local()),
         "lan" => Some(Config::lan()),
         "fast" => Some(Config::fast()),

@@ -25,6 +25,7 @@ use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
 use chinwag_sim::progress::Progress;
 use chinwag_sim::repeat::Twice;
 use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -100,7 +101,7 @@ struct RunArgs {
     #[arg(long = "for", default_value = "60s", value_parser = args::span)]
     span: Duration,
     /// local, fast, lan or wan
-    #[arg(long, default_value = "lan", value_parser = args::PRESETS)]
+    #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
     preset: String,
     /// Share of datagrams lost, 0 to 1
     #[arg(long, default_value_t = 0.0)]
@@ -181,7 +182,7 @@ struct ExploreArgs {
     #[arg(long, env = "SIM_TWICE", value_parser = ["all"], value_name = "all")]
     twice: Option<String>,
     /// local, fast, lan or wan
-    #[arg(long, default_value = "lan", value_parser = args::PRESETS)]
+    #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
     preset: String,
     /// protocol: machines and nothing else; node: the driver that ships, under a workload of calls
     #[arg(long, value_enum, default_value = "protocol")]
@@ -307,8 +308,17 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
     Ok(Plan { faults })
 }
 
+/// Reads the name of a preset, in either case.
+fn presets() -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(args::PRESETS).map(|name| name.to_ascii_lowercase())
+}
+
+/// Reads a plan or a tape, of at most 128 MiB.
 fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| file_error(path, &error))
+    match chinwag::text::read(path, 128 << 20).map_err(|error| file_error(path, &error))? {
+        text if text.trim().is_empty() => Err(format!("{}: the file is empty", path.display())),
+        text => Ok(text),
+    }
 }
 
 fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {

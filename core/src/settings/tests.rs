@@ -1,5 +1,6 @@
 extern crate std;
 
+use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -24,7 +25,13 @@ fn a_configuration_is_its_preset_and_what_the_file_says() {
     };
     assert_eq!(read, expected);
     assert_eq!(toml::from_str(""), Ok(membership::Config::lan()));
-    assert_eq!(toml::from_str("preset = 'local'"), Ok(membership::Config::local()));
+    for name in ["local", "LOCAL", " Local "] {
+        assert_eq!(toml::from_str(&format!("preset = '{name}'")), Ok(membership::Config::local()));
+    }
+    for name in ["STREAM_ONLY", "StreamOnly", "stream-only"] {
+        let read: membership::Config = toml::from_str(&format!("planes = '{name}'")).unwrap();
+        assert_eq!(read.planes, Planes::StreamOnly);
+    }
     assert_eq!(toml::from_str(""), Ok(rpc::Config::default()));
 }
 

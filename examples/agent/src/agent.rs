@@ -3,7 +3,8 @@
 //! ```text
 //! agent --id N --listen ADDR [--advertise ADDR] [--seed HOST:PORT]... [--cluster NAME]
 //!       [--data-center DC]
-//!       [--secret FILE [--transitional] [--cert FILE --key FILE --ca FILE [--domain DOMAIN]]]
+//!       [--secret FILE [--keyring FILE] [--transitional]
+//!        [--cert FILE --key FILE --ca FILE [--domain DOMAIN]]]
 //!       [--meta K=V]...
 //!       [--preset local|fast|lan|wan] [--runtime tokio|smol|async-std] [--json]
 //! agent --generate-secret FILE
@@ -185,7 +186,10 @@ async fn start(args: Args, runtime: Arc<dyn Runtime>) -> Result<(Node, Watch), S
         builder = builder.advertise(addr);
     }
     if let Some(file) = args.secret {
-        builder = builder.secret(Secret::from_file(file).map_err(|error| error.to_string())?);
+        builder = builder.secret(keys::read_secret(&file)?);
+        if let Some(file) = args.keyring {
+            builder = builder.keyring_file(file);
+        }
         if args.transitional {
             builder = builder.security(SecurityMode::Transitional);
         }

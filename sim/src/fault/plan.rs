@@ -83,6 +83,7 @@ impl Plan {
     /// # Errors
     /// What is wrong with it, and where.
     pub fn parse(json: &str, nodes: usize) -> Result<Self, String> {
+        let json = json.trim_start_matches('\u{feff}');
         let mut plan: Self = serde_json::from_str(json).map_err(|error| error.to_string())?;
         plan.settle(nodes)?;
         Ok(plan)

@@ -1,7 +1,7 @@
 //! The command `detection`.
 
+use chinwag_sim::detection;
 use chinwag_sim::detection::Ends;
-use chinwag_sim::{args, detection};
 use clap::Args;
 
 #[derive(Args)]
@@ -23,7 +23,7 @@ pub(super) struct DetectionArgs {
     #[arg(long)]
     all: bool,
     /// local, fast, lan or wan; all of them without it
-    #[arg(long, value_parser = args::PRESETS)]
+    #[arg(long, ignore_case = true, value_parser = super::presets())]
     preset: Option<String>,
 }
 

@@ -27,7 +27,7 @@ pub(super) struct QuarantineArgs {
     #[arg(long, default_value_t = 20)]
     runs: u64,
     /// local, fast, lan or wan
-    #[arg(long, default_value = "lan", value_parser = args::PRESETS)]
+    #[arg(long, default_value = "lan", ignore_case = true, value_parser = super::presets())]
     preset: String,
 }
 

@@ -125,3 +125,26 @@ fn what_makes_no_sense_ends_with_two_and_says_so() {
         assert!(stderr.contains(says), "{args:?}: {stderr}");
     }
 }
+
+#[test]
+fn plans_and_presets_are_taken_as_people_save_and_type_them() {
+    let folder = Folder::new("saved");
+    let plan = folder.file("plan.json");
+    let explore = |preset| {
+        let args = ["explore", "--seeds", "0..1", "--nodes", "3", "--for", "1s", "--faults", &plan];
+        let output = sim(&[&args[..], &["--preset", preset]].concat());
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let text = "\u{feff}{\r\n\"faults\": []\r\n}";
+    for bytes in [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()] {
+        std::fs::write(&plan, bytes).expect("written");
+        let (is_done, said) = explore("LOCAL");
+        assert!(is_done, "{said}");
+    }
+    assert!(explore("moon").1.contains("local, fast, lan, wan"));
+    for (len, why) in [(0, "plan.json: the file is empty"), (300 << 20, "the limit is 128 MiB")] {
+        std::fs::File::create(&plan).and_then(|file| file.set_len(len)).expect("a sparse file");
+        let (is_done, said) = explore("lan");
+        assert!(!is_done && said.contains(why), "{said}");
+    }
+}

@@ -30,8 +30,8 @@ pub struct Args {
     /// Where others reach the node, if that is not where it listens
     #[arg(long, value_name = "ADDR")]
     pub(super) advertise: Option<SocketAddr>,
-    /// A member to join through, there yet or not
-    #[arg(long = "seed", value_name = "HOST:PORT", value_parser = seed)]
+    /// A member to join through, there yet or not; several are separated by commas
+    #[arg(long = "seed", value_name = "HOST:PORT", value_parser = seeds)]
     pub(super) seeds: Vec<String>,
     /// The cluster's name: nodes of other clusters are not heard
     #[arg(long, value_name = "NAME", default_value = "chinwag")]
@@ -39,6 +39,9 @@ pub struct Args {
     /// The file with the cluster's secret: everything is encrypted, and nobody without it is heard
     #[arg(long, value_name = "FILE")]
     pub(super) secret: Option<PathBuf>,
+    /// A file in which the node keeps its keys, so that a restart forgets no step of a rotation
+    #[arg(long, value_name = "FILE", requires = "secret")]
+    pub(super) keyring: Option<PathBuf>,
     /// Also hear nodes without the secret, or without a certificate if this one has one, until the
     /// command `require`: for a running cluster
     #[arg(long, requires = "secret")]
@@ -65,10 +68,10 @@ pub struct Args {
     #[arg(long = "meta", value_name = "K=V", value_parser = pair)]
     pub(super) metadata: Vec<(String, String)>,
     /// What kind of network the timings are for
-    #[arg(long, value_enum, default_value = "lan")]
+    #[arg(long, value_enum, ignore_case = true, default_value = "lan")]
     pub(super) preset: Preset,
     /// What the node runs on
-    #[arg(long, value_enum, default_value = "tokio")]
+    #[arg(long, value_enum, ignore_case = true, default_value = "tokio")]
     pub(super) runtime: Kind,
     /// One JSON object for each line of output
     #[arg(long)]
@@ -142,13 +145,12 @@ fn one_line(message: &str) -> String {
     paragraph.map(str::trim).collect::<Vec<_>>().join(" ")
 }
 
-fn seed(text: &str) -> Result<String, &'static str> {
-    match text.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
-            Ok(text.to_owned())
-        }
-        _ => Err("a seed is HOST:PORT"),
-    }
+fn seeds(list: &str) -> Result<String, &'static str> {
+    let is_good = |seed: &str| {
+        seed.rsplit_once(':')
+            .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    };
+    chinwag::text::seeds(list).all(is_good).then(|| list.to_owned()).ok_or("a seed is HOST:PORT")
 }
 
 /// `K=V`, as on the command line and in the command `set`.
@@ -156,5 +158,18 @@ pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("metadata is K=V"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn presets_and_seeds_are_taken_as_people_type_them() {
+        let line = "agent --id 1 --listen 127.0.0.1:0 --preset LOCAL --seed".split(' ');
+        let args = Args::try_parse_from(line.chain(["a:1, b:2,"])).expect("parsed");
+        assert_eq!(args.preset.config(), Config::local());
+        assert!(seeds("a:1, b").is_err());
     }
 }

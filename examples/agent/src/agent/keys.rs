@@ -1,7 +1,9 @@
 //! What an agent can be asked about its keys: `keys`, `install FILE`, `use KEY`, `remove KEY`,
 //! `require`, `reload`.
 
-use chinwag::{KeyId, Node, RequireCertificatesError, Secret, Security, SecurityMode};
+use std::path::Path;
+
+use chinwag::{KeyId, Node, RequireCertificatesError, Secret, SecretError, Security, SecurityMode};
 use serde_json::{Value, json};
 
 use super::commands::failure;
@@ -54,10 +56,9 @@ pub(super) fn answer(node: &Node, command: &KeyCommand) -> Value {
     };
     let done = match command {
         KeyCommand::List => Ok(()),
-        KeyCommand::Install(file) => match Secret::from_file(file) {
-            Ok(secret) => security.install(&secret).map(drop).map_err(|error| error.to_string()),
-            Err(error) => Err(error.to_string()),
-        },
+        KeyCommand::Install(file) => read_secret(file.as_ref()).and_then(|secret| {
+            security.install(&secret).map(drop).map_err(|error| error.to_string())
+        }),
         KeyCommand::Use(key) => security.use_key(*key).map_err(|error| error.to_string()),
         KeyCommand::Remove(key) => security.remove(*key).map_err(|error| error.to_string()),
         KeyCommand::Require => require(&security),
@@ -69,6 +70,14 @@ pub(super) fn answer(node: &Node, command: &KeyCommand) -> Value {
         Ok(()) => keys(name, &security),
         Err(error) => failure(name, error),
     }
+}
+
+/// Reads a secret. Every error names the file.
+pub(super) fn read_secret(file: &Path) -> Result<Secret, String> {
+    Secret::from_file(file).map_err(|error| match error {
+        SecretError::Format => format!("{}: {error}", file.display()),
+        _ => error.to_string(),
+    })
 }
 
 /// Both steps: nobody is heard any more who has no secret, and nobody connected with who has no
