@@ -148,3 +148,20 @@ fn plans_and_presets_are_taken_as_people_save_and_type_them() {
         assert!(!is_done && said.contains(why), "{said}");
     }
 }
+
+#[test]
+fn reports_keep_the_keys_of_the_first_release() {
+    let cluster = ["--nodes", "3", "--for", "5s", "--json"];
+    for command in [&["run"][..], &["explore", "--seeds", "0..1"]] {
+        let report = json(&sim(&[command, &cluster].concat()));
+        assert!(report["events_told"].is_object(), "{report}");
+        assert_eq!(report["events_told"], report["events_emitted"]);
+    }
+}
+
+#[test]
+fn a_replay_says_that_another_release_wrote_the_tape() {
+    let tape = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden/f4f2c7d/tapes/minimised.json");
+    let said = String::from_utf8(sim(&["replay", tape, "--json"]).stderr).expect("text");
+    assert!(said.contains("written by an earlier release"), "{said}");
+}
