@@ -1,6 +1,6 @@
 //! Target `store_lies`: three honest replicas of the store with users, in the simulator, and a
 //! fourth whose answers and questions are read from the input, each field of each message
-//! (`docs/store.md` §6).
+//! (`docs/protocol.md` §6.6).
 
 use chinwag::{AddServiceError, Bytes, Consistency, Node};
 use chinwag_sim::{World, check_bytes, millis};

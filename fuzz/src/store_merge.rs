@@ -1,9 +1,9 @@
 //! Target `store_merge`: one history of writes, deletes and purges, taken in by three replicas of
 //! the store, each in its own order, with its own batches and repetitions, and by a map written
-//! from `docs/store.md` §2.1, §4.1 and §5.1.
+//! from `docs/protocol.md` §6.2.1, §6.4.1 and §6.5.1.
 //!
 //! A history has rounds. What is written in a round reaches every replica before its end, and only
-//! then tombstones are purged, as §5.1 requires of whoever purges. A write may come again in a
+//! then tombstones are purged, as §6.5.1 requires of whoever purges. A write may come again in a
 //! later round, then to every replica.
 
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ type Naive = BTreeMap<Key, Document>;
 #[derive(Default)]
 struct History {
     naive: Naive,
-    /// All that was ever written: a version is one write's alone (§2.1).
+    /// All that was ever written: a version is one write's alone (§6.2.1).
     written: BTreeMap<(Key, Version), Option<Bytes>>,
 }
 
@@ -181,7 +181,7 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// The index is read anew, in steps of `step` (§1.3).
+    /// The index is read anew, in steps of `step` (§6.1.3).
     fn restart(&mut self, step: usize) {
         self.digest = Digest::default();
         for entry in self.scan(step) {
@@ -210,7 +210,7 @@ impl<S: Storage> Replica<S> {
         assert_eq!(
             stored,
             expected.collect::<Vec<_>>(),
-            "§2.1: the greater version wins, in any order"
+            "§6.2.1: the greater version wins, in any order"
         );
         let keys: Vec<Key> = naive.keys().cloned().collect();
         let got = block_on(self.storage.get(KEYSPACE, &keys)).expect("a storage that works");
@@ -245,7 +245,7 @@ impl<S: Storage> Replica<S> {
                 assert_eq!(
                     self.digest.sum(hash, depth),
                     naive_sum(&added, hash, depth),
-                    "§4.1, depth {depth}"
+                    "§6.4.1, depth {depth}"
                 );
             }
         }
@@ -258,7 +258,7 @@ fn added_by(key: &Key, version: Version) -> (u64, u64) {
     (hash, mix(mix(hash ^ version.stamp.get()) ^ version.node.get()).max(1))
 }
 
-/// §4.1 from scratch: what all keys under a prefix add, and how many they are.
+/// §6.4.1 from scratch: what all keys under a prefix add, and how many they are.
 fn naive_sum(added: &[(u64, u64)], hash: u64, depth: u8) -> (u64, u64) {
     let prefix = |hash: u64| hash.checked_shr(64 - 4 * u32::from(depth)).unwrap_or(0);
     let within = added.iter().filter(|(of_key, _)| prefix(*of_key) == prefix(hash));

@@ -10,10 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const DRIVER: &[&str] = &["base", "stats", "message", "link", "serve", "call", "node"];
+const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 
 /// The sources that have layers, and those layers, lowest first. A file imports its own layer and
 /// those before it.
-pub(crate) const LAYERED: &[(&str, &[&str])] = &[("adapters/driver/src", DRIVER)];
+pub(crate) const LAYERED: &[(&str, &[&str])] =
+    &[("adapters/driver/src", DRIVER), ("extensions/store/src", STORE)];
 
 /// The files of one crate and what each of them imports, by module path such as `link::task`.
 pub(crate) struct Imports {

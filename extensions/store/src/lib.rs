@@ -9,8 +9,8 @@
 #[doc = include_str!("../docs/store.md")]
 pub mod rules {}
 
-// The layers, lowest first, are `model`, `storage`, `roster`, `replica`, `sync` and `api`. A file
-// imports its own layer and those below it.
+// The layers, lowest first, are `model`, `storage`, `roster`, `replica`, `sync`, `api` and
+// `fuzzing`. A file imports its own layer and those below it.
 mod api;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -22,6 +22,7 @@ mod sync;
 
 pub use api::extension::StoreExtension;
 pub use api::keyspace::{Keyspace, Page, Written};
+pub use api::operator;
 pub use api::store::Store;
 pub use chinwag::{Bytes, Consistency};
 pub use model::document::{Document, Entry, Version};
@@ -29,8 +30,9 @@ pub use model::key::{IntoKey, Key, KeyError};
 pub use model::limits;
 pub use model::stats::Stats;
 pub use replica::OpenError;
-pub use replica::error::{IsKept, LimitError, ReadError, TooFew, WriteError};
+pub use replica::error::{ForgetError, IsKept, LimitError, ReadError, TooFew, WriteError};
 pub use replica::repair::{Repaired, repair};
+pub use roster::census::ReplicaState;
 pub use storage::Storage;
 pub use storage::any::StorageError;
 pub use storage::memory::MemoryStorage;

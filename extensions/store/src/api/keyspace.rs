@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use chinwag::{Bytes, Consistency, Status};
 
-use crate::api::store::Shared;
 use crate::model::document::Document;
 use crate::model::key::IntoKey;
 use crate::model::limits::BATCH_MAX;
 use crate::replica::error::{LimitError, ReadError, WriteError};
+use crate::sync::shared::Shared;
 
 pub use looking::Page;
 pub use writing::Written;

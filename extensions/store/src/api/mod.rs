@@ -2,4 +2,5 @@
 
 pub(crate) mod extension;
 pub(crate) mod keyspace;
+pub mod operator;
 pub(crate) mod store;

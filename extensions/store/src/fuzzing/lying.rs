@@ -1,5 +1,5 @@
-//! [`Liar`]: a replica that lies in every field of every message (docs/store.md §6). What it says
-//! is drawn: from a seed in the tests here, from a fuzzer's bytes in the target `store_lies`.
+//! [`Liar`]: a replica that lies in every field of every message (docs/protocol.md §6.6). What it
+//! says is drawn: from a seed in the tests here, from a fuzzer's bytes in the target `store_lies`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,14 +13,13 @@ use crate::replica::OpenError;
 use crate::replica::members;
 use crate::replica::wire::{
     Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Named, OriginClaim, Purge, Read,
-    ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Ticket,
+    ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned, Ticket,
 };
 use crate::roster::claims::{StampClaim, later};
+use crate::roster::phase::{self, Phase};
 use crate::roster::{AbsenceClaim, RosterClaim};
 use crate::sync::service::StoreService;
 
-#[cfg(test)]
-mod fields;
 mod honest;
 #[cfg(test)]
 mod tests;
@@ -85,7 +84,7 @@ impl Liar {
         let (to, what, keyspace) = self.draw(|lies| {
             lies.wall = node.now().wall;
             let to = lies.index(lies.honest.len());
-            (lies.honest[to], lies.index(7), lies.keyspace())
+            (lies.honest[to], lies.index(8), lies.keyspace())
         });
         let client = node.client::<StoreService>(to).timeout(PATIENCE);
         let _answer = match what {
@@ -104,6 +103,7 @@ impl Liar {
             }
             4 => client.call(&self.draw(|lies| fetch(lies, keyspace))).await.map(drop),
             5 => client.call(&self.draw(|lies| confirm(lies, keyspace))).await.map(drop),
+            6 => client.call(&self.draw(|lies| scan(lies, keyspace))).await.map(drop),
             _ => client.call(&self.draw(|lies| purge(lies, keyspace))).await.map(drop),
         };
     }
@@ -200,8 +200,8 @@ impl Lies {
     }
 
     /// Of one version there is one value: two of them are a lie that no replica can see
-    /// (docs/store.md §6.3). Only keys that users delete are deleted by the liar: of the others an
-    /// honest replica has something in the end.
+    /// (docs/protocol.md §6.6.3). Only keys that users delete are deleted by the liar: of the
+    /// others an honest replica has something in the end.
     fn doc(&mut self) -> Doc {
         let raw = if self.is() { self.stamp() } else { self.number() };
         let (key, node) = (self.key(), self.node());
@@ -249,6 +249,15 @@ impl Lies {
         }
     }
 
+    /// Any phase with any leavers, perhaps cut short.
+    fn header(&mut self) -> Vec<u8> {
+        let phase = [Phase::Joining, Phase::Founding, Phase::Voting, Phase::Voting][self.index(4)];
+        let mut header =
+            phase::header(phase, self.is(), &self.some(3, |lies| NodeId::new(lies.node())));
+        header.truncate(self.index(60));
+        header
+    }
+
     fn range(&mut self) -> (u8, u64) {
         let depth = u8::try_from(self.below(20)).unwrap_or(0);
         if self.is() { (0, 0) } else { (depth, self.number()) }
@@ -260,7 +269,7 @@ impl Service for Liar {
 
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Replicate>().add::<Read>();
-        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
         methods.add::<Confirm>().add::<Purge>();
     }
 }
@@ -287,8 +296,9 @@ impl Handler<Read> for Liar {
 }
 
 impl Handler<Roots> for Liar {
-    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+    async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
         let mut lies = lock(&self.0);
+        cx.set_header(phase::HEADER, &lies.header()).expect("it is short");
         let roster = lies.roster();
         Ok(RootsReply { roster, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
     }
@@ -317,6 +327,14 @@ impl Handler<Fetch> for Liar {
     }
 }
 
+impl Handler<Scan> for Liar {
+    async fn handle(&self, _: &Context, _: View<Scan>) -> Result<Scanned, Status> {
+        let mut lies = lock(&self.0);
+        let (last, total) = (lies.is().then(|| lies.key()), lies.number());
+        Ok(Scanned { origin: lies.origin(), documents: lies.some(4, Lies::doc), last, total })
+    }
+}
+
 impl Handler<Confirm> for Liar {
     async fn handle(&self, _: &Context, _: View<Confirm>) -> Result<Confirmed, Status> {
         let mut lies = lock(&self.0);
@@ -338,6 +356,10 @@ fn replicate(lies: &mut Lies, keyspace: String) -> Replicate {
 
 fn fetch(lies: &mut Lies, keyspace: String) -> Fetch {
     Fetch { keyspace, ranges: lies.some(4, Lies::range), after: Some(lies.key()) }
+}
+
+fn scan(lies: &mut Lies, keyspace: String) -> Scan {
+    Scan { keyspace, after: lies.is().then(|| lies.key()), held: lies.number() }
 }
 
 fn confirm(lies: &mut Lies, keyspace: String) -> Confirm {

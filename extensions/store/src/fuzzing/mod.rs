@@ -1,5 +1,5 @@
-//! For fuzzing alone: the index of a keyspace without a replica around it (docs/store.md §4.1), and
-//! replicas beside one that lies (§6).
+//! For fuzzing alone: the index of a keyspace without a replica around it (docs/protocol.md
+//! §6.4.1), and replicas beside one that lies (§6.6).
 
 mod lying;
 

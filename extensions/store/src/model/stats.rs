@@ -28,6 +28,14 @@ pub struct Stats {
     pub fetched: u64,
     /// Documents that exchanges brought to others.
     pub pushed: u64,
+    /// Whether the replica began with an empty storage and has yet to catch up with the others.
+    pub is_joining: bool,
+    /// Documents and tombstones that it has copied while it was joining.
+    pub copied: u64,
+    /// Documents and tombstones of the replica that it has copied from last; 0 before the first
+    /// answer. Divide [`documents`](Self::documents) plus [`tombstones`](Self::tombstones) by this
+    /// for the progress of a joining replica.
+    pub source_keys: u64,
     /// The number of tombstones purged.
     pub purged: u64,
     /// Purges that did not come about, because somebody is away or did not confirm.
@@ -59,6 +67,10 @@ impl Counter {
         self.0.fetch_add(count as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn set(&self, count: u64) {
+        self.0.store(count, Ordering::Relaxed);
+    }
+
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -75,6 +87,8 @@ pub(crate) struct Counters {
     pub(crate) exchanges_failed: Counter,
     pub(crate) fetched: Counter,
     pub(crate) pushed: Counter,
+    pub(crate) copied: Counter,
+    pub(crate) source_keys: Counter,
     pub(crate) purged: Counter,
     pub(crate) purges_failed: Counter,
     pub(crate) dropped: Counter,
@@ -97,6 +111,8 @@ impl Counters {
             exchanges_failed: self.exchanges_failed.get(),
             fetched: self.fetched.get(),
             pushed: self.pushed.get(),
+            copied: self.copied.get(),
+            source_keys: self.source_keys.get(),
             purged: self.purged.get(),
             purges_failed: self.purges_failed.get(),
             dropped: self.dropped.get(),

@@ -4,6 +4,7 @@ use std::fmt;
 
 use chinwag::{NodeId, SelectError, Status};
 
+use super::Failure;
 use crate::model::document::Version;
 use crate::model::key::KeyError;
 use crate::model::limits::{
@@ -77,13 +78,14 @@ pub enum IsKept {
 pub enum WriteError {
     /// The write exceeds a limit.
     Limit(LimitError),
-    /// There are fewer replicas than the level needs.
+    /// There are fewer replicas than the level needs. [`Store::missing`](crate::Store::missing)
+    /// names the others.
     Select(SelectError),
-    /// The version of one of the keys is the last one there is (docs/store.md §2.3).
+    /// The version of one of the keys is the last one there is (docs/protocol.md §6.2.3).
     Exhausted,
     /// The wall clock of this node is wrong: it is past the year 2100, or more than
     /// [`CLOCK_APART_MAX`](crate::limits::CLOCK_APART_MAX) from the clocks of most other replicas
-    /// (docs/store.md §2.5).
+    /// (docs/protocol.md §6.2.5).
     Clock,
     /// The local storage failed, and it is not known what it has kept.
     Storage(StorageError),
@@ -113,7 +115,7 @@ impl fmt::Display for WriteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Limit(error) => error.fmt(f),
-            Self::Select(error) => error.fmt(f),
+            Self::Select(error) => too_few(error, f),
             Self::Exhausted => f.write_str("the key has the last version there is"),
             Self::Clock => f.write_str(
                 "the wall clock of this node is wrong: it is past the year 2100, or more than 12 \
@@ -179,7 +181,8 @@ impl TooFew {
 pub enum ReadError {
     /// The read exceeds a limit.
     Limit(LimitError),
-    /// There are fewer replicas than the level needs.
+    /// There are fewer replicas than the level needs, or too few of them have caught up.
+    /// [`Store::missing`](crate::Store::missing) names the others.
     Select(SelectError),
     /// The local storage failed.
     Storage(StorageError),
@@ -193,7 +196,7 @@ impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Limit(error) => error.fmt(f),
-            Self::Select(error) => error.fmt(f),
+            Self::Select(error) => too_few(error, f),
             Self::Storage(error) => error.fmt(f),
             Self::Closed => f.write_str("the replica has ended"),
             Self::Replicas(few) => few.fmt(f),
@@ -222,5 +225,58 @@ impl From<LimitError> for ReadError {
 impl From<StorageError> for ReadError {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
+    }
+}
+
+/// Writes a [`SelectError`] with the advice that fits a store.
+fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let SelectError::NotEnoughNodes { live, required } = error else {
+        return fmt::Display::fmt(error, f);
+    };
+    write!(
+        f,
+        "not enough replicas: {required} needed besides this node, {live} there; start those that \
+         `Store::missing` names, or remove one that is gone for good with `Store::forget` or \
+         `chinwag store forget`"
+    )
+}
+
+/// Why [`Store::forget`](crate::Store::forget) failed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ForgetError {
+    /// The replica with this id is live, or it is the local one. Nothing has changed.
+    Live(NodeId),
+    /// No replica with this id is known. Nothing has changed.
+    Unknown(NodeId),
+    /// The local storage failed, and it is not known whether the removal was saved.
+    Storage(StorageError),
+    /// The node ended, or the store was closed.
+    Closed,
+}
+
+impl fmt::Display for ForgetError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Live(id) => write!(f, "replica {id} is live: stop it before it is forgotten"),
+            Self::Unknown(id) => write!(f, "no replica with the id {id} is known here"),
+            Self::Storage(error) => error.fmt(f),
+            Self::Closed => f.write_str("the replica has ended"),
+        }
+    }
+}
+
+impl std::error::Error for ForgetError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let Self::Storage(error) = self { Some(error) } else { None }
+    }
+}
+
+impl From<Failure> for ForgetError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Storage(error) => Self::Storage(error),
+            Failure::Closed => Self::Closed,
+        }
     }
 }

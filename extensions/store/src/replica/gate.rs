@@ -1,4 +1,4 @@
-//! [`Gate`]: which messages a purge has made stale (docs/store.md §5.2).
+//! [`Gate`]: which messages a purge has made stale (docs/protocol.md §6.5.2).
 
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ mod tests {
         Origin { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
     }
 
-    /// docs/store.md §5.2.
+    /// docs/protocol.md §6.5.2.
     #[test]
     fn a_ticket_is_as_good_as_a_turn() {
         let (node, other) = (NodeId::new(1), NodeId::new(2));

@@ -1,5 +1,5 @@
 //! [`Index`]: keys and versions of one keyspace in memory, with sums to compare by
-//! (docs/store.md §4.1).
+//! (docs/protocol.md §6.4.1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -148,7 +148,7 @@ impl Index {
     }
 
     /// What a peer is sent for a range that differs: its entries if they are few, else sums one
-    /// level down (docs/store.md §4.2).
+    /// level down (docs/protocol.md §6.4.2).
     pub(crate) fn contents(&self, range: Range) -> Contents {
         if range.depth >= DEPTH_MAX || self.sum(range).count <= LISTED_MAX as u64 {
             let mut list = self.list(range);

@@ -1,9 +1,19 @@
-//! Which members are replicas (docs/store.md §1.1).
+//! Which members are replicas (docs/protocol.md §6.1.1).
 
 use chinwag::{Member, Node, NodeId};
 
-/// The entry of metadata that says that a member is a replica, and its value.
-pub(crate) const ENTRY: (&str, &str) = ("store", "1");
+use crate::roster::census::Sighting;
+use crate::roster::phase::Phase;
+
+/// The entry of metadata that says that a member is a replica, and its value for a voter.
+pub(crate) const ENTRY: (&str, &str) = ("store", Phase::Voting.as_str());
+
+/// Returns what gossip says of a member, if it is a replica.
+pub(crate) fn sighting(member: &Member) -> Option<Sighting<'_>> {
+    let phase = Phase::parse(member.metadata.get(ENTRY.0)?.as_bytes());
+    let (id, epoch, data_center) = (member.id, member.epoch.get(), member.data_center());
+    Some(Sighting { id, epoch, phase, data_center })
+}
 
 pub(crate) fn is_replica(member: &Member) -> bool {
     member.metadata.get(ENTRY.0).is_some()

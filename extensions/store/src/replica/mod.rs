@@ -1,9 +1,11 @@
 //! [`Replica`]: what one node holds, and the rules by which it takes in, gives out and forgets.
 
+mod counting;
 pub(crate) mod error;
 mod gate;
 mod hearing;
 pub(crate) mod index;
+mod joining;
 pub(crate) mod members;
 pub(crate) mod repair;
 mod shelf;
@@ -16,7 +18,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_channel::Receiver;
-use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Clock, Code, Node, NodeId, Status, WeakNode};
 
 use crate::model::config::Config;
@@ -25,9 +26,9 @@ use crate::model::key::Key;
 use crate::model::limits::{
     BATCH_LEN_MAX, BATCH_MAX, KEYSPACES_MAX, STAMP_SENT_MAX, TAKEN_LEN_MAX,
 };
-use crate::model::lock;
 use crate::model::range::{Range, hash_of};
 use crate::model::stats::Counters;
+use crate::model::{Logged, lock};
 use crate::replica::index::{Contents, Index};
 use crate::replica::shelf::Shelf;
 use crate::replica::wire::{Doc, Invalid, Origin, OriginClaim, ReadTurn, Ticket};
@@ -36,8 +37,9 @@ use crate::roster::votes::Votes;
 use crate::roster::{self, Roster};
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
+use counting::FedCensus;
 use gate::Gate;
-pub(crate) use hearing::Expected;
+use joining::Joining;
 pub(crate) use taking::Written;
 
 /// One replica. Tasks and handlers share it; it does not keep its node alive.
@@ -55,7 +57,9 @@ pub(crate) struct Replica {
     /// The storage has failed, and the log has said so.
     has_failed: AtomicBool,
     /// The wall clock is wrong, and the log has said so.
-    pub(crate) is_clock_reported: AtomicBool,
+    is_clock_reported: Logged,
+    /// The metadata has no room for the entry `store`, and the log has said so.
+    is_entry_reported: Logged,
     shelves: Mutex<BTreeMap<String, Shelf>>,
     /// Held for reading while documents are taken in, and for writing while some are forgotten:
     /// what is being taken in is in the storage before a purge, or meets its turns.
@@ -66,15 +70,15 @@ pub(crate) struct Replica {
     room: Arc<tokio::sync::Semaphore>,
     /// What is stored of it, or will be before anybody relies on more.
     roster: Mutex<Arc<Roster>>,
-    /// Held while the roster is changed and saved.
+    /// Held while the roster or the phase is changed and saved.
     saving: tokio::sync::Mutex<()>,
     turns: AtomicU64,
     config: Config,
     /// What the other replicas have said last.
     votes: Mutex<Votes>,
-    /// Nodes of the roster that are no live replicas, and since when, as far as this run of this
-    /// node has seen.
-    away: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Locked before `votes`.
+    census: Mutex<FedCensus>,
+    joining: Joining,
 }
 
 /// Documents read at once where their lengths are not known: 16 MiB at worst.
@@ -112,10 +116,7 @@ impl Replica {
         config: Config,
     ) -> Result<Self, OpenError> {
         let keyspaces = storage.keyspaces().await.map_err(OpenError::Storage)?;
-        let roster = match storage.load_mark(roster::MARK).await.map_err(OpenError::Storage)? {
-            Some(mark) => Roster::from_mark(mark).ok_or(OpenError::Mark)?,
-            None => Roster::default(),
-        };
+        let (joining, roster) = Joining::open(&*storage, keyspaces.is_empty()).await?;
         let (storage, is_dropped) = Opened::new(storage);
         // Turns and purges are counted from here on: past those of a store that was closed in the
         // same run.
@@ -129,7 +130,8 @@ impl Replica {
             has_read_waited: AtomicBool::new(false),
             is_dropped,
             has_failed: AtomicBool::new(false),
-            is_clock_reported: AtomicBool::new(false),
+            is_clock_reported: Logged::default(),
+            is_entry_reported: Logged::default(),
             shelves: Mutex::default(),
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),
@@ -139,7 +141,8 @@ impl Replica {
             turns: AtomicU64::new(first),
             config,
             votes: Mutex::default(),
-            away: Mutex::default(),
+            census: Mutex::new(FedCensus::new(config)),
+            joining,
         };
         for keyspace in keyspaces {
             let index = replica.read_index(&keyspace).await.map_err(OpenError::Storage)?;
@@ -174,7 +177,7 @@ impl Replica {
     }
 
     /// Counts a message of a peer that is not allowed, and returns the error that names the field
-    /// (docs/store.md §6.1).
+    /// (docs/protocol.md §6.6.1).
     pub(crate) fn refuse(&self, field: &'static str) -> Status {
         self.counters.refused.add(1);
         Invalid(field).into()
@@ -186,7 +189,7 @@ impl Replica {
     }
 
     /// What a message says of this replica. Taken before what is in the message is read, or its
-    /// versions chosen (docs/store.md §5.2). `ticket` is the receiver's, if it has given one.
+    /// versions chosen (docs/protocol.md §6.5.2). `ticket` is the receiver's, if it has given one.
     pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<OriginClaim, Failure> {
         let (turn, cleansed) = (self.turn()?, self.roster().cleansed);
         Ok(Origin { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
@@ -228,8 +231,8 @@ impl Replica {
         Ok(result)
     }
 
-    /// Notes that `node` has spoken to this replica, before it is given documents (docs/store.md
-    /// §1.4). `false`: the roster has no room.
+    /// Notes that `node` has spoken to this replica, before it is given documents (docs/protocol.md
+    /// §6.1.4). `false`: the roster has no room.
     pub(crate) async fn meet(&self, node: NodeId) -> Result<bool, StorageError> {
         if node == self.me || self.roster().has_met(node) {
             return Ok(true);
@@ -293,11 +296,21 @@ impl Replica {
         keyspace: &str,
         keys: &[Key],
     ) -> Result<Vec<(Key, Option<Document>)>, StorageError> {
+        self.get_within(keyspace, keys, BATCH_LEN_MAX).await
+    }
+
+    /// As [`Replica::get_some`], up to the document that reaches `len_max` bytes.
+    pub(crate) async fn get_within(
+        &self,
+        keyspace: &str,
+        keys: &[Key],
+        len_max: usize,
+    ) -> Result<Vec<(Key, Option<Document>)>, StorageError> {
         let (mut got, mut len) = (Vec::new(), 0);
         for part in keys.chunks(READ_MAX) {
             let documents = self.get(keyspace, part.to_vec()).await?;
             for (key, document) in part.iter().zip(documents) {
-                if len >= BATCH_LEN_MAX {
+                if len >= len_max {
                     return Ok(got);
                 }
                 let value = document.as_ref().and_then(|document| document.value.as_ref());
@@ -310,7 +323,7 @@ impl Replica {
 
     /// What others are sent of `got` that nobody has asked for by key: the documents that are
     /// there. One at the end of what receivers allow waits: one whose clock is a little behind
-    /// would refuse all that comes with it (docs/store.md §2.3).
+    /// would refuse all that comes with it (docs/protocol.md §6.2.3).
     pub(crate) fn docs(&self, got: &[(Key, Option<Document>)]) -> Result<Vec<Doc>, Failure> {
         let latest = later(self.node()?.now().wall, STAMP_SENT_MAX);
         let is_sent = |document: &Document| document.version.stamp <= latest;
@@ -349,11 +362,16 @@ impl Replica {
     }
 
     /// How many documents and tombstones there are.
-    pub(crate) fn count(&self) -> (usize, usize) {
+    pub(crate) fn held(&self) -> (usize, usize) {
         let shelves = lock(&self.shelves);
         let counts =
             shelves.values().map(|shelf| (shelf.index.documents(), shelf.index.tombstones()));
         counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1))
+    }
+
+    /// Whether nothing is held, and nothing is on its way into the storage.
+    fn is_empty(&self) -> bool {
+        lock(&self.shelves).values().all(Shelf::is_empty)
     }
 
     /// The keyspaces, in order.

@@ -1,4 +1,4 @@
-//! [`repair`]: a store that was poisoned is put right (docs/store.md §7).
+//! [`repair`]: a store that was poisoned is put right (docs/protocol.md §6.7).
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub struct Repaired {
 ///
 /// The store must not be open, and its file should be copied first: a process that is killed
 /// in the middle can lose documents with absurd stamps. How to go about it in a cluster is in
-/// `docs/operations.md`.
+/// `docs/store.md`.
 ///
 /// # Errors
 /// [`OpenError::Storage`] if the storage failed, and [`OpenError::Mark`] if what it remembers of

@@ -13,7 +13,7 @@ use crate::replica::index::Index;
 pub(crate) struct Shelf {
     pub(crate) index: Index,
     /// The storage failed, and what it has done is not known: the index is to be read anew
-    /// (docs/store.md §1.3).
+    /// (docs/protocol.md §6.1.3).
     pub(crate) is_doubtful: bool,
     /// Stamps of writes of this replica that are on their way into the storage: the next one of
     /// the key is past them.
@@ -26,7 +26,7 @@ impl Shelf {
     }
 
     /// The version of a new write of `key` by `node`, reserved until [`Shelf::release`]
-    /// (docs/store.md §2.2). `None` if there is none left (§2.3).
+    /// (docs/protocol.md §6.2.2). `None` if there is none left (§6.2.3).
     pub(crate) fn reserve(
         &mut self,
         key: &Key,

@@ -40,8 +40,8 @@ fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
 }
 
 impl Replica {
-    /// Takes in documents of another replica (docs/store.md §5.2, §5.6), to the end even if the
-    /// caller stops waiting.
+    /// Takes in documents of another replica (docs/protocol.md §6.5.2, §6.5.6), to the end even if
+    /// the caller stops waiting.
     pub(crate) async fn take(
         self: &Arc<Self>,
         from: NodeId,
@@ -89,8 +89,8 @@ impl Replica {
     }
 
     /// Writes for a user of this node: chooses the versions, and keeps the documents durably
-    /// (docs/store.md §2.2). Then `kept` is called, also if the user has stopped waiting; what it
-    /// gives is dropped in that case.
+    /// (docs/protocol.md §6.2.2). Then `kept` is called, also if the user has stopped waiting; what
+    /// it gives is dropped in that case.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         keyspace: &str,
@@ -104,8 +104,8 @@ impl Replica {
         self.with_room(len, written).await?
     }
 
-    /// Waits until there is room for `len` bytes (docs/store.md §6), and then runs `work` to its
-    /// end. Whoever stops waiting before that has left nothing behind.
+    /// Waits until there is room for `len` bytes (docs/protocol.md §6.6), and then runs `work` to
+    /// its end. Whoever stops waiting before that has left nothing behind.
     async fn with_room<T: Send + 'static>(
         self: &Arc<Self>,
         len: u32,
@@ -133,6 +133,7 @@ impl Replica {
         values: Vec<(Key, Option<Bytes>)>,
         kept: impl FnOnce(&[(Key, Document)]) -> T,
     ) -> Result<Written<T>, Failure> {
+        self.found().await?;
         let _gate = self.enter(keyspace).await?;
         // Under the gate, so that no purge lies between the turn and the look at what is held.
         let origin = self.origin(None)?;
@@ -170,7 +171,8 @@ impl Replica {
         let mut documents = Vec::with_capacity(values.len());
         for (key, value) in values {
             // The causal clock never runs back. After a jump of the wall clock far ahead and back
-            // it is of no use until the node restarts, and the wall clock is (docs/store.md §2.5).
+            // it is of no use until the node restarts, and the wall clock is (docs/protocol.md
+            // §6.2.5).
             let causal = self.clock.now();
             let now =
                 if causal > later(wall, CLOCK_APART_MAX) { Timestamp::at(wall) } else { causal };
@@ -205,8 +207,8 @@ impl Replica {
     }
 
     /// Forgets tombstones that all have confirmed, and from now on refuses messages from before the
-    /// confirmations (docs/store.md §5.3). Says how many, or `None` if there are too many nodes
-    /// to remember: then nothing is forgotten.
+    /// confirmations (docs/protocol.md §6.5.3). Says how many, or `None` if there are too many
+    /// nodes to remember: then nothing is forgotten.
     pub(crate) async fn purge(
         self: &Arc<Self>,
         keyspace: &str,
@@ -232,7 +234,7 @@ impl Replica {
     }
 
     /// Drops documents that were purged, or may have been, while this replica was forgotten
-    /// (docs/store.md §5.6). Says how many.
+    /// (docs/protocol.md §6.5.6). Says how many.
     pub(crate) async fn cleanse(
         self: &Arc<Self>,
         keyspace: &str,
@@ -292,7 +294,7 @@ impl Replica {
         lock(&self.shelves).get(keyspace).is_some_and(|shelf| shelf.is_doubtful)
     }
 
-    /// Reads the index anew if it is doubtful (docs/store.md §1.3).
+    /// Reads the index anew if it is doubtful (docs/protocol.md §6.1.3).
     pub(crate) async fn make_sure(&self, keyspace: &str) -> Result<(), StorageError> {
         if !self.is_doubtful(keyspace) {
             return Ok(());

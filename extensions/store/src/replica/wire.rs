@@ -1,6 +1,6 @@
-//! What replicas say to each other, and the check of what they receive (docs/store.md §6.1).
+//! What replicas say to each other, and the check of what they receive (docs/protocol.md §6.6.1).
 
-use chinwag::{Bytes, Epoch, Message, NodeId};
+use chinwag::{Bytes, Epoch, Layout, Layouts, Message, NodeId};
 use rkyv::Archived;
 use rkyv::{Archive, Serialize};
 
@@ -18,6 +18,7 @@ use crate::roster::{self, Absence};
 
 /// What every message with documents says of its sender.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct OriginClaim {
     pub(crate) turn: TurnClaim,
     /// The generation of its absence that it is cleansed of.
@@ -27,8 +28,9 @@ pub(crate) struct OriginClaim {
 }
 
 /// The number of purges that a run of a replica has taken part in. A message that was composed
-/// after its sender got the ticket is past all of them (docs/store.md §5.2).
+/// after its sender got the ticket is past all of them (docs/protocol.md §6.5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Ticket {
     pub(crate) epoch: u64,
     pub(crate) purges: u64,
@@ -43,6 +45,7 @@ pub(crate) struct Origin {
 }
 
 #[derive(Clone, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Doc {
     pub(crate) key: Vec<u8>,
     pub(crate) stamp: StampClaim,
@@ -52,6 +55,7 @@ pub(crate) struct Doc {
 
 /// A key and a version of it.
 #[derive(Clone, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Named {
     pub(crate) key: Vec<u8>,
     pub(crate) stamp: StampClaim,
@@ -60,6 +64,7 @@ pub(crate) struct Named {
 
 /// Keep these.
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Replicate {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
@@ -69,11 +74,13 @@ pub(crate) struct Replicate {
 impl Message for Replicate {
     type Reply = ReplicateReply;
     const NAME: &'static str = "replicate";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
 /// How a replica took documents.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) enum ReplicateReply {
     /// It has them durably, or for so many of the keys something newer.
     Kept { newer: u32 },
@@ -88,6 +95,7 @@ pub(crate) enum ReplicateReply {
 
 /// What do you have of these keys that is newer than what I have?
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Read {
     pub(crate) keyspace: String,
     pub(crate) keys: Vec<Named>,
@@ -96,10 +104,12 @@ pub(crate) struct Read {
 impl Message for Read {
     type Reply = ReadReply;
     const NAME: &'static str = "read";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct ReadReply {
     pub(crate) origin: OriginClaim,
     /// How many of the keys this is the answer for: at least one, and not all if it would be too
@@ -112,6 +122,7 @@ pub(crate) struct ReadReply {
 
 /// The start of an exchange.
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Roots {
     pub(crate) roster: roster::RosterClaim,
 }
@@ -119,10 +130,12 @@ pub(crate) struct Roots {
 impl Message for Roots {
     type Reply = RootsReply;
     const NAME: &'static str = "roots";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct RootsReply {
     pub(crate) roster: roster::RosterClaim,
     /// Each keyspace and the sum of it.
@@ -131,6 +144,7 @@ pub(crate) struct RootsReply {
 
 /// What do you have in these ranges?
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Compare {
     pub(crate) keyspace: String,
     pub(crate) ranges: Vec<(u8, u64)>,
@@ -139,10 +153,12 @@ pub(crate) struct Compare {
 impl Message for Compare {
     type Reply = Vec<Compared>;
     const NAME: &'static str = "compare";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Clone, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) enum Compared {
     Children(Vec<u64>),
     /// Hash, stamp, node.
@@ -151,6 +167,7 @@ pub(crate) enum Compared {
 
 /// Give me the documents in these ranges, from the key after `after` of the first range on.
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Fetch {
     pub(crate) keyspace: String,
     pub(crate) ranges: Vec<(u8, u64)>,
@@ -160,10 +177,12 @@ pub(crate) struct Fetch {
 impl Message for Fetch {
     type Reply = Fetched;
     const NAME: &'static str = "fetch";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Fetched {
     pub(crate) origin: OriginClaim,
     pub(crate) documents: Vec<Doc>,
@@ -172,8 +191,38 @@ pub(crate) struct Fetched {
     pub(crate) more: Option<(u32, Option<Vec<u8>>)>,
 }
 
-/// Keep these tombstones, which are about to be purged (docs/store.md §5.3).
+/// Give me the documents of a keyspace in the order of their keys (docs/protocol.md §6.4.6).
+#[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
+pub(crate) struct Scan {
+    pub(crate) keyspace: String,
+    /// The key that the answer before ended with.
+    pub(crate) after: Option<Vec<u8>>,
+    /// How many keys of the keyspace the asker has. A copy begins only if that is less than half.
+    pub(crate) held: u64,
+}
+
+impl Message for Scan {
+    type Reply = Scanned;
+    const NAME: &'static str = "scan";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
+    const IDEMPOTENT: bool = true;
+}
+
+#[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
+pub(crate) struct Scanned {
+    pub(crate) origin: OriginClaim,
+    pub(crate) documents: Vec<Doc>,
+    /// The key after which to go on, if this is not all.
+    pub(crate) last: Option<Vec<u8>>,
+    /// How many keys the sender has in all keyspaces. It is only shown.
+    pub(crate) total: u64,
+}
+
+/// Keep these tombstones, which are about to be purged (docs/protocol.md §6.5.3).
 #[derive(Clone, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Confirm {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
@@ -185,9 +234,11 @@ pub(crate) struct Confirm {
 impl Message for Confirm {
     type Reply = Confirmed;
     const NAME: &'static str = "confirm";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
 }
 
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Confirmed {
     pub(crate) is_held: bool,
     /// Its ticket, if the question was stale. Ask again, and show it.
@@ -199,6 +250,7 @@ pub(crate) struct Confirmed {
 
 /// All have confirmed: forget them.
 #[derive(Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct Purge {
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
@@ -209,6 +261,7 @@ pub(crate) struct Purge {
 impl Message for Purge {
     type Reply = ();
     const NAME: &'static str = "purge";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
     const IDEMPOTENT: bool = true;
 }
 
@@ -293,7 +346,16 @@ pub(crate) fn documents(
     docs: &Archived<Vec<Doc>>,
     bounds: &Bounds,
 ) -> Result<Vec<(Key, Document)>, Invalid> {
-    if docs.len() > BATCH_MAX {
+    documents_up_to(BATCH_MAX, docs, bounds)
+}
+
+/// As [`documents`], of a message that may have `max` of them.
+pub(crate) fn documents_up_to(
+    max: usize,
+    docs: &Archived<Vec<Doc>>,
+    bounds: &Bounds,
+) -> Result<Vec<(Key, Document)>, Invalid> {
+    if docs.len() > max {
         return Err(Invalid("the number of documents"));
     }
     let mut len = 0;

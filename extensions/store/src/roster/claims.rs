@@ -1,4 +1,4 @@
-//! What a peer says: numbers that cannot be used until they were checked (docs/store.md §6.2).
+//! What a peer says: numbers that cannot be used until they were checked (docs/protocol.md §6.6.2).
 //!
 //! Each claim is a number of a message with a private field. Its `check` methods are the only way
 //! to the number. They compare it with the receiver's own clock and bounds, never with what another
@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use chinwag::protocol::time::{WallTime, nanos};
-use chinwag::{Epoch, Status, Timestamp};
+use chinwag::{Epoch, Layout, Status, Timestamp};
 use rkyv::{Archive, Serialize};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
 /// When a replica read what it sends: a message whose turn is before its sender's confirmation of a
-/// purge is refused (docs/store.md §5.2).
+/// purge is refused (docs/protocol.md §6.5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadTurn {
     pub(crate) epoch: u64,
@@ -53,6 +53,7 @@ pub(crate) fn later(wall: WallTime, time: Duration) -> Timestamp {
 
 /// A stamp, a horizon, or a floor.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct StampClaim(u64);
 
 impl From<Timestamp> for StampClaim {
@@ -95,6 +96,7 @@ impl ArchivedStampClaim {
 
 /// The generation of an absence.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct GenerationClaim(u64);
 
 impl From<u64> for GenerationClaim {
@@ -113,6 +115,7 @@ impl ArchivedGenerationClaim {
 
 /// A turn.
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct TurnClaim {
     epoch: u64,
     count: u64,
@@ -139,15 +142,16 @@ impl ArchivedTurnClaim {
     }
 
     /// The turn of a third node. It binds that node only until it has asked for a ticket
-    /// (docs/store.md §5.2), so no number is too large.
+    /// (docs/protocol.md §6.5.2), so no number is too large.
     pub(crate) fn of_third(&self) -> ReadTurn {
         self.of_answer()
     }
 }
 
 /// The reading of a wall clock, in microseconds. Only a majority of them counts
-/// (docs/store.md §2.5).
+/// (docs/protocol.md §6.2.5).
 #[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct ClockClaim(u64);
 
 impl From<WallTime> for ClockClaim {

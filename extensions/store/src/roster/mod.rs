@@ -1,13 +1,16 @@
 //! [`Roster`]: which replicas have spoken to this one, and what was purged without whom
-//! (docs/store.md §1.4, §5).
+//! (docs/protocol.md §6.1.4, §6.5).
 
+pub(crate) mod census;
 pub(crate) mod claims;
+pub(crate) mod count;
+pub(crate) mod phase;
 pub(crate) mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::time::WallTime;
-use chinwag::{Bytes, NodeId, Timestamp, View};
+use chinwag::{Bytes, Layout, NodeId, Timestamp, View};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, GENERATION_STEP_MAX, ROSTER_MAX};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampClaim, later};
@@ -37,7 +40,24 @@ pub(crate) struct Standing {
     pub(crate) is_lost: bool,
 }
 
-/// What was purged without a node (docs/store.md §5.5).
+impl Standing {
+    /// Whether it counts nowhere (docs/protocol.md §6.3.12). Both flags say so, which a release
+    /// without removals reads as a leave. Being lost is not enough: a minority sets that, too.
+    pub(crate) const fn is_removed(&self) -> bool {
+        self.has_left && self.is_lost
+    }
+}
+
+/// What the roster is to record of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// It has been away for `forget_after`, and too few are live to remove it.
+    Lost,
+    Left,
+    Removed,
+}
+
+/// What was purged without a node (docs/protocol.md §6.5.5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Absence {
     /// How many purges, as far as is known: rises with each of them.
@@ -77,6 +97,7 @@ struct Written {
 /// What a replica says of itself in an exchange: who has spoken to it, and what it has noted about
 /// them.
 #[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct RosterClaim {
     pub(crate) members: Vec<(u64, AbsenceClaim)>,
     /// Those of them that have left, and have not spoken since.
@@ -93,6 +114,7 @@ pub(crate) struct RosterClaim {
 
 /// An absence as a peer says it.
 #[derive(Clone, Copy, Debug, rkyv::Archive, rkyv::Serialize)]
+#[rkyv(derive(Layout))]
 pub(crate) struct AbsenceClaim {
     pub(crate) generation: GenerationClaim,
     pub(crate) horizon: StampClaim,
@@ -117,6 +139,8 @@ pub(crate) struct PeerRoster {
     pub(crate) members: BTreeMap<NodeId, Absence>,
     /// Those of them that have left.
     pub(crate) left: BTreeSet<NodeId>,
+    /// Those of `left` that it has removed; `None` if its release has no removals.
+    pub(crate) removed: Option<BTreeSet<NodeId>>,
     pub(crate) rest: Absence,
     pub(crate) is_cleansed: bool,
     pub(crate) cleansed: u64,
@@ -146,6 +170,7 @@ impl ArchivedRosterClaim {
         Ok(PeerRoster {
             members,
             left,
+            removed: None,
             rest: self.rest.check(bounds, "the absence of all others")?,
             is_cleansed: self.is_cleansed,
             cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
@@ -159,9 +184,23 @@ pub(crate) const MARK: &str = "roster";
 
 impl Roster {
     /// Whether `node` has spoken as a replica, and has neither left nor been forgotten since
-    /// (docs/store.md §1.4).
+    /// (docs/protocol.md §6.1.4).
     pub(crate) fn has_met(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|standing| !standing.has_left && !standing.is_lost)
+    }
+
+    /// Returns the nodes that have left and are not removed yet.
+    pub(crate) fn waiting(&self) -> Vec<NodeId> {
+        let waiting = self.members.iter().filter(|(_, it)| it.has_left && !it.is_removed());
+        waiting.map(|(node, _)| *node).collect()
+    }
+
+    /// Records a change of a node, if it is in the roster.
+    pub(crate) fn record(&mut self, node: NodeId, change: Change) {
+        if let Some(standing) = self.members.get_mut(&node) {
+            standing.has_left |= change != Change::Lost;
+            standing.is_lost |= change != Change::Left;
+        }
     }
 
     /// What was purged without a node: it must be cleansed of that before documents of it are
@@ -175,8 +214,8 @@ impl Roster {
         self.own.generation <= self.cleansed
     }
 
-    /// Adds a node; `is_live` says who must stay. Makes room if there is none (docs/store.md §6),
-    /// and is `false` if it cannot.
+    /// Adds a node; `is_live` says who must stay. Makes room if there is none (docs/protocol.md
+    /// §6.6), and is `false` if it cannot.
     pub(crate) fn add(&mut self, node: NodeId, is_live: impl Fn(NodeId) -> bool) -> bool {
         if self.members.contains_key(&node) {
             return true;
@@ -196,7 +235,8 @@ impl Roster {
         true
     }
 
-    /// Notes what enough others have noted about `node`, which may be `me` (docs/store.md §5.8).
+    /// Notes what enough others have noted about `node`, which may be `me` (docs/protocol.md
+    /// §6.5.8).
     pub(crate) fn note(&mut self, node: NodeId, agreed: Absence, me: NodeId) {
         if node == me {
             self.own.merge(agreed);
@@ -206,7 +246,7 @@ impl Roster {
     }
 
     /// Lowers what was noted about `node` to what most others confirm, and not below the generation
-    /// that it is cleansed of: later ones have to be greater (docs/store.md §5.8).
+    /// that it is cleansed of: later ones have to be greater (docs/protocol.md §6.5.8).
     pub(crate) fn take_back(&mut self, node: NodeId, at_most: Absence, cleansed: u64) {
         if let Some(standing) = self.members.get_mut(&node)
             && standing.absence.generation > cleansed
@@ -217,7 +257,7 @@ impl Roster {
     }
 
     /// What the purge of all up to `horizon` without `absent` makes of the roster, as the janitor
-    /// proposes it (docs/store.md §5.5).
+    /// proposes it (docs/protocol.md §6.5.5).
     pub(crate) fn proposed(&self, absent: &[NodeId], horizon: Timestamp) -> Vec<(NodeId, Absence)> {
         let next = |absence: Absence| Absence {
             generation: absence.generation + 1,
@@ -237,7 +277,7 @@ impl Roster {
     ) -> bool {
         let is_next = |(node, absence): &(NodeId, Absence)| {
             let known = self.absence(*node).generation;
-            // No roster with a later one is taken by others (docs/store.md §6.2).
+            // No roster with a later one is taken by others (docs/protocol.md §6.6.2).
             let last = (known + GENERATION_STEP_MAX).min(GENERATION_MAX);
             let steps = known + 1..=last;
             is_gone(*node) && steps.contains(&absence.generation) && absence.horizon >= horizon
@@ -259,7 +299,7 @@ impl Roster {
     }
 
     /// Takes out times that are too far ahead of `wall`, and generations that no further one can
-    /// follow. Returns whether there were any (docs/store.md §7).
+    /// follow. Returns whether there were any (docs/protocol.md §6.7).
     pub(crate) fn put_right(&mut self, wall: WallTime) -> bool {
         let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();

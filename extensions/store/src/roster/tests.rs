@@ -64,8 +64,8 @@ fn a_proposal_must_be_right_by_what_is_seen_here() {
     }
 }
 
-/// docs/store.md §6.2: others refuse a roster with a generation past the last one, so a replica
-/// that noted one could exchange with nobody.
+/// docs/protocol.md §6.6.2: others refuse a roster with a generation past the last one, so a
+/// replica that noted one could exchange with nobody.
 #[test]
 fn no_generation_is_past_the_last_one() {
     let mut roster = roster_of([8]);
@@ -114,8 +114,8 @@ fn a_full_roster_makes_room() {
     assert_eq!(roster.absence(node(8)), Absence { generation: 2, horizon: stamp(70) });
 }
 
-/// docs/store.md §5.8: what most others have not noted is taken back, but no generation is used
-/// twice.
+/// docs/protocol.md §6.5.8: what most others have not noted is taken back, but no generation is
+/// used twice.
 #[test]
 fn a_purge_that_failed_is_taken_back() {
     let at = |generation, horizon| Absence { generation, horizon: stamp(horizon) };

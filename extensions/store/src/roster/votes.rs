@@ -1,5 +1,5 @@
-//! [`Votes`]: what the other replicas say that they have noted (docs/store.md §5.8), and what
-//! their clocks read (docs/store.md §2.5).
+//! [`Votes`]: what the other replicas say that they have noted (docs/protocol.md §6.5.8), and what
+//! their clocks read (docs/protocol.md §6.2.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use chinwag::protocol::time::{Instant, WallTime, nanos};
 use chinwag::{NodeId, Timestamp};
 
 use crate::model::limits::CLOCK_APART_MAX;
+use crate::roster::census::Reported;
 use crate::roster::{Absence, PeerRoster};
 
 /// The latest statement of each live replica. One replica has one vote, whatever it says.
@@ -59,6 +60,7 @@ impl Votes {
     pub(crate) fn came_back(&mut self, node: NodeId) {
         for heard in self.by_peer.values_mut() {
             heard.left.remove(&node);
+            heard.removed.iter_mut().for_each(|removed| _ = removed.remove(&node));
         }
     }
 
@@ -72,13 +74,25 @@ impl Votes {
         self.by_peer.contains_key(&peer)
     }
 
-    /// Returns the nodes that at least `needed` replicas name in their rosters, and do not say to
-    /// have left.
-    pub(crate) fn named_by(&self, needed: usize) -> BTreeSet<NodeId> {
-        let all = self.by_peer.values().flat_map(|heard| heard.members.keys().copied());
-        let all: BTreeSet<NodeId> = all.collect();
-        let staying = |node: NodeId| self.naming(node) - self.leaving(node);
-        all.into_iter().filter(|node| staying(*node) >= needed).collect()
+    /// Returns the nodes that `is_new` picks, and that most of `witnesses` name in their rosters
+    /// and have not removed; each with whether it has left by so many that the rest is no majority.
+    pub(crate) fn reported(
+        &self,
+        witnesses: &[NodeId],
+        is_new: impl Fn(NodeId) -> bool,
+    ) -> Reported {
+        let mut tally = BTreeMap::<NodeId, (usize, usize)>::new();
+        for heard in witnesses.iter().filter_map(|peer| self.by_peer.get(peer)) {
+            let removed = heard.removed.as_ref().unwrap_or(&heard.left);
+            for node in heard.members.keys().filter(|it| is_new(**it) && !removed.contains(it)) {
+                let (counting, staying) = tally.entry(*node).or_default();
+                *counting += 1;
+                *staying += usize::from(!heard.left.contains(node));
+            }
+        }
+        let needed = witnesses.len() / 2 + 1;
+        let counted = tally.into_iter().filter(|(_, (counting, _))| *counting >= needed);
+        counted.map(|(node, (_, staying))| (node, staying < needed)).collect()
     }
 
     /// Returns how many name `node` in their rosters.
@@ -89,6 +103,16 @@ impl Votes {
     /// Returns how many of these say that it has left.
     pub(crate) fn leaving(&self, node: NodeId) -> usize {
         self.by_peer.values().filter(|heard| heard.left.contains(&node)).count()
+    }
+
+    /// Returns how many say that it is removed. A release without removals does not count those
+    /// that have left, so its word removes a node that `is_new` to the local roster.
+    pub(crate) fn removing(&self, node: NodeId, is_new: bool) -> usize {
+        let has_removed = |heard: &&PeerRoster| {
+            heard.left.contains(&node)
+                && heard.removed.as_ref().map_or(is_new, |it| it.contains(&node))
+        };
+        self.by_peer.values().filter(has_removed).count()
     }
 
     /// Returns the greatest generation that `needed` replicas have noted for `node` or exceeded,
@@ -184,7 +208,7 @@ mod tests {
         assert_eq!((votes.naming(node), votes.agreed(node, 1)), (1, absence(3, 30)));
     }
 
-    /// docs/store.md §5.8: what was said of a node before it came back lowers nothing.
+    /// docs/protocol.md §6.5.8: what was said of a node before it came back lowers nothing.
     #[test]
     fn what_was_said_before_a_node_came_back_does_not_lower() {
         let (mut votes, node) = (Votes::default(), NodeId::new(7));
@@ -203,8 +227,8 @@ mod tests {
         assert_eq!(votes.agreed(node, 2), absence(1, 5), "nothing is taken back by silence");
     }
 
-    /// docs/store.md §3.8: what a majority says to have left is no part of the roster that a new
-    /// replica takes over.
+    /// docs/protocol.md §6.3.8: what a majority says to have left is no part of the roster that a
+    /// new replica takes over.
     #[test]
     fn who_left_before_counts_no_more() {
         let mut votes = Votes::default();
@@ -218,14 +242,20 @@ mod tests {
             );
         }
         assert_eq!((votes.naming(gone), votes.leaving(gone), votes.leaving(stays)), (3, 2, 0));
-        assert_eq!(votes.named_by(2), BTreeSet::from([stays]));
-        assert_eq!(votes.named_by(1), BTreeSet::from([gone, stays]));
+        let reported = |votes: &Votes| votes.reported(&[1, 2, 3].map(NodeId::new), |_| true);
+        assert_eq!(reported(&votes), Reported::from([(stays, false)]));
+        assert_eq!((votes.removing(gone, true), votes.removing(gone, false)), (2, 0));
+        // A replica that tells leavers from removed ones still counts it.
+        let (left, removed) = (BTreeSet::from([gone]), Some(BTreeSet::new()));
+        votes.hear(NodeId::new(1), PeerRoster { members, left, removed, ..PeerRoster::default() });
+        assert_eq!(reported(&votes), Reported::from([(gone, true), (stays, false)]));
+        assert_eq!(votes.removing(gone, true), 1);
         // What was said before it came back holds no more, should it die now.
         votes.came_back(gone);
         assert_eq!((votes.naming(gone), votes.leaving(gone)), (3, 0));
     }
 
-    /// docs/store.md §5.8.
+    /// docs/protocol.md §6.5.8.
     #[test]
     fn a_floor_is_raised_by_many() {
         let mut votes = Votes::default();
@@ -239,7 +269,7 @@ mod tests {
         assert_eq!(votes.floor(4), Timestamp::default());
     }
 
-    /// docs/store.md §2.5.
+    /// docs/protocol.md §6.2.5.
     #[test]
     fn a_clock_is_wrong_if_most_others_are_far_from_it() {
         let mut votes = Votes::default();

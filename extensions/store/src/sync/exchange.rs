@@ -1,48 +1,95 @@
-//! One exchange with one peer: only what differs moves (docs/store.md §4).
+//! One exchange with one peer: only what differs moves (docs/protocol.md §6.4).
+
+mod bootstrap;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, NodeId, Status, Timestamp};
+use chinwag::{Client, Code, Handler, Message, NodeId, Received, Status, Timestamp};
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 use crate::model::limits::{
-    BATCH_MAX, COMPARE_MAX, EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, LISTED_MAX, RANGES_MAX,
+    BATCH_MAX, COMPARE_MAX, EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, KEYSPACES_MAX, LISTED_MAX,
+    RANGES_MAX,
 };
+use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::index::Listed;
 use crate::replica::wire::{
-    self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, Compare, Fetch, Invalid,
-    Replicate, ReplicateReply, Roots,
+    self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, ArchivedRootsReply, Compare,
+    Fetch, Invalid, Origin, Replicate, ReplicateReply,
 };
 use crate::replica::{Failure, Replica};
-use crate::roster::PeerRoster;
+use crate::roster::Absence;
+use crate::roster::phase::Phase;
+use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
+use crate::sync::shared::Shared;
 
 /// Why an exchange ended that has used up its time.
-pub(crate) const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
+const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
+
+/// Why an exchange ended that has used up its questions.
+const IDLE: &str = "not allowed: an exchange that moves nothing";
+
+/// Why an exchange ended whose peer has started again with an empty storage.
+const EMPTIED: &str = "the peer has lost its storage during the exchange";
+
+/// After so many questions, what was found is moved although it fills no message. An exchange that
+/// stops goes on from the last such place.
+const ROUNDS_MAX: usize = 16;
+
+/// Whether an exchange that has ended with `status` can go on at once.
+pub(crate) fn is_unfinished(status: &Status) -> bool {
+    [TOO_LONG, IDLE, EMPTIED, NOT_A_REPLICA].contains(&&*status.message)
+}
 
 /// An exchange under way.
-pub(crate) struct Exchange {
-    replica: Arc<Replica>,
+pub(crate) struct Exchange<'a> {
+    shared: &'a Shared,
+    replica: &'a Arc<Replica>,
     client: Client<StoreService>,
     peer: NodeId,
-    /// Set while this replica cleanses itself: documents up to it that the peer has nothing of are
-    /// dropped, and nothing is sent.
-    horizon: Option<Timestamp>,
+    terms: Terms,
     /// When it must have ended.
     deadline: Instant,
     /// Questions since a document was moved that was newer on one side.
     idle: AtomicUsize,
 }
 
+/// What must be the same for one exchange to go on where another has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Terms {
+    /// The run of the peer.
+    epoch: Option<u64>,
+    /// The phase of the peer at the start. Nothing is pushed to a joining replica: it pulls.
+    phase: Phase,
+    /// Set while this replica cleanses itself of this absence: documents up to the horizon that the
+    /// peer has nothing of are dropped, and nothing is sent.
+    cleansing: Option<Absence>,
+}
+
+/// How far the comparison with one peer has come (docs/protocol.md §6.4.5). It takes the keyspaces
+/// in order, and the hashes of each from the greatest down.
+#[derive(Debug)]
+pub(crate) struct Walk {
+    terms: Terms,
+    keyspace: String,
+    /// The greatest hash of `keyspace` that is not done.
+    last: u64,
+    /// Why an earlier keyspace was given up.
+    refusal: Option<Status>,
+}
+
 /// What differs, found and not yet moved.
 #[derive(Default)]
 struct Differences {
+    /// Ranges to compare, in rising order.
+    compare: Vec<Range>,
     /// Ranges to fetch.
     fetch: Vec<Range>,
     /// Keys to send.
@@ -51,92 +98,122 @@ struct Differences {
     missing: Vec<Entry>,
 }
 
-impl Exchange {
-    /// Makes this replica and `peer` equal, as far as nothing is written meanwhile. Returns whether
-    /// everything was compared: not if one of the two must be cleansed first.
-    pub(crate) async fn run(
-        replica: &Arc<Replica>,
-        peer: NodeId,
-        timeout: Duration,
-    ) -> Result<bool, Status> {
+impl Differences {
+    /// Whether nothing waits to be moved.
+    const fn is_moved(&self) -> bool {
+        self.fetch.is_empty() && self.push.is_empty() && self.missing.is_empty()
+    }
+}
+
+impl<'a> Exchange<'a> {
+    /// Makes this replica and `peer` equal, as far as nothing is written meanwhile. If everything
+    /// was compared, it returns the phase that the peer had at the start.
+    pub(crate) async fn run(shared: &'a Shared, peer: NodeId) -> Result<Option<Phase>, Status> {
+        let (replica, timeout) = (&shared.replica, shared.config.timeout);
+        let time_max = timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
         let node = replica.node()?;
         let client = node.client::<StoreService>(peer).timeout(timeout);
-        let deadline = node.now().mono + timeout * EXCHANGE_TIMEOUTS_MAX;
+        let deadline = node.now().mono + time_max;
+        let epoch = node.members().get(peer).map(|member| member.epoch.get());
         drop(node);
-        let idle = AtomicUsize::new(0);
-        let mut exchange =
-            Self { replica: replica.clone(), client, peer, horizon: None, deadline, idle };
-        let (theirs, roots) = exchange.roots().await?;
-        let roster = replica.roster();
-        let is_peer_cleansed =
-            theirs.is_cleansed && roster.absence(peer).generation <= theirs.cleansed;
-        if !is_peer_cleansed {
+        let reply = peers::ask_roots(replica, &client).await?;
+        let roots = replica.checked(roots_of(&reply.body))?;
+        let theirs = peers::listen(replica, peer, &reply).await?;
+        let (phase, roster) = (peers::phase_of(&reply.headers), replica.roster());
+        if !theirs.is_cleansed || roster.absence(peer).generation > theirs.cleansed {
             // It will cleanse itself first, with somebody else or in an exchange that it begins.
-            return Ok(false);
+            return Ok(None);
         }
-        if roster.is_cleansed() {
-            return exchange.keyspaces(&roots).await.map(|()| true);
+        if phase != Phase::Voting && shared.readiness.has_caught_up() {
+            // It fetches what it lacks and pushes what it has written, in its own exchanges.
+            return Ok(None);
         }
-        if theirs.absence(replica.me).generation < roster.own.generation {
-            // It was not yet asked about the last purge without this replica: another peer, or
-            // later (docs/store.md §5.6).
-            return Ok(false);
+        // A batch takes a slow link far longer than a user waits for a write.
+        let client = client.timeout(time_max);
+        let (terms, idle) = (Terms { epoch, phase, cleansing: None }, AtomicUsize::new(0));
+        let mut exchange = Self { shared, replica, client, peer, terms, deadline, idle };
+        if !roster.is_cleansed() {
+            // A joining peer lacks documents that are not deleted. So may one that was not asked
+            // about the last purge without this replica (docs/protocol.md §6.5.6).
+            let is_behind = theirs.absence(replica.me).generation < roster.own.generation;
+            if phase != Phase::Voting || is_behind {
+                return Ok(None);
+            }
+            exchange.cleanse(roster.own, &roots).await?;
         }
+        exchange.keyspaces(&roots).await.map(|()| Some(phase))
+    }
+
+    async fn cleanse(&mut self, own: Absence, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
         tracing::warn!(
             target: "chinwag::store",
-            local = %replica.me,
+            local = %self.replica.me,
             "this replica was away for so long that deletes were forgotten without it: it drops \
-             what node {peer} no longer has",
+             what node {} no longer has",
+            self.peer,
         );
-        exchange.horizon = Some(roster.own.horizon);
-        exchange.keyspaces(&roots).await?;
-        let generation = roster.own.generation;
-        let cleansed =
-            replica.amend(|roster| roster.cleansed = roster.cleansed.max(generation)).await;
-        cleansed.map_err(Failure::Storage)?;
-        // Now the other way round, too.
-        exchange.horizon = None;
-        exchange.keyspaces(&roots).await.map(|()| true)
+        self.terms.cleansing = Some(own);
+        self.keyspaces(roots).await?;
+        self.terms.cleansing = None;
+        let cleansed = self.replica.amend(|it| it.cleansed = it.cleansed.max(own.generation));
+        Ok(cleansed.await.map_err(Failure::Storage)?)
     }
 
-    /// What the peer says of itself, and the sums of its keyspaces.
-    async fn roots(&self) -> Result<(PeerRoster, BTreeMap<String, u64>), Status> {
-        let roster = self.replica.roster().to_claim(self.replica.node()?.now().wall);
-        let reply = self.client.call(&Roots { roster }).await?;
-        if reply.roots.len() > crate::model::limits::KEYSPACES_MAX {
-            return Err(self.replica.refuse("the number of its keyspaces"));
-        }
-        let mut roots = BTreeMap::new();
-        for root in reply.roots.iter() {
-            let name = self.replica.checked(wire::keyspace(&root.0))?;
-            roots.insert(name.to_owned(), root.1.to_native());
-        }
-        Ok((self.replica.listen(self.peer, &reply.roster).await?, roots))
-    }
-
+    /// Compares all keyspaces, from where the last exchange with the peer has stopped. One that is
+    /// refused does not hold up the others.
     async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
-        let own = self.replica.keyspaces();
-        let names: BTreeSet<&str> = own.iter().chain(roots.keys()).map(String::as_str).collect();
+        let (own, terms) = (self.replica.keyspaces(), self.terms);
+        let stopped = lock(&self.shared.walks).remove(&self.peer).filter(|it| it.terms == terms);
+        let mut walk = stopped.unwrap_or(Walk {
+            terms,
+            keyspace: String::new(),
+            last: u64::MAX,
+            refusal: None,
+        });
+        let mut names: BTreeSet<&String> = own.iter().chain(roots.keys()).collect();
+        names.retain(|name| **name >= walk.keyspace);
         for name in names {
-            self.replica.make_sure(name).await.map_err(Failure::Storage)?;
-            let theirs = roots.get(name).copied().unwrap_or(0);
-            self.keyspace(name, theirs).await?;
+            if *name != walk.keyspace {
+                (walk.keyspace, walk.last) = (name.clone(), u64::MAX);
+            }
+            match self.keyspace(name, roots.get(name).copied().unwrap_or(0), &mut walk.last).await {
+                Ok(()) => {}
+                Err(status) if status.code == Code::AppError && !is_unfinished(&status) => {
+                    walk.refusal.get_or_insert(status);
+                }
+                Err(status) => {
+                    let mut walks = lock(&self.shared.walks);
+                    walks.retain(|peer, _| self.replica.is_live(*peer));
+                    walks.insert(self.peer, walk);
+                    return Err(status);
+                }
+            }
         }
-        Ok(())
+        walk.refusal.map_or(Ok(()), Err)
     }
 
-    /// Goes down where sums differ. What is found is moved as soon as it fills a message, so little
-    /// is in memory at once.
-    async fn keyspace(&self, name: &str, theirs: u64) -> Result<(), Status> {
+    /// Goes down where sums differ, in the hashes up to `last`, which it lowers as it goes. What is
+    /// found is moved as soon as it fills a message, so little is in memory at once.
+    async fn keyspace(&self, name: &str, theirs: u64, last: &mut u64) -> Result<(), Status> {
+        self.replica.make_sure(name).await.map_err(Failure::Storage)?;
+        // A peer that is copying, too, has only the first keys.
+        let may_copy = self.replica.phase() != Phase::Voting && self.terms.phase != Phase::Joining;
+        let ours = self.replica.index(name, |index| index.sum(Range::ALL).sum);
+        if may_copy && theirs != 0 && theirs != ours {
+            self.copy(name).await?;
+        }
         let mut differences = Differences::default();
-        let mut stack = Vec::new();
-        self.look(name, Range::ALL, theirs, &mut stack, &mut differences).await?;
-        while !stack.is_empty() {
+        self.look(name, Range::ALL, theirs, &mut differences).await?;
+        for round in 1.. {
+            let Some(next) = differences.compare.last().copied() else { break };
+            if differences.is_moved() || round % ROUNDS_MAX == 0 {
+                self.move_all(name, &mut differences).await?;
+                *last = next.end().min(*last);
+            }
+            let stack = &mut differences.compare;
             let ranges: Vec<Range> = stack.split_off(stack.len().saturating_sub(COMPARE_MAX));
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
-            self.may_ask()?;
-            let reply =
-                self.client.call(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
+            let reply = self.ask(&Compare { keyspace: name.to_owned(), ranges: asked }).await?;
             if reply.len() != ranges.len() {
                 return Err(self.replica.refuse("the number of answers"));
             }
@@ -147,9 +224,9 @@ impl Exchange {
                         if sums.len() != CHILDREN || range.children().count() != CHILDREN {
                             return Err(self.replica.refuse("the number of sums"));
                         }
-                        for (child, sum) in range.children().zip(sums.iter()) {
-                            self.look(name, child, sum.to_native(), &mut stack, &mut differences)
-                                .await?;
+                        let open = range.children().take_while(|child| child.start <= *last);
+                        for (child, sum) in open.zip(sums.iter()) {
+                            self.look(name, child, sum.to_native(), &mut differences).await?;
                         }
                     }
                     ArchivedCompared::Listed(list) => {
@@ -179,7 +256,6 @@ impl Exchange {
         name: &str,
         range: Range,
         theirs: u64,
-        stack: &mut Vec<Range>,
         differences: &mut Differences,
     ) -> Result<(), Status> {
         let ours = self.replica.index(name, |index| index.sum(range));
@@ -194,7 +270,7 @@ impl Exchange {
             differences.fetch.push(range);
             return self.move_some(name, differences).await;
         }
-        stack.push(range);
+        differences.compare.push(range);
         Ok(())
     }
 
@@ -237,6 +313,9 @@ impl Exchange {
         theirs: &BTreeMap<u64, Vec<Version>>,
         differences: &mut Differences,
     ) -> Result<(), Status> {
+        if self.terms.phase != Phase::Voting {
+            return Ok(());
+        }
         let mut after: Option<Key> = None;
         loop {
             let entries = self.replica.keys(name, range, after.as_ref(), BATCH_MAX);
@@ -261,7 +340,7 @@ impl Exchange {
 
     /// Moves what fills a message.
     async fn move_some(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
-        let Differences { fetch, push, missing } = &*differences;
+        let Differences { fetch, push, missing, .. } = &*differences;
         if fetch.len() >= RANGES_MAX || push.len() >= BATCH_MAX || missing.len() >= BATCH_MAX {
             self.move_all(name, differences).await?;
         }
@@ -269,11 +348,13 @@ impl Exchange {
     }
 
     async fn move_all(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
-        let Differences { fetch, mut push, missing } = std::mem::take(differences);
+        let rest =
+            Differences { compare: take(&mut differences.compare), ..Differences::default() };
+        let Differences { fetch, mut push, missing, .. } = replace(differences, rest);
         for ranges in fetch.chunks(RANGES_MAX) {
             self.fetch(name, ranges).await?;
         }
-        let Some(horizon) = self.horizon else {
+        let Some(Absence { horizon, .. }) = self.terms.cleansing else {
             push.extend(missing);
             for entries in push.chunks(BATCH_MAX) {
                 self.push(name, entries.iter().map(|entry| entry.key.clone()).collect()).await?;
@@ -292,25 +373,15 @@ impl Exchange {
         while !ranges.is_empty() {
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            self.may_ask()?;
             let ticket = self.replica.ticket()?;
-            let reply = self
-                .client
-                .call(&Fetch { keyspace: name.to_owned(), ranges: asked, after: from })
-                .await?;
+            let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
+            let reply = self.ask(&fetch).await?;
             let bounds = self.replica.bounds()?;
             let documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
             let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
             let count = documents.len();
-            let is_newer = |(key, document): &(Key, Document)| {
-                let held = self.replica.index(name, |index| index.version(key));
-                held < Some(document.version)
-            };
-            if documents.iter().any(is_newer) {
-                self.idle.store(0, Relaxed);
-            }
-            match self.replica.take(self.peer, origin, name, documents).await? {
+            match self.take(name, origin, documents).await? {
                 ReplicateReply::Kept { .. } => self.replica.counters.fetched.add(count),
                 _ => return Err(not_allowed("to take in what it gave")),
             }
@@ -318,6 +389,22 @@ impl Exchange {
             (ranges, after) = (&ranges[at..], next);
         }
         Ok(())
+    }
+
+    /// Takes in documents that the peer has answered with.
+    async fn take(
+        &self,
+        name: &str,
+        origin: Origin,
+        documents: Vec<(Key, Document)>,
+    ) -> Result<ReplicateReply, Failure> {
+        let is_newer = |(key, document): &(Key, Document)| {
+            self.replica.index(name, |index| index.version(key)) < Some(document.version)
+        };
+        if documents.iter().any(is_newer) {
+            self.idle.store(0, Relaxed);
+        }
+        self.replica.take(self.peer, origin, name, documents).await
     }
 
     async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
@@ -347,17 +434,39 @@ impl Exchange {
         Ok(())
     }
 
+    /// Asks what the peer holds. A peer that has lost its storage since the start would seem to
+    /// have nothing that is missing here.
+    async fn ask<M: Message>(&self, question: &M) -> Result<Received<M::Reply>, Status>
+    where
+        StoreService: Handler<M>,
+    {
+        self.may_ask()?;
+        let reply = self.client.request::<M>(question).send().await?;
+        if peers::phase_of(&reply.headers) < self.terms.phase {
+            return Err(Status::new(Code::AppError, EMPTIED));
+        }
+        Ok(reply.body)
+    }
+
     /// Counts a question, and ends an exchange that takes too long or moves nothing: a peer could
-    /// otherwise make it go on for ever (docs/store.md §4.5).
+    /// otherwise make it go on for ever (docs/protocol.md §6.4.5).
     fn may_ask(&self) -> Result<(), Status> {
         if self.replica.node()?.now().mono >= self.deadline {
             return Err(Status::new(Code::AppError, TOO_LONG));
         }
         if self.idle.fetch_add(1, Relaxed) >= EXCHANGE_IDLE_MAX {
-            return Err(not_allowed("an exchange that moves nothing"));
+            return Err(Status::new(Code::AppError, IDLE));
         }
         Ok(())
     }
+}
+
+/// Returns the sum of each keyspace of a peer.
+fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid> {
+    if reply.roots.len() > KEYSPACES_MAX {
+        return Err(Invalid("the number of its keyspaces"));
+    }
+    reply.roots.iter().map(|it| Ok((wire::keyspace(&it.0)?.to_owned(), it.1.to_native()))).collect()
 }
 
 /// Returns where a fetch of `ranges` goes on: the index of a range, and the last key that was given

@@ -1,5 +1,5 @@
 //! [`gather`]: asks replicas until a level is met, with stand-ins for those that fail or are slow
-//! (docs/store.md §3.9).
+//! (docs/protocol.md §6.3.9).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use chinwag::{Node, NodeId, Status};
 
 use crate::model::lock;
+use crate::roster::count::Group;
 
 /// Who may be asked, and how many answers are needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub(crate) struct Plan {
     pub(crate) needs: Vec<usize>,
     /// The replicas in the order in which they are asked, each with its group.
     pub(crate) order: Vec<(NodeId, usize)>,
+    /// Who is in each group, also those that are away.
+    pub(crate) groups: Vec<Group>,
 }
 
 impl Plan {
@@ -34,7 +37,8 @@ pub(crate) struct Gathered<T> {
     pub(crate) failures: Vec<(NodeId, Status)>,
     /// How many of the answers that are needed have come.
     pub(crate) met: usize,
-    pub(crate) is_met: bool,
+    /// How many more were needed at least.
+    pub(crate) lacking: usize,
 }
 
 type Asking<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>>;
@@ -46,8 +50,9 @@ struct Open<'a, T> {
     asking: Asking<'a, T>,
 }
 
-struct Gathering<'a, T, F> {
+struct Gathering<'a, T, F, L> {
     plan: &'a Plan,
+    lacking: L,
     ask: F,
     /// The places in the plan's order of those that were not asked yet.
     left: VecDeque<usize>,
@@ -57,8 +62,9 @@ struct Gathering<'a, T, F> {
     failures: Vec<(NodeId, Status)>,
 }
 
-impl<'a, T, F, A> Gathering<'a, T, F>
+impl<'a, T, F, L, A> Gathering<'a, T, F, L>
 where
+    L: Fn(usize, &[(NodeId, T)]) -> usize,
     F: Fn(NodeId) -> A,
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
@@ -73,15 +79,20 @@ where
         }
     }
 
-    fn is_met(&self) -> bool {
-        self.have.iter().zip(&self.plan.needs).all(|(have, need)| have >= need)
+    /// Returns how many more answers a group must give at least.
+    fn missing(&self, group: usize) -> usize {
+        let missing = self.plan.needs[group].saturating_sub(self.have[group]);
+        missing.max((self.lacking)(group, &self.answers))
+    }
+
+    fn missing_in_all(&self) -> usize {
+        (0..self.plan.needs.len()).map(|group| self.missing(group)).sum()
     }
 
     /// For each answer that is still missing one more is asked.
     fn stand_in(&mut self) {
         for group in 0..self.plan.needs.len() {
-            let missing = self.plan.needs[group].saturating_sub(self.have[group]);
-            self.begin(group, missing);
+            self.begin(group, self.missing(group));
         }
     }
 
@@ -98,16 +109,12 @@ where
                             self.answers.push((node, answer));
                             self.have[group] += 1;
                         }
-                        Err(status) => {
-                            self.failures.push((node, status));
-                            let open = self.open.iter().filter(|it| it.group == group).count();
-                            // Its stand-in may be under way already.
-                            if self.have[group] + open < self.plan.needs[group] {
-                                // Polled in this pass: it is the last of those that are open.
-                                self.begin(group, 1);
-                            }
-                        }
+                        Err(status) => self.failures.push((node, status)),
                     }
+                    // A stand-in may be under way already. Another one is polled in this pass: it
+                    // is the last of those that are open.
+                    let open = self.open.iter().filter(|it| it.group == group).count();
+                    self.begin(group, self.missing(group).saturating_sub(open));
                 }
             }
         }
@@ -115,11 +122,13 @@ where
 }
 
 /// Asks the first of `plan`, and more where these fail or take longer than `patience`. It is ready
-/// as soon as enough have answered, or nobody is left to answer.
+/// as soon as enough have answered, or nobody is left to answer. `lacking` says how many more of a
+/// group are needed after these answers, if that can be more than the plan says.
 pub(crate) async fn gather<'a, T, F, A>(
     node: &Node,
     plan: &'a Plan,
     patience: Duration,
+    lacking: impl Fn(usize, &[(NodeId, T)]) -> usize,
     ask: F,
 ) -> Gathered<T>
 where
@@ -129,6 +138,7 @@ where
 {
     let mut gathering = Gathering {
         plan,
+        lacking,
         ask,
         left: (0..plan.order.len()).collect(),
         open: Vec::new(),
@@ -136,14 +146,12 @@ where
         answers: Vec::new(),
         failures: Vec::new(),
     };
-    for (group, need) in plan.needs.iter().enumerate() {
-        gathering.begin(group, *need);
-    }
+    gathering.stand_in();
     let mut time: Option<Pin<Box<dyn Future<Output = ()> + Send>>> = None;
     poll_fn(|cx| {
         loop {
             gathering.poll(cx);
-            if gathering.is_met() || gathering.open.is_empty() {
+            if gathering.missing_in_all() == 0 || gathering.open.is_empty() {
                 return Poll::Ready(());
             }
             if gathering.left.is_empty() {
@@ -159,8 +167,8 @@ where
     })
     .await;
     let met = gathering.have.iter().zip(&plan.needs).map(|(have, need)| have.min(need)).sum();
-    let is_met = gathering.is_met();
-    Gathered { answers: gathering.answers, failures: gathering.failures, met, is_met }
+    let lacking = gathering.missing_in_all();
+    Gathered { answers: gathering.answers, failures: gathering.failures, met, lacking }
 }
 
 /// How long the latest answers took.

@@ -1,8 +1,7 @@
-//! [`Janitor`]: purges tombstones once all are past them (docs/store.md §5).
+//! [`Janitor`]: purges tombstones once all are past them (docs/protocol.md §6.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use chinwag::protocol::time::{Instant, Now, WallTime, nanos};
 use chinwag::{NodeId, Status, Timestamp};
@@ -16,16 +15,10 @@ use crate::replica::{Failure, Replica};
 use crate::sync::join::join_all;
 use crate::sync::service::StoreService;
 
-/// For so long a node that has left may be restarting. Less, if `forget_after` is less.
-const RESTART_MAX: Duration = Duration::from_secs(3_600);
-
 /// What the replica with the lowest id does.
 pub(crate) struct Janitor {
     replica: Arc<Replica>,
     config: Config,
-    /// Nodes of the roster that are not live replicas, and for how long, as far as this replica has
-    /// seen.
-    away: BTreeMap<NodeId, Duration>,
     /// Nodes that have spoken to others and not to this replica, and since when it knows that: they
     /// hold back purges as those that are away do.
     named: BTreeMap<NodeId, Instant>,
@@ -55,13 +48,12 @@ enum NotNow {
 
 impl Janitor {
     pub(crate) const fn new(replica: Arc<Replica>, config: Config) -> Self {
-        Self { replica, config, away: BTreeMap::new(), named: BTreeMap::new() }
+        Self { replica, config, named: BTreeMap::new() }
     }
 
     /// One round: of each keyspace batch after batch, since deletes may come faster than one batch
     /// a round; but one alone once the round has taken as long as the time between two.
     pub(crate) async fn round(&mut self) -> Result<(), Failure> {
-        let _counted = self.replica.note_lost().await;
         let mut now = self.look()?;
         let until = now.mono + self.config.purge_interval;
         let age = nanos(self.config.purge_after);
@@ -85,11 +77,10 @@ impl Janitor {
         Ok(())
     }
 
-    /// Notes who is away.
+    /// Drops the names of others that this replica knows by now.
     fn look(&mut self) -> Result<Now, Failure> {
         let peers = self.replica.peers();
         let now = self.replica.node()?.now();
-        self.away = self.replica.update_away(now.mono)?;
         let roster = self.replica.roster();
         self.named.retain(|node, _| !roster.members.contains_key(node) && !peers.contains(node));
         Ok(now)
@@ -153,28 +144,13 @@ impl Janitor {
     }
 
     /// The nodes of the roster that are purged without: none, or those that are forgotten
-    /// (docs/store.md §5.5).
+    /// (docs/protocol.md §6.5.5).
     fn without(&self, now: Instant) -> Result<Vec<NodeId>, NotNow> {
-        let roster = self.replica.roster();
-        let has_left =
-            |node: &NodeId| roster.members.get(node).is_some_and(|standing| standing.has_left);
-        let is_long = |time: Duration| time >= self.config.forget_after;
-        if self.away.iter().any(|(node, time)| !has_left(node) && !is_long(*time)) {
+        if self.named.values().any(|since| now.since(*since) < self.config.forget_after) {
             return Err(NotNow::Away);
         }
-        // Who has just left may be back soon, and must find a majority that remembers.
-        let restart_max = RESTART_MAX.min(self.config.forget_after);
-        let is_missing =
-            |(node, time): &(&NodeId, &Duration)| !has_left(node) || **time < restart_max;
-        let missing = self.away.iter().filter(is_missing).count();
-        let live = roster.members.len() - self.away.len() + 1;
-        if missing > 0 && live <= missing {
-            return Err(NotNow::Away);
-        }
-        if self.named.values().any(|since| !is_long(now.since(*since))) {
-            return Err(NotNow::Away);
-        }
-        Ok(self.away.keys().copied().collect())
+        let without = self.replica.census(|census, now, roster| census.purged_without(now, roster));
+        without.map_err(|_| NotNow::Failed)?.ok_or(NotNow::Away)
     }
 
     /// All nodes that must confirm, this one apart: the roster, and replicas that have not spoken
@@ -189,15 +165,17 @@ impl Janitor {
     async fn confirm(&self, node: NodeId, message: &Confirm) -> Result<Confirmed, NotNow> {
         let client = self.replica.node().map_err(|_| NotNow::Failed)?.client::<StoreService>(node);
         let client = client.timeout(self.config.timeout);
-        let mut confirmed = client.call(message).await.map_err(|_| NotNow::Failed)?;
-        let ticket = confirmed.stale.as_ref().map(ArchivedTicket::check);
+        let asked = client.request::<Confirm>(message).send().await;
+        let mut reply = asked.map_err(|_| NotNow::Failed)?;
+        let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
         if let Some(ticket) = ticket {
             // The same tombstones: one that was purged meanwhile brings nothing back.
             let origin = self.replica.origin(Some(ticket)).map_err(|_| NotNow::Failed)?;
             let again = Confirm { origin, ..message.clone() };
-            confirmed = client.call(&again).await.map_err(|_| NotNow::Failed)?;
+            reply = client.request::<Confirm>(&again).send().await.map_err(|_| NotNow::Failed)?;
         }
-        let heard = self.replica.listen(node, &confirmed.roster).await;
+        let confirmed = &reply.body;
+        let heard = self.replica.listen(node, &confirmed.roster, &reply.headers).await;
         let heard = heard.map_err(|_| NotNow::Failed)?;
         let staying = heard.members.keys().filter(|node| !heard.left.contains(node));
         let names = staying.copied().collect();

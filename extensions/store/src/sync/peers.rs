@@ -1,21 +1,25 @@
-//! Who else is a replica (docs/store.md §1.1), and which of them a level selects.
+//! How other replicas are called, and which of them a level selects.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{
-    Client, Code, Consistency, Handler, Message, Node, NodeId, SelectError, State, Status, Topology,
+    Client, Code, Consistency, Handler, Headers, HeadersError, Message, Node, NodeId, Reply,
+    SelectError, State, Status, Topology,
 };
 
-use crate::model::limits::ROSTER_MAX;
+use super::gather::Plan;
+use super::service::StoreService;
 use crate::model::lock;
+use crate::replica::Replica;
 use crate::replica::members::is_replica;
 use crate::replica::wire::Roots;
-use crate::replica::{Expected, Replica};
-use crate::sync::gather::Plan;
-use crate::sync::service::StoreService;
+use crate::roster::PeerRoster;
+use crate::roster::census::Leavers;
+use crate::roster::count::Group;
+use crate::roster::phase::{HEADER, Phase};
 
 /// How a replica refuses a call of a node that is no replica as far as it knows.
 pub(crate) const NOT_A_REPLICA: &str = "the caller is not a replica in the membership of this node";
@@ -23,176 +27,188 @@ pub(crate) const NOT_A_REPLICA: &str = "the caller is not a replica in the membe
 /// How long a caller waits before it asks again whether it is known as a replica.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Calls a replica for a user. A replica that has just started is not known to all others yet: it
-/// asks again until it is, or until the deadline of `client`.
+/// Calls a replica for a user.
 pub(crate) async fn call<M>(
     replica: &Replica,
     client: &Client<StoreService>,
     message: &M,
-) -> Result<chinwag::Received<M::Reply>, Status>
+) -> Result<Reply<M>, Status>
 where
     M: Message,
     StoreService: Handler<M>,
 {
+    until_admitted(replica, || client.request::<M>(message).send()).await
+}
+
+/// A replica that has just started is not known to all others yet: it asks again until it is, or
+/// until the deadline of the call.
+async fn until_admitted<T, F>(replica: &Replica, ask: impl Fn() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
     loop {
-        match client.call(message).await {
-            Err(status) if status.code == Code::AppError && status.message == NOT_A_REPLICA => {
-                let sleep = replica.node()?.sleep(AGAIN_AFTER);
-                sleep.await;
-            }
+        match ask().await {
+            Err(status) if status.code == Code::AppError && status.message == NOT_A_REPLICA => {}
             result => return result,
         }
+        replica.keep_advertised();
+        let sleep = replica.node()?.sleep(AGAIN_AFTER);
+        sleep.await;
     }
 }
 
 /// Has `peer` speak to this replica, if it has not yet: then it may be given documents
-/// (docs/store.md §1.4).
+/// (docs/protocol.md §6.1.4).
 pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
-    let roster = replica.roster();
-    if roster.has_met(peer) {
-        return Ok(());
-    }
+    if replica.roster().has_met(peer) { Ok(()) } else { hail(replica, peer, until).await }
+}
+
+/// Has `peer` say whom it knows.
+pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     // Whoever waits for an answer must not keep the node.
     let client = replica.node()?.client::<StoreService>(peer).until(until);
-    let greeting = Roots { roster: roster.to_claim(replica.node()?.now().wall) };
-    let reply = call(replica, &client, &greeting).await?;
-    replica.listen(peer, &reply.roster).await.map(drop)
+    let reply = until_admitted(replica, || ask_roots(replica, &client)).await?;
+    listen(replica, peer, &reply).await.map(drop)
+}
+
+/// Tells a peer whom this replica knows, and returns its answer.
+pub(crate) async fn ask_roots(
+    replica: &Replica,
+    client: &Client<StoreService>,
+) -> Result<Reply<Roots>, Status> {
+    let (roster, header) = replica.statement()?;
+    let roots = Roots { roster };
+    client.request::<Roots>(&roots).header(HEADER, &header).map_err(unsent)?.send().await
+}
+
+/// Takes in what `peer` has answered of itself.
+pub(crate) async fn listen(
+    replica: &Replica,
+    peer: NodeId,
+    reply: &Reply<Roots>,
+) -> Result<PeerRoster, Status> {
+    let heard = replica.listen(peer, &reply.body.roster, &reply.headers).await?;
+    replica.hear_phase(peer, phase_of(&reply.headers))?;
+    Ok(heard)
+}
+
+/// Returns the phase that an answer states. Gossip lags, so only this counts for a vote.
+pub(crate) fn phase_of(headers: &Headers) -> Phase {
+    Phase::parse(headers.get(HEADER).unwrap_or_default())
+}
+
+/// Returns the error of a call whose header had no room.
+pub(crate) fn unsent(error: HeadersError) -> Status {
+    Status::new(Code::Internal, error.to_string())
+}
+
+/// What replicas are selected for. Joining replicas count for writes as all others do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
 }
 
 /// Selects among replicas by the node's selector.
 #[derive(Default)]
 pub(crate) struct Selection {
-    seen: Mutex<LastTopology>,
-}
-
-#[derive(Default)]
-struct LastTopology {
     /// Of the latest view that somebody selected from: whose turn it is goes on from view to view.
-    topology: Option<Arc<Topology>>,
-    /// The data centre in which each replica was seen last.
-    data_centers: BTreeMap<NodeId, String>,
+    topology: Mutex<Option<Arc<Topology>>>,
+    /// The missing replicas that the log has named last.
+    reported: Mutex<Vec<NodeId>>,
 }
 
 impl Selection {
-    /// Returns who is asked for a level, and how many must answer (docs/store.md §3.1, §3.8).
+    /// Returns who is asked for a level, and how many must answer (docs/protocol.md §6.3.1,
+    /// §6.3.8).
     pub(crate) fn plan(
         &self,
         replica: &Replica,
         node: &Node,
         level: Consistency,
+        access: Access,
     ) -> Result<Plan, SelectError> {
         if level == Consistency::None {
             return Ok(Plan::default());
         }
         let topology = self.topology(node);
-        // It fails if the node has ended, and then all calls do.
-        let expected = replica.expected().unwrap_or_default();
-        let needs = needs(level, expected.count, topology.local_data_center(), || {
-            self.by_data_center(&topology, &expected)
-        });
-        let group_of = |id: NodeId| {
-            let of = topology.data_center(id);
-            needs.iter().position(|(name, _)| name.is_none() || name.as_deref() == of)
+        let leavers = if level == Consistency::All { Leavers::None } else { Leavers::AllButOne };
+        let Ok(count) = replica.count(leavers) else {
+            // The store was closed meanwhile, and whatever follows says so.
+            return Ok(Plan::default());
         };
-        let order = order(&topology, node, level).into_iter();
-        let order: Vec<(NodeId, usize)> =
-            order.filter_map(|id| Some((id, group_of(id)?))).collect();
-        let needs: Vec<usize> = needs.into_iter().map(|(_, need)| need).collect();
+        let groups = count.groups(level, topology.local_data_center());
+        let seat_of = |id: NodeId| {
+            let of = |(at, group): (usize, &Group)| {
+                let seat = group.seats.iter().find(|seat| seat.id == id)?;
+                Some((id, at, seat.is_joining))
+            };
+            groups.iter().enumerate().find_map(of)
+        };
+        let mut order: Vec<_> = picked_first(&topology, node, level).filter_map(seat_of).collect();
+        let members = node.members();
+        order.sort_by_key(|(id, _, is_joining)| {
+            let is_suspected = members.get(*id).is_none_or(|member| member.state != State::Alive);
+            (is_suspected, *is_joining && access == Access::Read)
+        });
+        let order: Vec<_> = order.into_iter().map(|(id, group, _)| (id, group)).collect();
+        let needs: Vec<usize> = groups.iter().map(|group| group.needed).collect();
         for (group, &required) in needs.iter().enumerate() {
             let live = order.iter().filter(|(_, of)| *of == group).count();
             if live < required {
                 return Err(SelectError::NotEnoughNodes { live, required });
             }
         }
-        Ok(Plan { needs, order })
+        Ok(Plan { needs, order, groups })
     }
 
-    /// Returns how many replicas there are in each data centre. Of which one this run has not seen
-    /// it, counts as one of the local data centre, and so does the local replica.
-    fn by_data_center(&self, topology: &Topology, expected: &Expected) -> BTreeMap<String, usize> {
-        let seen = lock(&self.seen);
-        let mut counts = BTreeMap::new();
-        for id in &expected.others {
-            if let Some(name) = seen.data_centers.get(id) {
-                *counts.entry(name.clone()).or_default() += 1;
-            }
+    /// Logs who is missing when a level has too few replicas: once, until others are.
+    pub(crate) fn report(&self, replica: &Replica) {
+        let Ok(missing) = replica.count(Leavers::AllButOne).map(|it| it.missing()) else { return };
+        if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
+            return;
         }
-        let known: usize = counts.values().sum();
-        *counts.entry(topology.local_data_center().to_owned()).or_default() +=
-            expected.count - known.min(expected.count);
-        counts
+        let ids: Vec<String> = missing.iter().map(NodeId::to_string).collect();
+        if !ids.is_empty() {
+            tracing::warn!(
+                target: "chinwag::store",
+                local = %replica.me,
+                "too few replicas for a read or write; missing: {}. Start them, or remove one that \
+                 is gone for good with `Store::forget` or `chinwag store forget`",
+                ids.join(", "),
+            );
+        }
     }
 
     fn topology(&self, node: &Node) -> Arc<Topology> {
         let members = node.members();
-        let mut seen = lock(&self.seen);
-        if let Some(topology) = &seen.topology
+        let mut last = lock(&self.topology);
+        if let Some(topology) = &*last
             && topology.version() == members.version()
         {
             return topology.clone();
         }
         let local = members.local();
-        let replicas = || members.members().iter().filter(|member| is_replica(member));
-        if seen.data_centers.len() > ROSTER_MAX {
-            seen.data_centers.clear();
-        }
-        seen.data_centers.extend(replicas().map(|it| (it.id, it.data_center().to_owned())));
-        let others = replicas().map(|member| (member.id, member.data_center()));
+        let replicas = members.members().iter().filter(|member| is_replica(member));
+        let others = replicas.map(|member| (member.id, member.data_center()));
         let (version, id, data_center) = (members.version(), local.id, local.data_center());
-        let next = Arc::new(match &seen.topology {
+        let next = Arc::new(match &*last {
             Some(before) => before.next(version, id, data_center, others),
             None => Topology::new(version, id, data_center, others),
         });
-        seen.topology = Some(next.clone());
+        *last = Some(next.clone());
         next
     }
 }
 
-/// Whether a level depends on how many replicas there are.
-pub(crate) const fn counts(level: Consistency) -> bool {
-    !matches!(level, Consistency::None | Consistency::One | Consistency::Two | Consistency::Three)
-}
-
-/// Returns how many others must answer: in all, or in each data centre that is named.
-fn needs(
+/// Returns all live replicas: first those that the node's selector picks.
+fn picked_first(
+    topology: &Topology,
+    node: &Node,
     level: Consistency,
-    count: usize,
-    local: &str,
-    by_data_center: impl FnOnce() -> BTreeMap<String, usize>,
-) -> Vec<(Option<String>, usize)> {
-    let in_all = |need| vec![(None, need)];
-    match level {
-        Consistency::None => Vec::new(),
-        Consistency::One => in_all(1),
-        Consistency::Two => in_all(2),
-        Consistency::Three => in_all(3),
-        Consistency::Quorum => in_all(count / 2),
-        Consistency::All => in_all(count.saturating_sub(1)),
-        Consistency::LocalQuorum | Consistency::EachQuorum => {
-            let is_asked = |name: &String| level == Consistency::EachQuorum || name == local;
-            // The local replica is one of its own majority.
-            let majority = |name: &str, count: usize| count / 2 + usize::from(name != local);
-            let counts = by_data_center().into_iter().filter(|(name, _)| is_asked(name));
-            let need = |(name, count): (String, usize)| {
-                let need = majority(&name, count);
-                (Some(name), need)
-            };
-            counts.map(need).collect()
-        }
-    }
-}
-
-/// Returns all live replicas: first those that the node's selector picks, last those that are
-/// suspected.
-fn order(topology: &Topology, node: &Node, level: Consistency) -> Vec<NodeId> {
-    let picks = node.select_on(topology, level).unwrap_or_default();
+) -> impl Iterator<Item = NodeId> {
+    let picks: Vec<NodeId> =
+        node.select_on(topology, level).unwrap_or_default().iter().copied().collect();
     let picked: BTreeSet<NodeId> = picks.iter().copied().collect();
-    let others = topology.iter().filter(|id| !picked.contains(id));
-    let mut order: Vec<NodeId> = picks.iter().copied().chain(others).collect();
-    let members = node.members();
-    order.sort_by_key(|id| members.get(*id).is_none_or(|member| member.state != State::Alive));
-    order
+    picks.into_iter().chain(topology.iter().filter(move |id| !picked.contains(id)))
 }
-
-#[cfg(test)]
-mod tests;

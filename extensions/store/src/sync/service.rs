@@ -7,18 +7,21 @@ use chinwag::{Code, Context, Handler, Methods, NodeId, Service, Status, Timestam
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, COMPARE_MAX, RANGES_MAX};
+use crate::model::limits::{
+    BATCH_LEN_MAX, BATCH_MAX, COMPARE_MAX, RANGES_MAX, SCANNED_LEN_MAX, SCANNED_MAX,
+};
 use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
     self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Invalid, OriginClaim, Purge,
-    Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply,
+    Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
-use crate::roster::Absence;
 use crate::roster::claims::Bounds;
+use crate::roster::phase::{HEADER, Phase};
+use crate::roster::{Absence, RosterClaim};
 use crate::storage::any::StorageError;
-use crate::sync::peers::NOT_A_REPLICA;
+use crate::sync::peers::{NOT_A_REPLICA, unsent};
 
 /// The service under which replicas find each other.
 pub(crate) struct StoreService {
@@ -30,14 +33,14 @@ impl Service for StoreService {
 
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Replicate>().add::<Read>();
-        methods.add::<Roots>().add::<Compare>().add::<Fetch>();
+        methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
         methods.add::<Confirm>().add::<Purge>();
     }
 }
 
 impl StoreService {
-    /// Refuses callers that are no replicas by what this node's membership holds (docs/store.md
-    /// §6.1).
+    /// Refuses callers that are no replicas by what this node's membership holds (docs/protocol.md
+    /// §6.6.1).
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
         let node = self.replica.node()?;
         let caller = cx.caller();
@@ -48,6 +51,23 @@ impl StoreService {
             return Err(Status::new(Code::AppError, NOT_A_REPLICA));
         }
         Ok(Bounds::at(node.now().wall))
+    }
+
+    /// Admits a question about what this replica holds. The answer says if the replica is joining,
+    /// as of before anything is looked up (docs/protocol.md §6.3.11).
+    fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
+        let (bounds, phase) = (self.admit(cx)?, self.replica.phase());
+        if phase != Phase::Voting {
+            cx.set_header(HEADER, phase.as_str().as_bytes()).map_err(unsent)?;
+        }
+        Ok(bounds)
+    }
+
+    /// Returns the roster for an answer, and sets the header that goes with it.
+    fn state(&self, cx: &Context) -> Result<RosterClaim, Status> {
+        let (roster, header) = self.replica.statement()?;
+        cx.set_header(HEADER, &header).map_err(unsent)?;
+        Ok(roster)
     }
 }
 
@@ -67,7 +87,7 @@ impl Handler<Replicate> for StoreService {
 
 impl Handler<Read> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Read>) -> Result<ReadReply, Status> {
-        let bounds = self.admit(cx)?;
+        let bounds = self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
         self.replica.must_meet(cx.caller().id).await?;
@@ -96,15 +116,15 @@ impl Handler<Roots> for StoreService {
     async fn handle(&self, cx: &Context, roots: View<Roots>) -> Result<RootsReply, Status> {
         self.admit(cx)?;
         let replica = &self.replica;
-        replica.listen(cx.caller().id, &roots.roster).await?;
-        let roster = replica.roster().to_claim(replica.node()?.now().wall);
+        replica.listen(cx.caller().id, &roots.roster, cx.headers()).await?;
+        let roster = self.state(cx)?;
         Ok(RootsReply { roster, roots: replica.roots().into_iter().collect() })
     }
 }
 
 impl Handler<Compare> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
-        self.admit(cx)?;
+        self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, COMPARE_MAX))?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
@@ -114,7 +134,7 @@ impl Handler<Compare> for StoreService {
 
 impl Handler<Fetch> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
-        self.admit(cx)?;
+        self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
@@ -157,6 +177,53 @@ impl StoreService {
     }
 }
 
+impl Handler<Scan> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Scan>) -> Result<Scanned, Status> {
+        self.admit_question(cx)?;
+        let replica = &self.replica;
+        let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
+        let last = replica.checked(asked.after.as_ref().map(|key| wire::key(key)).transpose())?;
+        replica.must_meet(cx.caller().id).await?;
+        let (origin, (documents, tombstones)) = (replica.origin(None)?, replica.held());
+        let total = (documents + tombstones) as u64;
+        let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
+        let here = replica.index(keyspace, |index| index.documents() + index.tombstones());
+        if last.is_some() || asked.held.to_native() < (here as u64).div_ceil(2) {
+            let last = self.scan(keyspace, last, &mut scanned.documents).await?;
+            scanned.last = last.map(|key| key.as_bytes().to_vec());
+        }
+        Ok(scanned)
+    }
+}
+
+impl StoreService {
+    /// Fills an answer with the documents after `last`. Returns its last key if more may follow.
+    async fn scan(
+        &self,
+        keyspace: &str,
+        mut last: Option<Key>,
+        documents: &mut Vec<Doc>,
+    ) -> Result<Option<Key>, Failure> {
+        let mut room = SCANNED_LEN_MAX;
+        for _ in 0..SCANNED_MAX / BATCH_MAX {
+            let entries = self.replica.scan(keyspace, last, BATCH_MAX).await?;
+            let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
+            let got = self.replica.get_within(keyspace, &keys, room).await?;
+            let sent = self.replica.docs(&got)?;
+            room = room.saturating_sub(sent.iter().map(len_of).sum());
+            documents.extend(sent);
+            if got.len() == keys.len() && keys.len() < BATCH_MAX {
+                return Ok(None);
+            }
+            last = got.last().map(|(key, _)| key.clone());
+            if room == 0 || got.len() < keys.len() {
+                break;
+            }
+        }
+        Ok(last)
+    }
+}
+
 impl Handler<Confirm> for StoreService {
     async fn handle(&self, cx: &Context, asked: View<Confirm>) -> Result<Confirmed, Status> {
         let bounds = self.admit(cx)?;
@@ -182,8 +249,7 @@ impl Handler<Confirm> for StoreService {
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // After all that: what is sent from now on is past these tombstones.
         let origin = self.replica.origin(None)?;
-        let wall = self.replica.node()?.now().wall;
-        Ok(Confirmed { is_held, stale, origin, roster: self.replica.roster().to_claim(wall) })
+        Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
     }
 }
 
@@ -195,12 +261,10 @@ impl StoreService {
         horizon: Timestamp,
     ) -> Result<bool, Status> {
         let replica = &self.replica;
-        replica.update_away(replica.node()?.now().mono)?;
-        let gone: BTreeSet<NodeId> = without
-            .iter()
-            .map(|(node, _)| *node)
-            .filter(|node| *node != replica.me && replica.is_gone(*node))
-            .collect();
+        let gone: BTreeSet<NodeId> = replica.census(|census, now, roster| {
+            let others = without.iter().map(|(node, _)| *node).filter(|node| *node != replica.me);
+            others.filter(|node| census.is_gone(now, roster, *node)).collect()
+        })?;
         let accepted =
             replica.amend(|roster| roster.accept(without, horizon, |node| gone.contains(&node)));
         accepted.await.map_err(storage_failed)

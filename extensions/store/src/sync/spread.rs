@@ -1,4 +1,4 @@
-//! [`Spread`]: writes on their way to replicas that nobody waits for (docs/store.md §3.3).
+//! [`Spread`]: writes on their way to replicas that nobody waits for (docs/protocol.md §6.3.3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -184,8 +184,8 @@ fn refusal() -> Status {
 mod tests {
     use super::*;
 
-    /// docs/store.md §4.3: a replica whose exchanges fail is due again at once, and holds up no
-    /// other one.
+    /// docs/protocol.md §6.4.3: a replica whose exchanges fail is due again at once, and holds up
+    /// no other one.
     #[test]
     fn those_that_are_due_take_turns() {
         let (spread, _rings) = Spread::new(Duration::ZERO);

@@ -37,6 +37,8 @@ pub(crate) struct Disk {
     /// How many milliseconds a merge takes besides.
     pub(crate) stalls: Arc<AtomicU64>,
     pub(crate) under_way: Arc<UnderWay>,
+    /// Gets the keys that are merged, in their order.
+    pub(crate) merged: Option<Arc<Mutex<Vec<Key>>>>,
 }
 
 /// Bytes of values that are being merged, and the most there ever were.
@@ -74,6 +76,7 @@ impl Disk {
             called_back: Arc::default(),
             stalls: Arc::default(),
             under_way: Arc::default(),
+            merged: None,
         }
     }
 
@@ -130,6 +133,9 @@ impl Storage for Disk {
         documents: Vec<(Key, Document)>,
     ) -> Result<(), Infallible> {
         self.calls_back();
+        if let Some(merged) = &self.merged {
+            merged.lock().expect("whole").extend(documents.iter().map(|(key, _)| key.clone()));
+        }
         let _merging = Merging::begin(&self.under_way, &documents);
         self.takes(millis(2 + self.stalls.load(Ordering::Relaxed))).await;
         self.below.merge(keyspace, documents).await?;

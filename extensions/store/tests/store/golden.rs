@@ -16,6 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The flag of a replica that has left.
 const LEFT: u8 = 1;
+/// With [`LEFT`], the flag of a replica that is removed.
+const LOST: u8 = 2;
 
 /// The mark `roster` as f48584e1 reads it.
 #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -108,6 +110,8 @@ async fn the_roster_is_kept_in_the_layout_of_the_release() {
         until_listed(&storage, (5, 0)).await;
         other.leave().await.expect("it leaves");
         until_listed(&storage, (5, LEFT)).await;
+        // docs/protocol.md §6.3.12: whoever had left before the upgrade is removed.
+        expected.iter_mut().filter(|(_, flags)| *flags == LEFT).for_each(|it| it.1 |= LOST);
         expected.push((5, LEFT));
         assert_eq!(standings(&storage).await, expected, "{release}");
     }

@@ -10,7 +10,8 @@ use chinwag_store::limits::{TAKEN_LEN_MAX, VALUE_LEN_MAX};
 
 use crate::cluster::{Disk, Disks, Stores, UnderWay, id, quick};
 
-/// docs/store.md §5.3: a round of purges takes all that is old enough, however fast deletes come.
+/// docs/protocol.md §6.5.3: a round of purges takes all that is old enough, however fast deletes
+/// come.
 #[test]
 fn deletes_do_not_pile_up() {
     check(0..2, |world| async move {
@@ -35,7 +36,7 @@ fn deletes_do_not_pile_up() {
     });
 }
 
-/// docs/store.md §6: a storage that stalls does not pile up what others send again and again.
+/// docs/protocol.md §6.6: a storage that stalls does not pile up what others send again and again.
 #[test]
 fn a_storage_that_stalls_piles_up_nothing() {
     check(0..1, |world| async move {

@@ -1,4 +1,4 @@
-//! What levels count, and who stands in (docs/store.md §3.8 to §3.10).
+//! What levels count, and who stands in (docs/protocol.md §6.3.8 to §6.3.10).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -164,8 +164,8 @@ fn a_slow_replica_gets_the_write_in_the_background() {
     });
 }
 
-/// docs/store.md §4.3: a replica that comes does not wait for its turn, nor do six that come at
-/// once.
+/// docs/protocol.md §6.4.3: a replica that comes does not wait for its turn, nor do six that come
+/// at once.
 #[test]
 fn replicas_that_join_are_whole_soon() {
     check(0..5, |world| async move {
@@ -282,7 +282,8 @@ async fn three_that_forget(world: &World) -> Stores {
     Stores::start(world, 3, open, |extension| quick(extension).forget_after(secs(20))).await
 }
 
-/// docs/store.md §5.5: a restart does not begin the wait for a replica anew that was forgotten.
+/// docs/protocol.md §6.5.5: a restart does not begin the wait for a replica anew that was
+/// forgotten.
 #[test]
 fn who_was_forgotten_stays_so_when_others_restart() {
     check(0..3, |world| async move {
@@ -305,7 +306,8 @@ fn who_was_forgotten_stays_so_when_others_restart() {
     });
 }
 
-/// docs/store.md §3.8: a replica that was forgotten and has come back counts when it dies again.
+/// docs/protocol.md §6.3.8: a replica that was forgotten and has come back counts when it dies
+/// again.
 #[test]
 fn who_was_forgotten_and_came_back_counts_again() {
     check(0..3, |world| async move {
@@ -330,9 +332,9 @@ fn who_was_forgotten_and_came_back_counts_again() {
     });
 }
 
-/// docs/store.md §1.4: a member that says that it is a replica, and has never spoken as one, counts
-/// as long as it is live, and holds back no purge when it has died. A damaged datagram can make up
-/// such a member, or one that is back after it has left.
+/// docs/protocol.md §6.1.4: a member that says that it is a replica, and has never spoken as one,
+/// counts as long as it is live, and holds back no purge when it has died. A damaged datagram can
+/// make up such a member, or one that is back after it has left.
 #[test]
 fn who_has_never_spoken_counts_no_more_when_it_has_died() {
     for has_left in [false, true] {

@@ -5,14 +5,18 @@ mod catch_up;
 mod cluster;
 mod datacake;
 mod failing;
+mod fleet;
 #[cfg(feature = "redb")]
 mod golden;
 mod growing;
+mod joining;
 mod leaks;
 mod levels;
 mod looking;
 mod mutants;
+mod operations;
 mod oracle;
+mod removal;
 mod slow_host;
 mod stories;
 mod suite;

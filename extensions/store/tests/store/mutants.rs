@@ -1,7 +1,7 @@
 //! That the oracle detects defects: stores that are wrong in one way each, under the same faults.
 //!
-//! What is wrong is beneath the store, in its storage: the rules of §2.1, §5.1 and the promise to
-//! be durable are kept or broken there, and the store has no switch that could be left on.
+//! What is wrong is beneath the store, in its storage: the rules of §6.2.1, §6.5.1 and the promise
+//! to be durable are kept or broken there, and the store has no switch that could be left on.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
 //! The results that users of stores got, and what must hold of them in the end
-//! (docs/store.md §3.2, §3.6, §5).
+//! (docs/protocol.md §6.3.2, §6.3.6, §6.5).
 //!
 //! For each key:
 //!
@@ -107,6 +107,11 @@ impl UserLog {
         self.promised.get(&key).copied()
     }
 
+    /// The same of every key.
+    pub(crate) fn all_promised(&self) -> BTreeMap<u64, Version> {
+        self.promised.clone()
+    }
+
     /// What a read gave, and what it had to see.
     pub(crate) fn read(&mut self, key: u64, found: Option<Document>, promised: Option<Version>) {
         let version = found.as_ref().map(|found| found.version);
@@ -133,6 +138,18 @@ impl UserLog {
         counts
     }
 
+    /// Whether each read has seen what was acknowledged before it began.
+    pub(crate) fn check_reads(&self) -> Result<(), String> {
+        let missed = self.looked.iter().filter(|(_, promised, found)| *found < Some(*promised));
+        for (key, promised, found) in missed {
+            let writes: Vec<&Write> = self.writes.iter().filter(|it| it.key == *key).collect();
+            if found.is_some() || !is_deleted(&writes, *promised) {
+                return Err(format!("a read of {key} found {found:?} after {promised:?}"));
+            }
+        }
+        Ok(())
+    }
+
     /// What does not hold, if anything.
     pub(crate) fn check(
         &self,
@@ -154,12 +171,7 @@ impl UserLog {
                 .map_err(|why| format!("{key} was read: {why}"))?;
         }
         if past.gone.is_empty() && !past.forgets {
-            for (key, promised, found) in &self.looked {
-                let writes = by_key.get(key).map(Vec::as_slice).unwrap_or_default();
-                if *found < Some(*promised) && !(found.is_none() && is_deleted(writes, *promised)) {
-                    return Err(format!("a read of {key} found {found:?} after {promised:?}"));
-                }
-            }
+            self.check_reads()?;
         }
         for (key, writes) in by_key {
             check_key(&writes, document(key), past).map_err(|why| {

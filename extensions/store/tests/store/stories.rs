@@ -101,8 +101,8 @@ fn a_failed_write_says_what_is_left_of_it() {
     });
 }
 
-/// docs/store.md §3.3: also a write whose caller gives up while the local disk is busy reaches the
-/// others, and does not wait for an exchange.
+/// docs/protocol.md §6.3.3: also a write whose caller gives up while the local disk is busy reaches
+/// the others, and does not wait for an exchange.
 #[test]
 fn a_write_that_nobody_waits_for_spreads() {
     check(0..3, |world| async move {
@@ -210,7 +210,7 @@ fn a_forgotten_replica_is_cleansed() {
     });
 }
 
-/// docs/store.md §5.5: when most replicas are restarted together, the one that is left purges
+/// docs/protocol.md §6.5.5: when most replicas are restarted together, the one that is left purges
 /// nothing without them. They would be a majority that knows nothing of it, and the two sides would
 /// refuse each other for ever.
 #[test]
@@ -236,7 +236,7 @@ fn nobody_is_forgotten_while_most_restart() {
     });
 }
 
-/// docs/store.md §5.5: a cluster that has shrunk to one replica purges again after a while.
+/// docs/protocol.md §6.5.5: a cluster that has shrunk to one replica purges again after a while.
 #[test]
 fn replicas_that_have_left_hold_back_purges_for_an_hour() {
     check(0..1, |world| async move {
@@ -252,8 +252,9 @@ fn replicas_that_have_left_hold_back_purges_for_an_hour() {
     });
 }
 
-/// docs/store.md §5.8: a purge without replicas that restart fails, because only replicas whose
-/// clocks are ahead confirm it. What these have noted keeps nobody out, however many they are.
+/// docs/protocol.md §6.5.8: a purge without replicas that restart fails, because only replicas
+/// whose clocks are ahead confirm it. What these have noted keeps nobody out, however many they
+/// are.
 #[test]
 fn a_purge_that_fails_keeps_nobody_out() {
     for (count, ahead, away) in [(5, 1, 1), (6, 2, 2), (7, 2, 3), (7, 3, 2), (9, 3, 4)] {
@@ -307,7 +308,7 @@ fn a_clock_that_was_set_back_loses_no_write() {
 }
 
 /// After an error it is not known what the disk has done: the store says so, and looks before it
-/// goes on (docs/store.md §1.3).
+/// goes on (docs/protocol.md §6.1.3).
 #[test]
 fn a_disk_that_fails_is_believed_nothing() {
     for fault in DiskFault::ALL {
@@ -346,7 +347,7 @@ fn a_disk_that_fails_is_believed_nothing() {
 }
 
 /// A host whose clock is decades behind says so at its first write, although it can believe nothing
-/// else that the others say: their writes seem to come from the future (docs/store.md §2.5).
+/// else that the others say: their writes seem to come from the future (docs/protocol.md §6.2.5).
 #[test]
 fn a_clock_that_is_decades_behind_writes_nothing() {
     check(0..3, |world| async move {

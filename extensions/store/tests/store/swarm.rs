@@ -110,8 +110,8 @@ pub(crate) struct Scene<S> {
     pub(crate) loses_disks: bool,
     /// In what all are to be alike in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
-    /// Whether replicas that are away for some seconds, or leave, are forgotten (docs/store.md
-    /// §5.5).
+    /// Whether replicas that are away for some seconds, or leave, are forgotten (docs/protocol.md
+    /// §6.5.5).
     pub(crate) forgets: bool,
 }
 
@@ -279,8 +279,8 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
     });
 }
 
-/// docs/store.md §5.5, §5.6: what all replicas have had is kept, and all become equal and take
-/// writes again.
+/// docs/protocol.md §6.5.5, §6.5.6: what all replicas have had is kept, and all become equal and
+/// take writes again.
 #[test]
 fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let all = Mutex::new((0, 0, 0));
@@ -313,7 +313,7 @@ fn now_and_then(below: Disk) -> Failing {
     Failing { below, fault: Box::new(fault) }
 }
 
-/// docs/store.md §1.3.
+/// docs/protocol.md §6.1.3.
 #[test]
 fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {
     check(0..6, |world| async move {

@@ -1,4 +1,4 @@
-//! Looking into what the local replica holds (docs/store.md §3.7).
+//! Looking into what the local replica holds (docs/protocol.md §6.3.7).
 
 use std::ops::{Bound, RangeBounds};
 

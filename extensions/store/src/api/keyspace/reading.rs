@@ -1,7 +1,7 @@
-//! Reading at a level (docs/store.md §3.5).
+//! Reading at a level (docs/protocol.md §6.3.5).
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Consistency, Node, NodeId, Status};
+use chinwag::{Consistency, Node, NodeId, SelectError, Status};
 
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
@@ -9,9 +9,18 @@ use crate::model::key::Key;
 use crate::replica::Failure;
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, Named, Origin, Read, ReplicateReply};
-use crate::sync::gather::gather;
-use crate::sync::peers;
+use crate::roster::phase::Phase;
+use crate::sync::gather::{Gathered, Plan, gather};
+use crate::sync::peers::{self, Access};
 use crate::sync::service::StoreService;
+use crate::sync::survey::LOOK_AGAIN;
+
+/// How a replica has answered a read.
+struct Answer {
+    /// Whether it had anything newer.
+    is_newer: bool,
+    phase: Phase,
+}
 
 impl Keyspace {
     pub(super) async fn read(
@@ -19,13 +28,33 @@ impl Keyspace {
         keys: Vec<Key>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let replica = &self.shared.replica;
-        let node = replica.node().map_err(|_| ReadError::Closed)?;
-        let config = &self.shared.config;
-        let plan = self.shared.plan(&node, level).await.map_err(ReadError::Select)?;
-        let mut held = replica.get(&self.name, keys.clone()).await?;
+        let node = self.shared.replica.node().map_err(|_| ReadError::Closed)?;
+        loop {
+            let plan =
+                self.shared.plan(&node, level, Access::Read).await.map_err(ReadError::Select)?;
+            let gathered = match self.read_by(&node, &plan, &keys).await? {
+                Ok(documents) => return Ok(documents),
+                Err(gathered) => gathered,
+            };
+            // If only votes are lacking, replicas that have just started may have them in a moment.
+            if gathered.met < plan.needed() || !self.shared.is_starting(node.now().mono) {
+                return Err(self.too_few(gathered));
+            }
+            node.sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Returns the documents, or the answers if they are too few.
+    async fn read_by(
+        &self,
+        node: &Node,
+        plan: &Plan,
+        keys: &[Key],
+    ) -> Result<Result<Vec<Option<Document>>, Gathered<Answer>>, ReadError> {
+        let (replica, config) = (&self.shared.replica, &self.shared.config);
+        let mut held = replica.get(&self.name, keys.to_vec()).await?;
         if plan.needed() == 0 || keys.is_empty() {
-            return Ok(held);
+            return Ok(Ok(held));
         }
         let until = node.now().mono + config.timeout;
         let asked: Vec<(Key, Option<Version>)> = keys
@@ -34,43 +63,55 @@ impl Keyspace {
             .zip(held.iter().map(|document| Some(document.as_ref()?.version)))
             .collect();
         let patience = self.shared.patience.wait(config.timeout);
-        let (node, asked) = (&node, &asked);
+        let asked = &asked;
         let ask = |peer| self.ask(node, peer, until, asked);
-        let gathered = gather(node, &plan, patience, ask).await;
-        if !gathered.is_met {
-            let (needed, answered) = (plan.needed() + 1, gathered.met + 1);
-            return Err(ReadError::Replicas(TooFew {
-                answered,
-                needed,
-                failures: gathered.failures,
-            }));
+        let lacking = |group: usize, answers: &[(NodeId, Answer)]| {
+            let answer = |id| answers.iter().find(|(peer, _)| *peer == id);
+            plan.groups[group].lacking_votes(|id| Some(answer(id)?.1.phase))
+        };
+        let gathered = gather(node, plan, patience, lacking, ask).await;
+        if gathered.lacking > 0 {
+            return Ok(Err(gathered));
         }
-        if gathered.answers.iter().any(|(_, is_newer)| *is_newer) {
-            held = replica.get(&self.name, keys.clone()).await?;
+        if gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
+            held = replica.get(&self.name, keys.to_vec()).await?;
             let answered = gathered.answers.iter().map(|(peer, _)| *peer);
             self.repair(answered, asked, &held);
         }
-        Ok(held)
+        Ok(Ok(held))
     }
 
-    /// Asks one replica for what is newer there, and takes it in here (docs/store.md §3.5). Says
-    /// whether there was anything.
+    fn too_few(&self, gathered: Gathered<Answer>) -> ReadError {
+        let Gathered { answers, failures, met, lacking } = gathered;
+        if !failures.is_empty() {
+            let (answered, needed) = (met + 1, met + 1 + lacking);
+            return ReadError::Replicas(TooFew { answered, needed, failures });
+        }
+        // All that are live have answered, and too many of them are joining.
+        self.shared.selection.report(&self.shared.replica);
+        let live = answers.iter().filter(|(_, answer)| answer.phase == Phase::Voting).count();
+        ReadError::Select(SelectError::NotEnoughNodes { live, required: live + lacking })
+    }
+
+    /// Asks one replica for what is newer there, and takes it in here (docs/protocol.md §6.3.5).
     async fn ask(
         &self,
         node: &Node,
         peer: NodeId,
         until: Instant,
         asked: &[(Key, Option<Version>)],
-    ) -> Result<bool, Status> {
+    ) -> Result<Answer, Status> {
         let client = node.client::<StoreService>(peer).until(until);
         let replica = &self.shared.replica;
         let begun = node.now().mono;
-        let (mut is_newer, mut at) = (false, 0);
+        let (mut is_newer, mut phase, mut at) = (false, Phase::Voting, 0);
         while at < asked.len() {
             let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();
             let ticket = replica.ticket()?;
             let question = Read { keyspace: self.name.to_string(), keys };
-            let found = peers::call(replica, &client, &question).await?;
+            let reply = peers::call(replica, &client, &question).await?;
+            phase = phase.min(peers::phase_of(&reply.headers));
+            let found = reply.body;
             let answered = found.answered.to_native() as usize;
             if answered == 0 {
                 return Err(replica.refuse("an answer to no key"));
@@ -87,7 +128,8 @@ impl Keyspace {
             at = at.saturating_add(answered);
         }
         self.shared.patience.note(node.now().mono.since(begun));
-        Ok(is_newer)
+        replica.hear_phase(peer, phase)?;
+        Ok(Answer { is_newer, phase })
     }
 
     async fn take(

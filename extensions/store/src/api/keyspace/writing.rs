@@ -1,4 +1,4 @@
-//! Writing at a level (docs/store.md §3.1 to §3.4).
+//! Writing at a level (docs/protocol.md §6.3.1 to §6.3.4).
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::replica::{Failure, Written as WrittenHere};
 use crate::roster::Roster;
 use crate::storage::any::StorageError;
 use crate::sync::gather::{Plan, gather};
-use crate::sync::peers;
+use crate::sync::peers::{self, Access};
 use crate::sync::service::StoreService;
 
 /// A write that succeeded.
@@ -39,8 +39,8 @@ impl Written {
     }
 }
 
-/// Replicas that are not known to have a write: they get it in the background (docs/store.md §3.3)
-/// when this is dropped. That is at the end, or when the caller stops waiting.
+/// Replicas that are not known to have a write: they get it in the background (docs/protocol.md
+/// §6.3.3) when this is dropped. That is at the end, or when the caller stops waiting.
 struct Rest {
     keyspace: Keyspace,
     others: Vec<NodeId>,
@@ -73,9 +73,10 @@ impl Keyspace {
         let replica = &self.shared.replica;
         let node = replica.node().map_err(|_| WriteError::Closed)?;
         // Before anything is written: too few replicas is an error that leaves nothing behind.
-        let plan = self.shared.plan(&node, level).await.map_err(WriteError::Select)?;
+        let planned = self.shared.plan(&node, level, Access::Write).await;
+        let mut plan = planned.map_err(WriteError::Select)?;
         // Before the versions are chosen: if this replica confirms a purge in between, it names all
-        // that may get these documents (docs/store.md §1.4, §5.3).
+        // that may get these documents (docs/protocol.md §6.1.4, §6.5.3).
         let roster = replica.roster();
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
@@ -96,6 +97,11 @@ impl Keyspace {
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
             return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
         };
+        // A replica that has come meanwhile may have caught up without these documents.
+        if !Arc::ptr_eq(&roster, &replica.roster()) {
+            let again = self.shared.selection.plan(replica, &node, level, Access::Write).ok();
+            plan = again.filter(|again| again.needed() > plan.needed()).unwrap_or(plan);
+        }
         let until = node.now().mono + self.shared.config.timeout;
         let sending = Sending { keyspace: self, until, roster, origin, documents: &documents };
         self.replicate(&node, &plan, &sending, rest, version).await
@@ -121,14 +127,14 @@ impl Keyspace {
             }
         };
         let patience = shared.patience.wait(shared.config.timeout);
-        let gathered = gather(node, plan, patience, send).await;
+        let gathered = gather(node, plan, patience, |_, _| 0, send).await;
         shared.replica.counters.replicated.add(rest.keys.len() * gathered.answers.len());
         let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
         let mut replicas = vec![shared.replica.me];
         replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));
         rest.others.retain(|other| !replicas.contains(other));
         drop(rest);
-        if gathered.is_met {
+        if gathered.lacking == 0 {
             return Ok(Written { version, replicas, superseded });
         }
         let (needed, answered) = (plan.needed() + 1, gathered.met + 1);
@@ -165,7 +171,7 @@ impl Sending<'_> {
         };
         let mut is_again = false;
         loop {
-            let taken = peers::call(replica, client, &message).await?;
+            let taken = peers::call(replica, client, &message).await?.body;
             match *taken {
                 ArchivedReplicateReply::Kept { newer } => {
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
@@ -189,7 +195,7 @@ impl Sending<'_> {
     }
 
     /// What this replica holds now of the keys. What it wrote may be from before a purge that it
-    /// has confirmed, and that the receiver has or has not taken part in (docs/store.md §5.2).
+    /// has confirmed, and that the receiver has or has not taken part in (docs/protocol.md §6.5.2).
     async fn read_again(&self, ticket: Option<Ticket>) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
         let origin = replica.origin(ticket)?;

@@ -1,5 +1,5 @@
 //! [`Honest`]: replicas with users beside a [`Liar`], and what must hold of them
-//! (docs/store.md §6).
+//! (docs/protocol.md §6.6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -148,8 +148,8 @@ fn latest(held: Vec<BTreeMap<Key, Document>>) -> BTreeMap<Key, Document> {
     latest
 }
 
-/// A document at the end of what receivers allow is not sent on yet (docs/store.md §2.3), so the
-/// replicas may differ in it.
+/// A document at the end of what receivers allow is not sent on yet (docs/protocol.md §6.2.3), so
+/// the replicas may differ in it.
 fn are_equal(held: &[BTreeMap<Key, Document>], wall: WallTime) -> bool {
     let latest = later(wall, STAMP_SENT_MAX);
     let waits =

@@ -1,4 +1,4 @@
-//! An honest majority beside a replica whose lies are drawn from the seed (docs/store.md §6).
+//! An honest majority beside a replica whose lies are drawn from the seed (docs/protocol.md §6.6).
 
 use std::sync::Mutex;
 
@@ -27,7 +27,7 @@ async fn users_write(world: &World, honest: &mut Honest) {
 }
 
 /// The honest four keep every write that was acknowledged, become equal, and stay writable, while
-/// the fifth lies; docs/store.md §6.
+/// the fifth lies; docs/protocol.md §6.6.
 #[test]
 fn honest_replicas_outlive_a_liar() {
     let met = Mutex::new((0, 0, 0));

@@ -1,11 +1,13 @@
 use chinwag::protocol::time::WallTime;
 use chinwag::{AddServiceError, Context, Handler, Methods, Node, Service, View};
-use chinwag_sim::{check, secs};
+use chinwag_sim::{World, check, millis, secs};
 
 use super::*;
-use crate::replica::wire::{Compared, Doc, Fetched, OriginClaim, ReadTurn, RootsReply, Ticket};
+use crate::replica::wire::{
+    Compared, Doc, Fetched, OriginClaim, ReadTurn, Roots, RootsReply, Ticket,
+};
 use crate::roster::claims::later;
-use crate::{Consistency, MemoryStorage, StoreExtension};
+use crate::{Consistency, MemoryStorage, Storage, Store, StoreExtension};
 
 /// How a peer answers wrongly.
 #[derive(Clone, Copy, Debug)]
@@ -113,9 +115,7 @@ fn a_peer_that_answers_nonsense_is_given_up() {
                 keyspace.put(key, "to stay", Consistency::None).await.expect("local");
             }
             let begun = world.now();
-            let error = Exchange::run(&store.shared.replica, nodes[1].id(), secs(1))
-                .await
-                .expect_err("a lie");
+            let error = Exchange::run(&store.shared, nodes[1].id()).await.expect_err("a lie");
             assert!(error.message.contains("not allowed"), "{lie:?}: {error}");
             assert!(world.now() - begun < secs(5), "{lie:?}");
             assert_eq!(store.stats().documents, 100, "{lie:?}");
@@ -141,7 +141,7 @@ impl Handler<Roots> for Refusing {
     }
 }
 
-/// docs/store.md §4.3: others are compared with all the same. What only one replica was given
+/// docs/protocol.md §6.4.3: others are compared with all the same. What only one replica was given
 /// reaches the next one.
 #[test]
 fn a_replica_that_refuses_everything_holds_up_nobody() {
@@ -169,7 +169,8 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     });
 }
 
-/// docs/store.md §2.3: a document at the end of what is allowed does not hold up those beside it.
+/// docs/protocol.md §6.2.3: a document at the end of what is allowed does not hold up those beside
+/// it.
 #[test]
 fn a_document_of_tomorrow_waits_alone() {
     check(0..3, |world| async move {
@@ -231,7 +232,7 @@ impl Handler<Fetch> for Dripping {
         let next =
             (0..1_000_u64).map(|key| place(key.into())).filter(|it| Some(it) > after.as_ref());
         let key = next.min().expect("there are enough").1.as_bytes().to_vec();
-        self.0.sleep(chinwag_sim::millis(50)).await;
+        self.0.sleep(millis(50)).await;
         let turn = ReadTurn { epoch: 1, count: 1 }.into();
         let origin = OriginClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
         let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
@@ -239,19 +240,113 @@ impl Handler<Fetch> for Dripping {
     }
 }
 
-/// docs/store.md §4.5: an exchange has an end, also with a peer that always has something new.
+/// docs/protocol.md §6.4.5: an exchange has an end, also with a peer that always has something new.
 #[test]
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
         nodes[1].add_service(Dripping(nodes[1].clone())).expect("added");
-        let extension = StoreExtension::new(MemoryStorage::new());
+        let extension = StoreExtension::new(MemoryStorage::new()).timeout(secs(1));
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         let begun = world.now();
-        let error = Exchange::run(&store.shared.replica, nodes[1].id(), secs(1)).await;
+        let error = Exchange::run(&store.shared, nodes[1].id()).await;
         assert_eq!(error.expect_err("it does not end").message, TOO_LONG);
         let took = world.now() - begun;
         assert!(took < secs(1) * (EXCHANGE_TIMEOUTS_MAX + 1), "{took:?}");
         assert!(store.stats().documents > 100, "what came stays: {:?}", store.stats());
     });
+}
+
+/// A storage with a document of each key, as a release without phases would have left it.
+async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
+    let version = Version { stamp: Timestamp::from_raw(stamp), node: 1.into() };
+    let documents = keys.map(|key| (key.into(), Document { version, value: Some("x".into()) }));
+    let storage = MemoryStorage::new();
+    storage.merge("k", documents.collect()).await.expect("infallible");
+    storage
+}
+
+/// Opens a store on each of two nodes. The second has forgotten the first, which knows that.
+async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [Store; 2] {
+    let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
+    let absence = Absence { generation: 1, horizon: Timestamp::from_raw(5) };
+    let open = async |at: usize| {
+        let extension = StoreExtension::new(storages[at].clone()).timeout(millis(100));
+        let store = nodes[at].add_extension(extension.exchange_interval(secs(3_600))).await;
+        let store = store.expect("it starts");
+        let noted = store.shared.replica.amend(|roster| {
+            roster.add(nodes[1 - at].id(), |_| true);
+            roster.note(nodes[0].id(), absence, nodes[at].id());
+        });
+        noted.await.expect("it works");
+        store
+    };
+    [open(0).await, open(1).await]
+}
+
+/// docs/protocol.md §6.5.6: a joining replica lacks documents that nobody has deleted.
+#[test]
+fn nobody_cleanses_itself_against_a_joining_replica() {
+    check(0..1, |world| async move {
+        let storages = [filled(0..10, 1).await, MemoryStorage::new()];
+        let [back, joining] = forgotten_and_other(&world, storages).await;
+        world.run_for(secs(5)).await;
+        let compared = Exchange::run(&back.shared, joining.shared.replica.me).await;
+        assert_eq!((compared.expect("it answers"), back.stats().documents), (None, 10));
+    });
+}
+
+/// docs/protocol.md §6.4.5: while a replica cleanses itself, its own writes stay as differences.
+/// Here they take longer to compare than one exchange may.
+#[test]
+fn an_exchange_goes_on_where_the_last_one_has_stopped() {
+    check(0..1, |world| async move {
+        let storages = [filled(0..12_000, 9).await, filled(0..6_000, 9).await];
+        let [back, _other] = forgotten_and_other(&world, storages).await;
+        world.now_goes_wrong().delay(millis(25), millis(0));
+        let until = world.now() + secs(20);
+        while !back.shared.replica.roster().is_cleansed() {
+            assert!(world.now() < until, "{:?}", back.stats());
+            world.run_for(millis(20)).await;
+        }
+        assert!(back.stats().exchanges_failed > 0 && back.stats().dropped == 0);
+    });
+}
+
+/// docs/protocol.md §6.4.5: the empty answers of a peer that has lost its storage are not those of
+/// the voter that the exchange began with.
+#[test]
+fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
+        nodes[1].add_service(Emptied).expect("added");
+        let extension = StoreExtension::new(filled(0..10, 1).await);
+        let store = nodes[0].add_extension(extension).await.expect("it starts");
+        let error = Exchange::run(&store.shared, nodes[1].id()).await.expect_err("it is emptied");
+        assert_eq!(error.message, EMPTIED);
+    });
+}
+
+struct Emptied;
+
+impl Service for Emptied {
+    const NAME: &'static str = StoreService::NAME;
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Roots>().add::<Compare>();
+    }
+}
+
+impl Handler<Roots> for Emptied {
+    async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
+        let roster = crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
+        Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
+    }
+}
+
+impl Handler<Compare> for Emptied {
+    async fn handle(&self, cx: &Context, _: View<Compare>) -> Result<Vec<Compared>, Status> {
+        cx.set_header(crate::roster::phase::HEADER, Phase::Joining.as_str().as_bytes())
+            .expect("short");
+        Ok(vec![Compared::Listed(Vec::new())])
+    }
 }

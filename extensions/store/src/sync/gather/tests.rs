@@ -34,28 +34,34 @@ impl Asked {
 /// Asks replicas 1, 2, … of the groups given, which do what is said.
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
-    let plan = Plan { needs: needs.to_vec(), order };
+    let plan = Plan { needs: needs.to_vec(), order, ..Plan::default() };
     let (asked, begun) = (Mutex::new(Vec::new()), world.now());
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
-    let gathered = gather(node, &plan, PATIENCE, |id: NodeId| {
-        lock(&asked).push((id.get(), since()));
-        let (_, does) = does[usize::try_from(id.get()).expect("few") - 1];
-        let (Answers(time) | Fails(time)) = does;
-        let sleep = node.sleep(millis(time));
-        async move {
-            sleep.await;
-            match does {
-                Answers(time) => Ok(time),
-                Fails(_) => Err(Status::new(Code::AppError, "as it is asked")),
+    let gathered = gather(
+        node,
+        &plan,
+        PATIENCE,
+        |_, _| 0,
+        |id: NodeId| {
+            lock(&asked).push((id.get(), since()));
+            let (_, does) = does[usize::try_from(id.get()).expect("few") - 1];
+            let (Answers(time) | Fails(time)) = does;
+            let sleep = node.sleep(millis(time));
+            async move {
+                sleep.await;
+                match does {
+                    Answers(time) => Ok(time),
+                    Fails(_) => Err(Status::new(Code::AppError, "as it is asked")),
+                }
             }
-        }
-    });
+        },
+    );
     let gathered = gathered.await;
     let took = since();
     Asked { asked: asked.into_inner().expect("whole"), gathered, took }
 }
 
-/// docs/store.md §3.1, §3.9.
+/// docs/protocol.md §6.3.1, §6.3.9.
 #[test]
 fn another_stands_in_for_one_that_fails_or_is_slow() {
     check(0..1, |world| async move {
@@ -66,18 +72,18 @@ fn another_stands_in_for_one_that_fails_or_is_slow() {
         // Nobody is asked who is not needed.
         let it = ask(&world, node, &[2], &all(&[Answers(3), Answers(5), Answers(1)])).await;
         assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 0)][..], 5));
-        assert!(it.gathered.is_met && it.answered() == [1, 2]);
+        assert!(it.gathered.lacking == 0 && it.answered() == [1, 2]);
 
         // One fails: the next is asked at once.
         let it = ask(&world, node, &[2], &all(&[Fails(3), Answers(4), Fails(1), Answers(2)])).await;
         assert_eq!(it.asked, [(1, 0), (2, 0), (3, 3), (4, 4)]);
-        assert!(it.gathered.is_met && it.answered() == [2, 4] && it.took == 6);
+        assert!(it.gathered.lacking == 0 && it.answered() == [2, 4] && it.took == 6);
         assert_eq!(it.gathered.failures.len(), 2);
 
         // One is slow: the next is asked after a while, one more after as long, and none twice.
         let it = ask(&world, node, &[1], &all(&[Answers(500), Answers(400), Answers(2)])).await;
         assert_eq!((it.asked.as_slice(), it.took), (&[(1, 0), (2, 10), (3, 20)][..], 22));
-        assert!(it.gathered.is_met && it.answered() == [3]);
+        assert!(it.gathered.lacking == 0 && it.answered() == [3]);
 
         // One that fails late has its stand-in already.
         let it = ask(&world, node, &[1], &all(&[Fails(12), Answers(15), Answers(1)])).await;
@@ -85,7 +91,7 @@ fn another_stands_in_for_one_that_fails_or_is_slow() {
 
         // Nobody is left: it says how far it got.
         let it = ask(&world, node, &[2], &all(&[Fails(1), Answers(2), Fails(30)])).await;
-        assert_eq!((it.gathered.is_met, it.gathered.met, it.took), (false, 1, 31));
+        assert_eq!((it.gathered.lacking == 0, it.gathered.met, it.took), (false, 1, 31));
     });
 }
 
@@ -104,10 +110,10 @@ fn stand_ins_are_of_the_same_group() {
         ];
         let it = ask(&world, &nodes[0], &[1, 1], &does).await;
         assert_eq!(it.asked, [(1, 0), (2, 0), (4, 2), (6, 10)]);
-        assert!(it.gathered.is_met && it.answered() == [1, 6]);
+        assert!(it.gathered.lacking == 0 && it.answered() == [1, 6]);
         let it = ask(&world, &nodes[0], &[3, 1], &does[..5]).await;
         assert_eq!(it.asked, [(1, 0), (3, 0), (5, 0), (2, 0), (4, 2)]);
-        assert!(it.gathered.is_met && it.took == 92);
+        assert!(it.gathered.lacking == 0 && it.took == 92);
     });
 }
 

@@ -90,7 +90,7 @@ async fn nothing_has_changed(keyspace: &Keyspace, store: &Store, refused: u64) {
     assert_eq!(value.as_deref(), Some(&b"to stay"[..]));
 }
 
-/// docs/store.md §6.1.
+/// docs/protocol.md §6.6.1.
 #[test]
 fn what_is_not_allowed_is_refused_whole() {
     check(0..1, |world| async move {
@@ -140,7 +140,10 @@ fn what_is_not_allowed_is_refused_whole() {
                 stranger.call(&Purge { keyspace: "k".into(), tombstones, turns }).await.is_err()
             );
         }
-        count += 9;
+        for (keyspace, after) in [(String::new(), None), ("k".into(), Some(long_key))] {
+            assert!(stranger.call(&Scan { keyspace, after, held: 0 }).await.is_err());
+        }
+        count += 11;
         nothing_has_changed(&keyspace, &store, count).await;
     });
 }
@@ -183,8 +186,8 @@ fn documents_and_the_future_are_not_purged() {
 }
 
 /// A message that was read before its sender confirmed is refused, unless it shows a ticket that
-/// was given after the purge: so a turn that somebody makes up keeps nobody out. docs/store.md
-/// §5.2.
+/// was given after the purge: so a turn that somebody makes up keeps nobody out. docs/protocol.md
+/// §6.5.2.
 #[test]
 fn turns_order_messages_and_purges() {
     check(0..1, |world| async move {
@@ -229,8 +232,8 @@ fn turns_order_messages_and_purges() {
     });
 }
 
-/// docs/store.md §5.2: a ticket of a store that was closed is none of the one that is opened after
-/// it in the same run.
+/// docs/protocol.md §6.5.2: a ticket of a store that was closed is none of the one that is opened
+/// after it in the same run.
 #[test]
 fn a_ticket_ends_with_the_store_that_gave_it() {
     check(0..1, |world| async move {
@@ -261,7 +264,8 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
 }
 
 /// The turn of a message is not of a run before the one that its connection was opened by. A node
-/// that came back with a clock that is behind has a later epoch after a while; docs/store.md §6.2.
+/// that came back with a clock that is behind has a later epoch after a while; docs/protocol.md
+/// §6.6.2.
 #[test]
 fn the_turn_of_an_earlier_run_is_refused() {
     check(0..1, |world| async move {
@@ -281,7 +285,7 @@ fn the_turn_of_an_earlier_run_is_refused() {
     });
 }
 
-/// What a peer says of itself, with one thing that is not allowed; docs/store.md §6.2.
+/// What a peer says of itself, with one thing that is not allowed; docs/protocol.md §6.6.2.
 fn poisoned() -> Vec<(&'static str, RosterClaim)> {
     let fair = || crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
@@ -304,7 +308,7 @@ fn poisoned() -> Vec<(&'static str, RosterClaim)> {
     ]
 }
 
-/// One message of one member, replica or not, keeps nobody from writing; docs/store.md §5.8.
+/// One message of one member, replica or not, keeps nobody from writing; docs/protocol.md §6.5.8.
 #[test]
 fn a_poisoned_roster_changes_nothing() {
     for is_replica in [true, false] {
@@ -350,8 +354,8 @@ fn a_poisoned_roster_changes_nothing() {
     }
 }
 
-/// A clock in the next century writes nothing that could never be written again; docs/store.md
-/// §2.5.
+/// A clock in the next century writes nothing that could never be written again; docs/protocol.md
+/// §6.2.5.
 #[test]
 fn a_write_of_an_absurd_clock_is_refused() {
     check(0..1, |world| async move {
@@ -431,7 +435,7 @@ fn long_answers_come_in_parts() {
 }
 
 /// A turn that somebody has made up holds back purges no longer than it takes to ask again;
-/// docs/store.md §5.2.
+/// docs/protocol.md §6.5.2.
 #[test]
 fn a_turn_that_was_made_up_holds_back_no_purge() {
     check(0..1, |world| async move {
@@ -453,7 +457,7 @@ fn a_turn_that_was_made_up_holds_back_no_purge() {
     });
 }
 
-/// Two replicas that have something newer for one key are one key; docs/store.md §3.4.
+/// Two replicas that have something newer for one key are one key; docs/protocol.md §6.3.4.
 #[test]
 fn a_key_is_superseded_once() {
     check(0..1, |world| async move {
@@ -476,7 +480,7 @@ fn a_key_is_superseded_once() {
     });
 }
 
-/// docs/store.md §5.5: a liar cannot make a replica that restarts drop its recent writes.
+/// docs/protocol.md §6.5.5: a liar cannot make a replica that restarts drop its recent writes.
 #[test]
 fn the_horizon_of_an_absence_is_as_old_as_what_is_purged() {
     check(0..1, |world| async move {
@@ -500,7 +504,8 @@ fn the_horizon_of_an_absence_is_as_old_as_what_is_purged() {
     });
 }
 
-/// docs/store.md §2.5: of two replicas whose clocks are far apart, the one that is left writes.
+/// docs/protocol.md §6.2.5: of two replicas whose clocks are far apart, the one that is left
+/// writes.
 #[test]
 fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
     check(0..1, |world| async move {
@@ -514,4 +519,11 @@ fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
         world.run_for(secs(5)).await;
         keyspace.put(1, "x", Consistency::None).await.expect("nobody contradicts its clock");
     });
+}
+
+/// Replicas and tools of different releases call each other.
+#[test]
+fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
+    chinwag::check_layouts::<StoreService>("src/replica/wire.layouts")?;
+    chinwag::check_layouts::<crate::operator::Operator>("src/api/operator.layouts")
 }

@@ -1,0 +1,86 @@
+//! The service by which tools look into a replica. The command `chinwag store` uses it.
+
+use chinwag::{
+    Bytes, Code, Context, Handler, Layout, Layouts, Message, Method, Methods, NodeId, Raw, Service,
+    Status, View,
+};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::store::Store;
+
+/// The service that every replica has for tools. Clients name it as their type:
+/// `guest.client::<Operator>(id)`.
+#[derive(Debug)]
+pub struct Operator {
+    pub(super) store: Store,
+}
+
+impl Service for Operator {
+    const NAME: &'static str = "chinwag.store.operator";
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Describe>().add::<Forget>();
+    }
+}
+
+/// The question for a replica's [`Report`]. Every caller gets an answer.
+#[derive(Clone, Copy, Debug, Archive, Serialize)]
+#[rkyv(derive(Layout))]
+pub struct Describe;
+
+impl Message for Describe {
+    type Reply = Report;
+    const NAME: &'static str = "describe";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
+    const IDEMPOTENT: bool = true;
+}
+
+/// What a replica says of itself and of the others.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[rkyv(derive(Layout))]
+#[non_exhaustive]
+pub struct Report {
+    /// The id of each replica, and its [`ReplicaState`](crate::ReplicaState) as text.
+    pub replicas: Vec<(u64, String)>,
+    /// [`Stats::documents`](crate::Stats::documents).
+    pub documents: u64,
+    /// [`Stats::tombstones`](crate::Stats::tombstones).
+    pub tombstones: u64,
+    /// [`Stats::source_keys`](crate::Stats::source_keys).
+    pub source_keys: u64,
+}
+
+impl Handler<Describe> for Operator {
+    async fn handle(&self, _: &Context, _: View<Describe>) -> Result<Report, Status> {
+        let (stats, roster) = (self.store.stats(), self.store.roster());
+        Ok(Report {
+            replicas: roster.into_iter().map(|(id, state)| (id.get(), state.to_string())).collect(),
+            documents: stats.documents,
+            tombstones: stats.tombstones,
+            source_keys: stats.source_keys,
+        })
+    }
+}
+
+/// [`Store::forget`] of an id in eight bytes, little-endian. Only the node itself may call it: the
+/// extension `Admin` decides whose commands a node takes, and passes this one on. The bytes are
+/// raw, so that neither crate depends on the other.
+struct Forget;
+
+impl Method for Forget {
+    type Request = Raw;
+    type Reply = Raw;
+    const NAME: &'static str = "forget";
+}
+
+impl Handler<Forget> for Operator {
+    async fn handle(&self, cx: &Context, id: Bytes) -> Result<Raw, Status> {
+        let refused = |why: &dyn std::fmt::Display| Status::new(Code::AppError, why.to_string());
+        if cx.caller().is_guest || cx.caller().id != self.store.shared.replica.me {
+            return Err(refused(&"commands come through the extension `chinwag_admin::Admin`"));
+        }
+        let id = id[..].try_into().map_err(|_| refused(&"an id has eight bytes"))?;
+        let forgotten = self.store.forget(NodeId::new(u64::from_le_bytes(id))).await;
+        forgotten.map(|()| Raw(Bytes::new())).map_err(|error| refused(&error))
+    }
+}

@@ -1,0 +1,80 @@
+//! A joining replica copies a keyspace in the order of its keys (docs/protocol.md §6.4.6). In the
+//! order of hashes, each document would dirty a page of its own in a B-tree.
+
+use std::time::Duration;
+
+use chinwag::{Code, Status};
+
+use super::Exchange;
+use crate::model::key::Key;
+use crate::model::limits::{BATCH_MAX, SCANNED_MAX};
+use crate::replica::wire::{self, ArchivedScanned, Invalid, ReplicateReply, Scan};
+
+/// How often the log says how far a copy has come.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
+
+impl Exchange<'_> {
+    /// Copies what the peer has of a keyspace, from where the last copy from any peer has stopped.
+    /// The peer gives nothing if comparing is cheaper.
+    pub(super) async fn copy(&self, name: &str) -> Result<(), Status> {
+        let replica = self.replica;
+        let mut report_at = replica.node()?.now().mono;
+        loop {
+            let after = replica.copied(name);
+            let held = replica.index(name, |index| index.documents() + index.tombstones());
+            let from = after.as_ref().map(|key| key.as_bytes().to_vec());
+            let ticket = replica.ticket()?;
+            let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
+            let reply = match self.ask(&scan).await {
+                // A peer of an earlier release: the comparison fetches everything.
+                Err(status) if status.code == Code::UnknownMethod => return Ok(()),
+                reply => reply?,
+            };
+            let documents =
+                wire::documents_up_to(SCANNED_MAX, &reply.documents, &replica.bounds()?);
+            let documents = replica.checked(documents)?;
+            let origin = replica.checked(reply.origin.check_answer(ticket))?;
+            let last = replica.checked(last_of(&reply, after.as_ref()))?;
+            replica.counters.source_keys.set(reply.total.to_native());
+            let mut is_stale = false;
+            for part in documents.chunks(BATCH_MAX) {
+                match self.take(name, origin, part.to_vec()).await? {
+                    ReplicateReply::Kept { .. } => replica.counters.copied.add(part.len()),
+                    ReplicateReply::Stale { .. } => is_stale = true,
+                    _ => return Err(super::not_allowed("to take in what it gave")),
+                }
+            }
+            // A purge came between the question and the answer: the same keys are asked for again.
+            if is_stale {
+                continue;
+            }
+            let is_done = last.is_none();
+            replica.note_copied(name, last).await?;
+            if is_done {
+                return Ok(());
+            }
+            let now = replica.node()?.now().mono;
+            if now >= report_at {
+                report_at = now + REPORT_EVERY;
+                let (documents, tombstones) = replica.held();
+                tracing::info!(
+                    target: "chinwag::store",
+                    local = %replica.me,
+                    "this replica is joining: it has {} of the {} keys of node {}",
+                    documents + tombstones,
+                    reply.total,
+                    self.peer,
+                );
+            }
+        }
+    }
+}
+
+/// Returns the key after which the copy goes on. It has to be past `after`, or the copy would not
+/// end.
+fn last_of(reply: &ArchivedScanned, after: Option<&Key>) -> Result<Option<Key>, Invalid> {
+    match reply.last.as_ref().map(|key| wire::key(key)).transpose()? {
+        Some(last) if Some(&last) <= after => Err(Invalid("an answer that does not go on")),
+        last => Ok(last),
+    }
+}

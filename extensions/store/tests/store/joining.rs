@@ -1,0 +1,297 @@
+//! Replicas that begin with an empty storage (docs/protocol.md §6.3.11, §6.4.6).
+
+use std::sync::{Arc, Mutex};
+
+use chinwag::Consistency::{All, LocalQuorum, None as Local, Quorum};
+use chinwag::{Bytes, Metadata};
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{check, millis, secs};
+use chinwag_store::limits::{KEYSPACES_MAX, SCANNED_LEN_MAX};
+use chinwag_store::{ReadError, ReplicaState, Store, StoreExtension};
+use futures_lite::future::zip;
+
+use crate::cluster::Disk;
+use crate::fleet::{Fleet, Stop, id_of, plain};
+
+fn bytes(text: &'static str) -> Option<Bytes> {
+    Some(text.into())
+}
+
+/// 5 Mbit/s.
+fn narrow() -> Quality {
+    Quality { bandwidth: Some(625_000), ..Quality::default() }
+}
+
+#[test]
+fn new_replicas_do_not_outvote_the_one_with_the_data() {
+    check(0..3, |world| async move {
+        let fleet = Fleet::start(&world, 3, 1, plain).await;
+        for half in [0..1_000_u64, 1_000..2_000] {
+            let documents = half.map(|key| (key, "a value"));
+            fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
+        }
+        assert!(!fleet.store(0).stats().is_joining, "it has nobody to catch up with");
+        world.now_goes_wrong().delay(millis(15), millis(0));
+        let join = async |host| {
+            let store = fleet.add(host).await;
+            assert!(store.stats().is_joining);
+            let keyspace = fleet.keyspace(host);
+            let held = async {
+                store.ready().await.expect("it runs");
+                keyspace.len()
+            };
+            let (held, read) = zip(held, keyspace.get(1_999, Quorum)).await;
+            assert_eq!((held, read.expect("all are live")), (2_000, bytes("a value")));
+        };
+        zip(join(1), join(2)).await;
+        let all_vote = || fleet.store(1).roster().values().all(|it| *it == ReplicaState::Ready);
+        fleet.until(secs(5), "all vote", all_vote).await;
+        fleet.stop(0, Stop::Crash, None).await;
+        assert_eq!(fleet.keyspace(1).get(0, Quorum).await.expect("two of three"), bytes("a value"));
+    });
+}
+
+/// Gossip has not yet said that the first replica is one.
+#[test]
+fn a_replica_that_is_added_at_once_has_the_data_when_it_is_ready() {
+    check(0..3, |world| async move {
+        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        fleet.add(0).await;
+        fleet.keyspace(0).put(1, "first", Quorum).await.expect("it is all there is");
+        fleet.add(1).await.ready().await.expect("it runs");
+        assert_eq!(fleet.keyspace(1).len(), 1);
+    });
+}
+
+#[test]
+fn the_first_write_counts_all_replicas_that_were_added() {
+    check(0..4, |world| async move {
+        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        fleet.add(0).await;
+        // Its first question finds no other store.
+        world.run_for(millis(100 * (world.seed() % 2))).await;
+        zip(fleet.add(1), fleet.add(2)).await;
+        let written = fleet.keyspace(0).put(1, "x", All).await.expect("all are there");
+        assert_eq!(written.replicas.len(), 3);
+    });
+}
+
+#[test]
+fn a_new_store_survives_a_death_right_after_its_first_write() {
+    check(0..6, |world| async move {
+        let fleet = Fleet::start(&world, 3, 0, plain).await;
+        for host in 0..3 {
+            fleet.add(host).await;
+        }
+        fleet.keyspace(0).put(1, "first", Quorum).await.expect("all are there");
+        world.run_for(millis(u64::from(world.choose(40))) * u32::from(world.seed() >= 3)).await;
+        let dead = u32::try_from(world.seed() % 3).expect("small");
+        fleet.stop(dead, Stop::Crash, None).await;
+        for host in (0..3).filter(|host| *host != dead) {
+            let read = fleet.keyspace(host).get(1, Quorum).await;
+            assert_eq!(read.expect("two of three"), bytes("first"));
+            fleet.ready(host).await;
+        }
+    });
+}
+
+/// Host 2 lags, and host 1 loses its disk: only host 0 has the write.
+#[test]
+fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        fleet.stop(2, Stop::Crash, Some(secs(2))).await;
+        fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
+        fleet.stop(0, Stop::Crash, Some(secs(40))).await;
+        fleet.replace_disk(1, Stop::Crash).await;
+        world.run_for(secs(20)).await;
+        // The state is saved: a restart does not end it.
+        fleet.stop(1, Stop::Crash, Some(secs(1))).await;
+        world.run_for(secs(15)).await;
+        for host in [1, 2] {
+            let store = fleet.store(host);
+            assert_eq!((store.is_ready(), store.missing()), (false, vec![id_of(0)]));
+            assert_eq!(store.roster()[&id_of(1)], ReplicaState::Joining);
+            for level in [Quorum, LocalQuorum] {
+                let refused = fleet.keyspace(host).get(1, level).await.expect_err("it is unsure");
+                assert!(matches!(refused, ReadError::Select(_)), "{refused}");
+            }
+        }
+        fleet.keyspace(1).put(2, "x", Quorum).await.expect("a joining replica takes writes");
+        if world.seed() == 0 {
+            fleet.ready(1).await;
+            assert_eq!(
+                fleet.keyspace(1).get(1, Local).await.expect("local"),
+                bytes("acknowledged")
+            );
+        } else {
+            fleet.store(2).forget(id_of(0)).await.expect("it is away");
+            fleet.store(1).forget(id_of(0)).await.expect("it is away");
+            assert_eq!(fleet.keyspace(2).get(2, Quorum).await.expect("of two"), bytes("x"));
+            assert!(fleet.store(1).is_ready());
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 3, 1, plain).await;
+        let documents = (0..1_000_u64).map(|key| (key, vec![1; 3_000]));
+        fleet.keyspace(0).put_many(documents, Quorum).await.expect("it is all there is");
+        world.now_goes_wrong().links(narrow());
+        zip(fleet.add(1), fleet.add(2)).await;
+        world.run_for(secs(2)).await;
+        fleet.stop(2, Stop::Crash, None).await;
+        fleet.ready(1).await;
+        assert!(fleet.keyspace(1).get(999, Quorum).await.expect("two of three").is_some());
+    });
+}
+
+#[test]
+fn replicas_in_memory_survive_restarts() {
+    check(0..2, |world| async move {
+        let how = if world.seed() == 0 { Stop::Leave } else { Stop::Crash };
+        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        fleet.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
+        for host in 0..3 {
+            fleet.replace_disk(host, how).await;
+            fleet.ready(host).await;
+            assert_eq!(fleet.keyspace(host).get(1, Local).await.expect("local"), bytes("kept"));
+        }
+        for host in 0..3 {
+            fleet.replace_disk(host, how).await;
+        }
+        fleet.sees(0, 2).await;
+        fleet.ready(0).await;
+        assert_eq!(fleet.keyspace(0).get(1, Quorum).await.expect("a new store"), None);
+    });
+}
+
+#[test]
+fn two_of_three_start_a_store() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 3, 2, |it| it.replicas_at_least(3)).await;
+        fleet.keyspace(0).put(1, "x", Quorum).await.expect("two of three");
+        assert_eq!(fleet.keyspace(1).get(1, Quorum).await.expect("two of three"), bytes("x"));
+        assert!(!fleet.store(1).stats().is_joining);
+    });
+}
+
+#[test]
+fn a_new_replica_catches_up_at_the_speed_of_its_link() {
+    const LEN: u64 = 5_000_000;
+    // The simulator's streams carry 128 KiB in each round trip.
+    let far = Quality { delay: millis(200), ..Quality::default() };
+    for (quality, link_takes) in [(narrow(), secs(8)), (far, millis(400 * LEN / (128 << 10)))] {
+        check(0..1, |world| async move {
+            let fleet = Fleet::start(&world, 2, 0, plain).await;
+            fleet.fill(0, "k", LEN / 5_000, 5_000).await;
+            fleet.add(0).await;
+            world.now_goes_wrong().links(quality);
+            let begun = world.now();
+            fleet.add(1).await;
+            fleet.ready(1).await;
+            let took = world.now() - begun;
+            println!("{took:?}, and the link takes {link_takes:?}");
+            assert_eq!(fleet.keyspace(1).len() as u64, LEN / 5_000);
+            assert!(took < link_takes * 5 / 4, "{took:?}");
+        });
+    }
+}
+
+/// A replica that was away catches up by exchanges, whose messages are larger than those of a copy.
+#[test]
+fn a_returning_replica_catches_up_behind_a_slow_link() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        fleet.fill(0, "k", 500, 10_000).await;
+        fleet.fill(1, "other", 1, 1).await;
+        world.now_goes_wrong().links(narrow());
+        zip(fleet.add(0), fleet.add(1)).await;
+        fleet.until(secs(30), "it has all", || fleet.keyspace(1).len() == 500).await;
+    });
+}
+
+#[test]
+fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
+    const KEYS: u64 = 9_000;
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 5, 0, plain).await;
+        for host in 0..4 {
+            fleet.fill(host, "k", KEYS, 100).await;
+            fleet.add(host).await;
+        }
+        world.run_for(secs(2)).await;
+        let (node, merged) = (world.node(4).expect("it runs"), Arc::new(Mutex::new(Vec::new())));
+        let mut disk = Disk::new(fleet.disks.of(id_of(4)), &node);
+        disk.merged = Some(merged.clone());
+        let store = node.add_extension(StoreExtension::new(disk)).await.expect("it opens");
+        store.ready().await.expect("it runs");
+        world.run_for(secs(20)).await;
+        let stats = store.stats();
+        assert_eq!((stats.documents, stats.copied, stats.source_keys), (KEYS, KEYS, KEYS));
+        assert!(stats.bytes_in * 2 <= KEYS * (8 + 100) * 3, "{stats:?}");
+        let merged = merged.lock().expect("whole");
+        assert!(merged.iter().map(|key| key.as_u64()).eq((0..KEYS).map(Some)));
+    });
+}
+
+#[test]
+fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
+    const LEN: u64 = 5 * SCANNED_LEN_MAX as u64;
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        for host in 0..3 {
+            fleet.fill(host, "k", 320, SCANNED_LEN_MAX / 64).await;
+            fleet.add(host).await;
+        }
+        world.run_for(secs(2)).await;
+        world.now_goes_wrong().links(Quality { bandwidth: Some(4_000_000), ..narrow() });
+        let first = fleet.add(3).await;
+        fleet.until(secs(30), "two parts have come", || first.stats().copied >= 128).await;
+        let stats = first.stats();
+        assert!(stats.is_joining && stats.documents < stats.source_keys, "{stats:?}");
+        let sent = |host: &u32| fleet.store(*host).stats().bytes_out;
+        fleet.stop((0..3).max_by_key(sent).expect("three"), Stop::Crash, Some(secs(10))).await;
+        fleet.stop(3, Stop::Crash, Some(secs(1))).await;
+        let again = fleet.ready(3).await.stats();
+        assert_eq!((again.documents, again.copied), (320, 320 - stats.documents));
+        assert!(again.bytes_in < LEN * 2 / 3, "{again:?}");
+    });
+}
+
+/// docs/protocol.md §6.4.5. Each replica has a keyspace for which the other one has no room.
+#[test]
+fn a_keyspace_that_is_refused_holds_up_no_other() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 2, 0, plain).await;
+        for host in 0..2 {
+            fleet.fill(host, &format!("a{host}"), 1, 1).await;
+            for name in 2..KEYSPACES_MAX {
+                fleet.fill(host, &format!("b{name}"), 1, 1).await;
+            }
+            fleet.fill(host, "k", 1 + u64::from(host), 1).await;
+            fleet.add(host).await;
+        }
+        fleet.until(secs(5), "the last keyspace is equal", || fleet.keyspace(0).len() == 2).await;
+        assert!((0..2).any(|host| fleet.store(host).stats().exchanges_failed > 0));
+    });
+}
+
+/// docs/protocol.md §6.1.1.
+#[test]
+fn a_store_restores_its_entry_in_the_metadata() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 2, 2, plain).await;
+        world.run_for(secs(5)).await;
+        let node = world.node(1).expect("it runs");
+        node.set_metadata(Metadata::default().with("role", "db").expect("short")).expect("it runs");
+        world.run_for(secs(2)).await;
+        assert_eq!(fleet.keyspace(0).put(1, "x", All).await.expect("both").replicas.len(), 2);
+        assert_eq!(node.members().local().metadata.get("role"), Some("db"));
+        Store::close(fleet.store(1)).await;
+        world.run_for(secs(2)).await;
+        assert_eq!(node.members().local().metadata.get("store"), None);
+    });
+}

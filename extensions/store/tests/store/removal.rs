@@ -1,0 +1,142 @@
+//! Replicas that leave, die and are forgotten (docs/protocol.md §6.3.12).
+
+use chinwag::Consistency::{All, Quorum};
+use chinwag_sim::{check, secs};
+use chinwag_store::ReplicaState::{Away, Left, Ready, Removed};
+use chinwag_store::{ForgetError, Storage, WriteError};
+
+use crate::cluster::{contents, quick};
+use crate::fleet::{Fleet, Stop, id_of, plain};
+
+#[test]
+fn the_last_replica_of_a_shutdown_is_no_quorum() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        let (store, keyspace) = (fleet.store(2), fleet.keyspace(2));
+        fleet.stop(0, Stop::Leave, None).await;
+        fleet.sees(2, 1).await;
+        keyspace.put(1, "by two", Quorum).await.expect("two are left");
+        fleet.stop(1, Stop::Leave, None).await;
+        world.run_for(secs(5)).await;
+        let refused = keyspace.put(2, "alone", Quorum).await.expect_err("one of three");
+        assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+        assert!(refused.to_string().contains("`Store::forget`"), "{refused}");
+        assert_eq!(store.missing(), [id_of(1)]);
+        assert!(store.roster().into_values().eq([Left, Left, Ready]));
+
+        // A restart does not change it, and the operator's word does.
+        fleet.stop(2, Stop::Crash, Some(secs(1))).await;
+        world.run_for(secs(8)).await;
+        fleet.keyspace(2).put(2, "alone", Quorum).await.expect_err("one of three");
+        fleet.store(2).forget(id_of(1)).await.expect("it has left");
+        fleet.keyspace(2).put(2, "alone", Quorum).await.expect("it is all there is");
+        assert!(fleet.store(2).is_ready());
+    });
+}
+
+#[test]
+fn replicas_that_died_over_the_years_do_not_count() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 6, 3, |it| quick(it).forget_after(secs(10))).await;
+        fleet.keyspace(0).put_many([(1, "kept"), (2, "deleted")], All).await.expect("all");
+        for host in 0..3 {
+            fleet.stop(host, Stop::Crash, None).await;
+            fleet.sees(host + 1, 1).await;
+            fleet.add(host + 3).await;
+            fleet.ready(host + 3).await;
+            world.run_for(secs(15)).await;
+        }
+        assert!(
+            fleet
+                .store(5)
+                .roster()
+                .into_values()
+                .eq([Removed, Removed, Removed, Ready, Ready, Ready])
+        );
+        fleet.keyspace(5).delete(2, All).await.expect("three of three");
+        fleet.until(secs(10), "it is purged", || fleet.store(5).stats().tombstones == 0).await;
+        fleet.stop(3, Stop::Crash, None).await;
+        assert!(fleet.keyspace(5).get(1, Quorum).await.expect("two of three").is_some());
+    });
+}
+
+#[test]
+fn hosts_are_replaced_in_quick_succession() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 8, 3, plain).await;
+        fleet.keyspace(0).put(1, "kept", Quorum).await.expect("all are there");
+        for host in 0..5 {
+            let leave = async || {
+                fleet.stop(host, Stop::Leave, None).await;
+                world.run_for(secs(1)).await;
+            };
+            let add = async || {
+                fleet.add(host + 3).await;
+                fleet.ready(host + 3).await;
+            };
+            if world.seed() == 0 {
+                (leave().await, add().await)
+            } else {
+                (add().await, leave().await)
+            };
+            for at in host + 1..=host + 3 {
+                fleet.keyspace(at).put(2, "x", Quorum).await.expect("three are live");
+            }
+        }
+        fleet.stop(5, Stop::Crash, None).await;
+        for at in [6, 7] {
+            assert!(fleet.keyspace(at).get(1, Quorum).await.expect("two of three").is_some());
+        }
+    });
+}
+
+#[test]
+fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, quick).await;
+        let store = fleet.store(0);
+        for host in [0, 1] {
+            assert!(matches!(store.forget(id_of(host)).await, Err(ForgetError::Live(_))));
+        }
+        assert!(matches!(store.forget(99).await, Err(ForgetError::Unknown(_))));
+        fleet.stop(2, Stop::Crash, Some(secs(30))).await;
+        fleet.sees(0, 1).await;
+        assert_eq!(store.roster()[&id_of(2)], Away);
+        fleet.keyspace(0).delete(1, All).await.expect_err("one is away");
+        for _twice in 0..2 {
+            store.forget(id_of(2)).await.expect("it is away");
+        }
+        fleet.keyspace(0).delete(1, All).await.expect("two of two");
+        let follows = || fleet.store(1).roster()[&id_of(2)] == Removed;
+        fleet.until(secs(5), "the other one follows", follows).await;
+        fleet.until(secs(5), "it is purged", || store.stats().tombstones == 0).await;
+        fleet.ready(2).await;
+        fleet.stop(2, Stop::Crash, None).await;
+        fleet.sees(0, 1).await;
+        assert_eq!(store.missing(), [id_of(2)]);
+        store.clone().close().await;
+        assert!(matches!(store.forget(id_of(2)).await, Err(ForgetError::Closed)));
+    });
+}
+
+/// A release without phases saves the same roster, and no other mark.
+#[test]
+fn the_leavers_of_an_upgraded_roster_are_removed() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        fleet.keyspace(2).put(1, "kept", All).await.expect("all are there");
+        fleet.stop(0, Stop::Leave, None).await;
+        fleet.stop(1, Stop::Leave, None).await;
+        world.run_for(secs(2)).await;
+        let before = fleet.disks.of(id_of(2));
+        fleet.replace_disk(2, Stop::Crash).await;
+        let disk = fleet.disks.of(id_of(2));
+        let roster = before.load_mark("roster").await.expect("infallible").expect("it is saved");
+        disk.save_mark("roster", roster).await.expect("infallible");
+        for ((keyspace, key), document) in contents(&before) {
+            disk.merge(&keyspace, vec![(key, document)]).await.expect("infallible");
+        }
+        assert!(fleet.ready(2).await.roster().into_values().eq([Removed, Removed, Ready]));
+        assert!(fleet.keyspace(2).get(1, Quorum).await.expect("it is all there is").is_some());
+    });
+}
