@@ -9,34 +9,16 @@
 //! ```rust
 //! use std::time::Duration;
 //!
-//! use chinwag_tokio::rkyv::{self, Archive, Serialize};
-//! use chinwag_tokio::{
-//!     Consistency, Context, Handler, Message, Methods, Node, Service, Status, View,
-//! };
+//! use chinwag_tokio::{Consistency, Node, Status, View, message, service};
 //!
-//! #[derive(Archive, Serialize)]
-//! #[rkyv(crate = rkyv)]
-//! struct Hello {
-//!     name: String,
-//! }
-//!
-//! impl Message for Hello {
-//!     type Reply = String;
-//!     const NAME: &'static str = "hello";
-//! }
+//! #[message(name = "hello", reply = String)]
+//! struct Hello { name: String }
 //!
 //! struct Greeter;
 //!
-//! impl Service for Greeter {
-//!     const NAME: &'static str = "greeter";
-//!
-//!     fn methods(methods: &mut Methods<Self>) {
-//!         methods.add::<Hello>();
-//!     }
-//! }
-//!
-//! impl Handler<Hello> for Greeter {
-//!     async fn handle(&self, _: &Context, hello: View<Hello>) -> Result<String, Status> {
+//! #[service(name = "greeter")]
+//! impl Greeter {
+//!     async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
 //!         Ok(format!("Hello, {}!", hello.name)) // read in place, not copied
 //!     }
 //! }
@@ -54,7 +36,7 @@
 //!
 //!     two.wait_for(|view| view.live() >= 2, Duration::from_secs(10)).await?;
 //!     let peer = two.select(Consistency::One)?[0];
-//!     let reply = two.client::<Greeter>(peer).call(&Hello { name: "Ada".into() }).await?;
+//!     let reply = GreeterClient(two.client(peer)).hello(&Hello { name: "Ada".into() }).await?;
 //!     assert_eq!(*reply, *"Hello, Ada!");
 //!     println!("node {peer} says: {}", *reply);
 //!
@@ -72,6 +54,7 @@
 //! | who is in the cluster | [`Node::view`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`Service`], [`Handler`], [`StreamHandler`], [`Message`], [`Context`], [`View`] |
+//! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
 //! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
 //! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`NodeSelector`] |
 //! | who owns a key | [`Node::owners`], [the guide][sharding] |
@@ -88,6 +71,7 @@
 //! [from datacake][from-datacake].
 //!
 //! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
+//! [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 //! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
 //! [troubleshooting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/troubleshooting.md
@@ -96,7 +80,9 @@
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 //! [from-datacake]: https://github.com/chinwag-rs/chinwag/blob/main/docs/from-datacake.md
 //!
-//! The feature `secure` brings encryption, [`Builder::secret`]; the adapters have it on by default.
+//! The feature `secure` brings encryption, [`Builder::secret`], and `macros` brings `#[message]`
+//! and `#[service]`; the adapters have both on by default. `json`, `cbor` and `prost` bring
+//! [bodies in those formats](codec), and `tower` makes a client a `tower::Service`.
 //! `serde` reads and writes [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`],
 //! [`Member`], [`Event`] and [`Snapshot`]; `metrics` hands statistics to the crate of that name;
 //! `fuzzing` is for chinwag's own fuzz targets and benches. Status: before 0.1. The API and the

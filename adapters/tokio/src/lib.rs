@@ -5,7 +5,7 @@
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`Service`], [`Handler`]
 //! and [`Message`] are for services; [`Client`], [`Balanced`] and [`FanOut`] make calls, which fail
 //! with a [`Status`]; [`Consistency`] chooses members; [`Clock`] gives timestamps; [`Watch`] has
-//! the events. [`guide`] shows how services are written, called, tested and changed, and
+//! the events. [`guide`] shows how services are written, called and tested, and
 //! [`chinwag`] has the whole map.
 
 /// The main README's example, compiled.
@@ -33,8 +33,9 @@ struct ExtensionsGuide;
 #[doc = include_str!("../../../docs/recipes.md")]
 struct Recipes;
 
-/// How services are written, called, tested and changed.
+/// How services are written, called and tested.
 ///
+/// [messages.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 /// [protocol.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 /// [simulation.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #[doc = include_str!("../docs/rpc.md")]

@@ -1,5 +1,5 @@
-//! What the fingerprint of a method sees of its messages, as `docs/rpc.md` says it, "Changing a
-//! service": sizes and alignments of the outermost types.
+//! What the fingerprint of a method sees of its messages, as `docs/messages.md` says it, "What is
+//! not checked": sizes and alignments of the outermost types.
 
 use super::*;
 
