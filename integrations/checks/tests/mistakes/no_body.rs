@@ -1,0 +1,14 @@
+use chinwag_tokio::Method;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Query;
+
+struct Find;
+
+impl Method for Find {
+    type Request = Query;
+    type Reply = ();
+    const NAME: &'static str = "find";
+}
+
+fn main() {}

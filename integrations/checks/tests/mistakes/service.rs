@@ -1,0 +1,26 @@
+use chinwag_tokio::{View, message, service};
+
+#[message(name = "hello")]
+struct Hello;
+
+struct Greeter;
+
+#[service]
+impl Greeter {}
+
+#[service(name = "greeter")]
+impl Greeter {
+    fn not_async(&self, _: View<Hello>) {}
+    async fn exclusive(&mut self, _: View<Hello>) {}
+    async fn owned(&self, _: Hello) {}
+    async fn nameless(&self) {}
+    async fn two(&self, _: View<Hello>, _: View<Hello>) {}
+    #[method(one_way)]
+    async fn answers(&self, _: View<Hello>) -> u64 {
+        0
+    }
+    async fn first(&self, _: View<Hello>) {}
+    async fn second(&self, _: View<Hello>) {}
+}
+
+fn main() {}

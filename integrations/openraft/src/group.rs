@@ -1,0 +1,24 @@
+//! [`RaftGroup`]: the name and the settings of one Raft group.
+
+use openraft::RaftTypeConfig;
+
+/// The types of a Raft group that runs on chinwag. Its node ids are chinwag's. A node can be in
+/// several groups, each with a type of its own.
+pub trait RaftGroup: RaftTypeConfig<NodeId = u64> {
+    /// The name of the service through which the group's members call each other.
+    const SERVICE: &'static str;
+
+    /// Whether followers start an election as soon as chinwag reports the leader dead or gone.
+    /// Default `true`.
+    ///
+    /// The report may be wrong. The log and reads with `ReadPolicy::ReadIndex` are safe all the
+    /// same. `ReadPolicy::LeaseRead` is not, because followers end the leader's lease early: set
+    /// this to `false` to use it.
+    const ELECTS_EARLY: bool = true;
+
+    /// Bytes of entries in one message; a larger entry travels alone. Default 1 MiB.
+    const BATCH_LEN_MAX: usize = 1 << 20;
+
+    /// Bytes of the largest snapshot, or single entry, that a member accepts. Default 4 GiB.
+    const TRANSFER_LEN_MAX: u64 = 4 << 30;
+}

@@ -1,0 +1,47 @@
+//! The methods by which the members of a group call each other. Their bodies are openraft's own
+//! types, as CBOR.
+
+use std::marker::PhantomData;
+
+use chinwag::{Cbor, Method, Never, Raw, Streaming};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+
+use crate::group::RaftGroup;
+
+macro_rules! methods {
+    ($($(#[$doc:meta])* $method:ident $name:literal: $request:ty => $reply:ty;)*) => {$(
+        $(#[$doc])*
+        pub(crate) struct $method<C>(PhantomData<C>);
+
+        impl<C: RaftGroup> Method for $method<C> {
+            type Request = Cbor<$request>;
+            type Reply = Cbor<$reply>;
+            const NAME: &'static str = $name;
+        }
+    )*};
+}
+
+methods! {
+    Append "append": AppendEntriesRequest<C> => AppendEntriesResponse<C>;
+    /// A request of [`Append`] that is too large for one message, as chunks.
+    AppendLarge "append large": () => AppendEntriesResponse<C>;
+    Vote "vote": VoteRequest<C> => VoteResponse<C>;
+    PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
+    Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
+    /// The snapshot's data follows as chunks.
+    Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
+}
+
+impl<C: RaftGroup> Streaming for AppendLarge<C> {
+    type In = Raw;
+    type Out = Never;
+}
+
+impl<C: RaftGroup> Streaming for Install<C> {
+    type In = Raw;
+    type Out = Never;
+}

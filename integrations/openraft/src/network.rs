@@ -1,0 +1,200 @@
+//! [`Network`] and [`Peer`]: openraft's calls to other members.
+
+use std::future::Future;
+use std::marker::PhantomData;
+
+use chinwag::codec::CborCodec;
+use chinwag::{
+    Bytes, Cbor, Client, Code, Codec, Handler, Method, Raw, Status, StreamHandler, Streaming,
+    WeakNode,
+};
+use openraft::entry::RaftEntry;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::group::RaftGroup;
+use crate::methods::{Append, AppendLarge, Install, PreVote, Transfer, Vote};
+use crate::service::{Machine, RaftService, owned};
+use crate::transfer::SnapshotData;
+
+/// The node's service holds openraft, so openraft must not hold the node.
+pub(crate) struct Network<C, M> {
+    node: WeakNode,
+    types: PhantomData<fn(C, M)>,
+}
+
+impl<C, M> Network<C, M> {
+    pub(crate) fn new(node: WeakNode) -> Self {
+        Self { node, types: PhantomData }
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
+    type Network = Peer<C, M>;
+
+    async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
+        Peer(self.node.upgrade().map(|node| node.client(target)))
+    }
+}
+
+/// The calls to one member. It has no client if this node has ended.
+pub(crate) struct Peer<C: RaftGroup, M: Machine<C>>(Option<Client<RaftService<C, M>>>);
+
+impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
+    type SnapshotData = M::SnapshotData;
+
+    /// openraft limits a request by its number of entries, and chinwag by its bytes, so a request
+    /// may become several. Each has the node's call timeout: openraft's own is one heartbeat
+    /// interval, within which a slow disk or link would never finish a batch.
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<C>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
+        let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
+        let mut is_first = true;
+        loop {
+            let rest = entries.split_off(batch_count(&entries, C::BATCH_LEN_MAX));
+            let last = entries.last().map(RaftEntry::log_id);
+            let batch = AppendEntriesRequest {
+                vote: vote.clone(),
+                prev_log_id: prev_log_id.clone(),
+                entries,
+                leader_commit: leader_commit.clone(),
+            };
+            match self.append(batch).await {
+                Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
+                // These would be taken as the answer to the whole request.
+                Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
+                    return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
+                }
+                result => return Ok(result.map_err(unreachable)?),
+            }
+            (prev_log_id, entries, is_first) = (last, rest, false);
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.call::<Vote<C>, _>(&request.into(), &option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.call::<PreVote<C>, _>(&request.into(), &option).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<C>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
+        self.call::<Transfer<C>, _>(&request.into(), &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<C>,
+        snapshot: SnapshotOf<C, M::SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
+        let request = Cbor::new((vote, snapshot.meta));
+        let sent = self.stream::<Install<C>, _>(&request, snapshot.snapshot);
+        futures_lite::future::or(async { Err(cancel.await.into()) }, async {
+            Ok(sent.await.map_err(unreachable)?)
+        })
+        .await
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
+    fn client(&self) -> Result<&Client<RaftService<C, M>>, Status> {
+        self.0.as_ref().ok_or_else(|| Status::unsent(Code::Unavailable, "this node has ended"))
+    }
+
+    async fn call<K, R>(&self, request: &K::Request, option: &RPCOption) -> Result<R, RPCError<C>>
+    where
+        K: Method<Reply = Cbor<R>>,
+        R: Serialize + DeserializeOwned + Send + Sync + 'static,
+        RaftService<C, M>: Handler<K>,
+    {
+        let client = self.client().map_err(unreachable)?.clone().timeout(option.hard_ttl());
+        Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
+    }
+
+    async fn append(
+        &self,
+        batch: AppendEntriesRequest<C>,
+    ) -> Result<AppendEntriesResponse<C>, Status> {
+        let batch = Cbor::new(batch);
+        match self.client()?.call_method::<Append<C>>(&batch).await {
+            Err(status) if status.code == Code::TooLarge => {
+                let bytes = Bytes::from(CborCodec::encode(&*batch).map_err(unsent)?);
+                self.stream::<AppendLarge<C>, _>(&Cbor::new(()), bytes).await
+            }
+            reply => reply.map(owned),
+        }
+    }
+
+    /// No timeout fits every length. The call ends when the peer or the connection does.
+    async fn stream<K, R>(
+        &self,
+        request: &K::Request,
+        mut data: impl SnapshotData,
+    ) -> Result<R, Status>
+    where
+        K: Streaming<In = Raw, Reply = Cbor<R>>,
+        R: Serialize + DeserializeOwned + Send + Sync + 'static,
+        RaftService<C, M>: StreamHandler<K>,
+    {
+        let client = self.client()?.clone().without_timeout();
+        let mut call = client.open_with::<K>(request, &[]).await?;
+        loop {
+            let chunk = data.read(K::CHUNK_LEN_MAX as usize).await.map_err(unsent)?;
+            if chunk.is_empty() {
+                return Ok(owned(call.reply().await?.body));
+            }
+            // Asking for the reply instead would tell the peer that the data is complete.
+            call.send(&Raw(chunk)).await?;
+        }
+    }
+}
+
+/// How many of `entries` go into one message: as many as fit, and at least one.
+fn batch_count<E: Serialize + DeserializeOwned>(entries: &[E], len_max: usize) -> usize {
+    if entries.len() <= 1 {
+        return entries.len();
+    }
+    let mut len = 0;
+    let fitting = entries.iter().take_while(|entry| {
+        // An entry that cannot be encoded fails when it is sent.
+        len += CborCodec::encode(*entry).map_or(len_max, |bytes| bytes.len());
+        len <= len_max
+    });
+    fitting.count().max(1)
+}
+
+/// openraft waits before it retries after this error, and after no other.
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn unreachable<C: RaftGroup>(status: Status) -> Unreachable<C> {
+    Unreachable::new(&status)
+}
+
+fn unsent(error: impl std::fmt::Display) -> Status {
+    Status::unsent(Code::Internal, format!("the data to send was not read: {error}"))
+}

@@ -1,0 +1,7 @@
+//! `chinwag-openraft`, tested through the key/value service.
+
+mod failover;
+mod group;
+mod linearizable;
+mod processes;
+mod transfers;
