@@ -4,7 +4,7 @@
 //!
 //! [`Admin`] is the extension, and [`Administration`] the service that it adds. The messages of the
 //! service are questions ([`Describe`], [`ListEvents`], [`ListGone`], [`Count`], [`ListKeys`]) and
-//! commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`]).
+//! commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`], [`ForgetReplica`]).
 //!
 //! It does not start, stop or supervise processes, and it keeps nothing on disk.
 
@@ -12,12 +12,14 @@ mod answers;
 mod history;
 mod messages;
 mod service;
+mod store;
 
 pub use answers::{
     ConnectionCounts, Counts, Description, GoneMember, Keys, MethodCounts, SeenEvent,
 };
 pub use messages::{
-    Count, Describe, Evict, InstallKey, Leave, ListEvents, ListGone, ListKeys, RemoveKey, UseKey,
+    Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
+    RemoveKey, UseKey,
 };
 pub use service::Administration;
 

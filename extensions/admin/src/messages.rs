@@ -85,6 +85,22 @@ impl Message for Evict {
     const LAYOUTS: Layouts = Layouts::of::<Self>();
 }
 
+/// Has the node's replica of `chinwag-store` forget a replica that is gone for good. A node without
+/// a store answers with an error.
+#[derive(Archive, Serialize, Clone, Copy, Debug)]
+#[rkyv(derive(Layout))]
+pub struct ForgetReplica {
+    /// The id of the replica that is gone.
+    pub id: u64,
+}
+
+impl Message for ForgetReplica {
+    type Reply = ();
+    const NAME: &'static str = "forget replica";
+    const LAYOUTS: Layouts = Layouts::of::<Self>();
+    const IDEMPOTENT: bool = true;
+}
+
 /// Asks for the keys that a node accepts. A node without a secret answers with an error.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]

@@ -12,7 +12,8 @@ use crate::Admin;
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
 use crate::history::History;
 use crate::messages::{
-    Count, Describe, Evict, InstallKey, Leave, ListEvents, ListGone, ListKeys, RemoveKey, UseKey,
+    Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
+    RemoveKey, UseKey,
 };
 
 /// The service that [`Admin`] adds to a node. Clients name it as their type:
@@ -61,7 +62,7 @@ impl Service for Administration {
 
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Describe>().add::<ListEvents>().add::<ListGone>().add::<Count>();
-        methods.add::<Leave>().add::<Evict>();
+        methods.add::<Leave>().add::<Evict>().add::<ForgetReplica>();
         methods.add::<ListKeys>().add::<InstallKey>().add::<UseKey>().add::<RemoveKey>();
     }
 }
@@ -108,6 +109,12 @@ impl Handler<Leave> for Administration {
 impl Handler<Evict> for Administration {
     async fn handle(&self, _: &Context, evict: View<Evict>) -> Result<(), Status> {
         self.commanded()?.evict(evict.id.to_native()).map_err(|error| refused(&error))
+    }
+}
+
+impl Handler<ForgetReplica> for Administration {
+    async fn handle(&self, _: &Context, forget: View<ForgetReplica>) -> Result<(), Status> {
+        crate::store::forget(&self.commanded()?, forget.id.to_native()).await
     }
 }
 

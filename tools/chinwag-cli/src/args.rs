@@ -155,6 +155,9 @@ pub(crate) enum Command {
     /// Change the cluster's secret while it runs: `install`, then `use`, then `remove`
     #[command(subcommand)]
     Keys(Keys),
+    /// List the replicas of the store, or forget one that is gone for good
+    #[command(subcommand)]
+    Store(crate::store::Store),
     /// Print the completion script of a shell
     Completions {
         /// The shell

@@ -9,6 +9,7 @@ mod output;
 mod scene;
 mod serve;
 mod session;
+mod store;
 mod top;
 
 use std::io::{self, Write as _};
@@ -70,6 +71,7 @@ async fn run(args: Args) -> Result<(), Failure> {
         Command::Call { id, service, method, body } => {
             commands::call(&session, id.into(), (service, method), body).await
         }
+        Command::Store(command) => store::run(&session, command).await,
         Command::Keys(Keys::List) => keys::list(&session).await,
         Command::Keys(Keys::Install { file }) => keys::install(&session, &file).await,
         Command::Keys(Keys::Use { key }) => keys::switch(&session, key).await,

@@ -4,6 +4,7 @@ mod browser;
 mod cluster;
 mod keys;
 mod serve;
+mod store;
 mod top;
 
 use std::process::Stdio;

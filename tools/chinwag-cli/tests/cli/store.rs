@@ -1,0 +1,64 @@
+//! `chinwag store`, beside three replicas.
+
+use std::time::Duration;
+
+use chinwag_admin::Admin;
+use chinwag_store::{Consistency, MemoryStorage, ReplicaState, Store, StoreExtension};
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{Cluster, GENEROUS};
+
+/// Opens a store on each node, writes one document, and closes the third store.
+async fn two_of_three(cluster: &Cluster) -> Vec<Store> {
+    let mut stores = Vec::new();
+    for node in &cluster.nodes {
+        let extension = StoreExtension::new(MemoryStorage::new()).timeout(GENEROUS);
+        stores.push(node.add_extension(extension.replicas_at_least(2)).await.expect("it opens"));
+    }
+    let keyspace = stores[0].keyspace("k").expect("a name");
+    keyspace.put(1, "x", Consistency::All).await.expect("all are there");
+    let all_see = async |stores: &[Store], third: ReplicaState| {
+        let states = [ReplicaState::Ready, ReplicaState::Ready, third];
+        while !stores.iter().all(|store| store.roster().into_values().eq(states)) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(GENEROUS, all_see(&stores, ReplicaState::Ready)).await.expect("all catch up");
+    stores.remove(2).close().await;
+    timeout(GENEROUS, all_see(&stores, ReplicaState::Away)).await.expect("the third is away");
+    stores
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_away_is_listed_and_forgotten() {
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let none = cluster.fails(&["store", "replicas"]).await;
+    assert_eq!(none, (1, "no live member has a store".into()));
+    let stores = two_of_three(&cluster).await;
+
+    let table = cluster.prints(&["store", "replicas"]).await;
+    let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split_whitespace().collect()).collect();
+    assert_eq!(rows[0], ["ID", "STATE", "DOCUMENTS", "TOMBSTONES"], "{table}");
+    assert_eq!([&rows[1], &rows[3]], [&["1", "ready", "1", "0"], &["3", "away", "-", "-"]]);
+    for (id, says) in [("2", "replica 2 is live"), ("9", "no replica knows one with the id 9")] {
+        let (code, error) = cluster.fails(&["store", "forget", id]).await;
+        assert!(code == 1 && error.contains(says), "{error}");
+    }
+    let forgotten = cluster.prints(&["store", "forget", "3"]).await;
+    assert_eq!(forgotten, "replica 3 is forgotten by 1, 2\n");
+    assert_eq!(cluster.json(&["store", "replicas"]).await[2]["state"], "removed");
+    let keyspace = stores[1].keyspace("k").expect("a name");
+    keyspace.put(2, "x", Consistency::All).await.expect("two of two");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_take_no_commands_forget_nobody() {
+    let cluster = Cluster::start(true, Some(Admin::ReadOnly)).await;
+    let stores = two_of_three(&cluster).await;
+    let (code, error) = cluster.fails(&["store", "forget", "3"]).await;
+    assert!(code == 1 && error.contains("it takes no commands"), "{error}");
+    let direct = ["call", "1", "chinwag.store.operator", "forget", "12345678"];
+    let (code, error) = cluster.fails(&direct).await;
+    assert!(code == 1 && error.contains("commands come through"), "{error}");
+    assert_eq!(stores[0].missing(), [3.into()]);
+}
