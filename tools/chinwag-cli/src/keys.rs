@@ -112,7 +112,7 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
             Ok(keys) if keys.accepted.contains(&key.get()) => {}
             Ok(_) => lacking.push(member.id),
             Err(_) if announces(&member, key) => {
-                answers.push(Answered { member, took, result: Ok(()) })
+                answers.push(Answered { member, took, result: Ok(()) });
             }
             Err(status) => unknown.push(format!("node {}: {}", member.id, reason(&status))),
         }

@@ -60,9 +60,9 @@ impl Rotation {
         *self.on_disk.lock().expect("not poisoned") = seed;
         let fault = self.world.now_goes_wrong().lasting(millis(500));
         if self.world.choose(2) == 0 {
-            fault.crash(host)
+            fault.crash(host);
         } else {
-            fault.leave(host)
+            fault.leave(host);
         }
         self.world.run_for(secs(8)).await;
     }

@@ -1,5 +1,5 @@
 //! The dates in certificates and revocation lists, which webpki checks and does not give out. Only
-//! the log and the metrics rest on them. Times are seconds since 1970.
+//! messages and metrics rest on them. Times are seconds since 1970.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -32,6 +32,12 @@ impl Validity {
 /// When a revocation list is due to be replaced (RFC 5280, §5.1).
 pub(super) fn next_update(list: &[u8]) -> Option<u64> {
     signed(list)?.filter_map(time).nth(1)
+}
+
+/// Whether a revocation list begins with its algorithm, as those of version 1 do. webpki takes
+/// such a list for a damaged one.
+pub(super) fn is_version_1(list: &[u8]) -> bool {
+    signed(list).and_then(|mut fields| fields.next()).is_some_and(|(tag, _)| tag == SEQUENCE)
 }
 
 /// A time as people read it.

@@ -8,7 +8,7 @@ use webpki::{
     RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath,
 };
 
-use super::dates::next_update;
+use super::dates::{is_version_1, next_update};
 
 /// The revocation lists of a node, in any order and of any age.
 #[derive(Default)]
@@ -28,6 +28,9 @@ pub(super) struct Terms {
 
 impl RevocationLists {
     pub(super) fn push(&mut self, der: &[u8]) -> Result<(), Error> {
+        if is_version_1(der) {
+            return Err(Error::UnsupportedCrlVersion);
+        }
         let list = CertRevocationList::from(OwnedCertRevocationList::from_der(der)?);
         let expiry = self.expiries.entry(list.issuer().to_vec()).or_default();
         *expiry = next_update(der).unwrap_or(u64::MAX).max(*expiry);
