@@ -194,7 +194,8 @@ impl<'a> StoryRun<'a> {
             mutant: None,
             absent: Vec::new(),
         };
-        let cluster = Cluster::new(setup, Plan::default(), choices);
+        let mut cluster = Cluster::new(setup, Plan::default(), choices);
+        cluster.views.allow_users();
         for host in (0..cluster.hosts()).take(count) {
             cluster.start_at(u64::from(host) * START_EVERY, host);
         }

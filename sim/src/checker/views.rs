@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::{Event, Member, Metadata, State};
+use chinwag_core::membership::{Cause, Event, Member, Metadata, State};
 
 use super::{Check, ensure};
 
@@ -58,6 +58,8 @@ pub struct Views {
     twins: BTreeSet<(u32, u64)>,
     /// Whether bytes are forged: then nobody's word is bound to have been given.
     forges: bool,
+    /// Whether code of users runs, which may broadcast and evict without the simulator knowing.
+    has_users: bool,
 }
 
 impl Views {
@@ -76,7 +78,19 @@ impl Views {
             given: vec![BTreeSet::new(); nodes],
             twins: BTreeSet::new(),
             forges,
+            has_users: false,
         }
+    }
+
+    /// Code of users runs on the nodes. Its broadcasts and evictions are taken as meant.
+    pub(crate) fn allow_users(&mut self) {
+        self.has_users = true;
+    }
+
+    /// Whether `event` reports an eviction that a user may have asked for.
+    pub(crate) fn is_users_eviction(&self, event: &Event) -> bool {
+        let death = event.member().and_then(|member| member.death.as_ref());
+        self.has_users && death.is_some_and(|death| death.cause == Cause::Evicted)
     }
 
     /// Whether bytes are forged from now on: a story may ask for that while it runs.
@@ -144,6 +158,7 @@ impl Views {
         let is_out = |own: &Member| own.state == State::Dead;
         let has_cause = word.refutations > then.refutations
             || before.metadata != local.metadata
+            || before.addr != local.addr
             || is_out(&before) != is_out(local);
         ensure(is_same || (has_cause && !then.has_left), "own_life", || {
             format!("node {node} went from {before:?} to {local:?}, {then:?} to {word:?}")
@@ -188,6 +203,14 @@ impl Views {
             | Event::Updated(member)
             | Event::Died(member)
             | Event::Left(member) => member,
+            // Users may send the same payload twice.
+            Event::Broadcast { from, number, stamp, .. } if self.has_users => {
+                let name = format!("broadcast {number} of {from} at {stamp}");
+                let is_new = self.given[observer as usize].insert(name.clone().into_bytes());
+                return ensure(is_new || self.forges, "broadcast_once", || {
+                    format!("node {observer} is given {name} twice")
+                });
+            }
             Event::Broadcast { payload, .. } => return self.was_given(observer, payload),
             Event::Lost(count) => {
                 return ensure(false, "resources", || {
@@ -221,7 +244,8 @@ impl Views {
         ensure(is_in_order(before, event, now), "event_order", describe)?;
         let begun = self.issued[subject as usize].get(&now.0).copied();
         ensure(
-            self.forges || begun.is_some_and(|begun| now.1 <= begun),
+            self.forges
+                || begun.is_some_and(|begun| now.1 <= begun || self.is_users_eviction(event)),
             "no_forged_incarnation",
             || format!("{}; it has begun {begun:?} of that epoch", describe()),
         )?;

@@ -233,6 +233,9 @@ impl Cluster {
         };
         process.known.insert(subject, member.addr);
         self.engine.with(|state| state.record_view(host, subject, member));
+        if self.views.is_users_eviction(event) {
+            return Ok(());
+        }
         let now = self.engine.now();
         let run = (subject, member.epoch.get());
         self.deaths.event(now, host, event, run, self.plan.forges())

@@ -196,3 +196,24 @@ fn the_randomness_of_a_node_follows_from_the_seed() {
     assert_eq!(first, drawn(0));
     assert_ne!(first, drawn(1));
 }
+
+#[test]
+fn a_story_may_broadcast_and_evict() {
+    check(0..3, |world| async move {
+        let nodes = world.cluster(4, nothing).await;
+        let mut watch = nodes[1].watch();
+        for _ in 0..2 {
+            nodes[0].broadcast(b"the same").expect("sent");
+        }
+        world.run_for(secs(5)).await;
+        let events = std::iter::from_fn(|| watch.try_next());
+        assert_eq!(events.filter(|event| matches!(event, Event::Broadcast { .. })).count(), 2);
+        nodes[0].evict(4).expect("a member");
+        assert_eq!(cause_of_death(watch).await, Cause::Evicted);
+        world.run_for(secs(30)).await;
+        world.calm().converges_within(secs(30)).await;
+        world.restart(3).await;
+        world.calm().converges_within(secs(30)).await;
+        assert_eq!(nodes[0].view().live(), 4);
+    });
+}
