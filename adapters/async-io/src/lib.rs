@@ -32,7 +32,9 @@ use std::time::Duration;
 
 use async_io::Async;
 use chinwag::protocol::time::{Instant, Now, WallTime};
-use chinwag::runtime::{Listener, Stream, Timer, UdpSocket, WallClock};
+use chinwag::runtime::{
+    Listener, Stream, Timer, UdpSocket, WallClock, bind_std_listener, bind_std_udp,
+};
 
 use gate::Gate;
 
@@ -94,7 +96,7 @@ impl AsyncIo {
     /// # Errors
     /// The system's.
     pub fn bind_udp(&self, addr: SocketAddr) -> io::Result<Box<dyn UdpSocket>> {
-        Ok(Box::new(Udp(Socket::new(Async::<std::net::UdpSocket>::bind(addr)?))))
+        Ok(Box::new(Udp(Socket::new(Async::new_nonblocking(bind_std_udp(addr)?)?))))
     }
 
     /// See [`Runtime::listen`](chinwag::Runtime::listen).
@@ -102,7 +104,7 @@ impl AsyncIo {
     /// # Errors
     /// The system's.
     pub fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(Tcp(Socket::new(Async::<std::net::TcpListener>::bind(addr)?))))
+        Ok(Box::new(Tcp(Socket::new(Async::new_nonblocking(bind_std_listener(addr)?)?))))
     }
 
     /// See [`Runtime::connect`](chinwag::Runtime::connect).

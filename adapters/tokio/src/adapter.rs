@@ -113,8 +113,7 @@ impl Runtime for Tokio {
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
         let bind = || {
-            let socket = std::net::UdpSocket::bind(addr)?;
-            socket.set_nonblocking(true)?;
+            let socket = chinwag::runtime::bind_std_udp(addr)?;
             let _entered = self.handle.enter();
             Ok(Box::new(Udp(tokio::net::UdpSocket::from_std(socket)?)) as _)
         };
@@ -123,8 +122,7 @@ impl Runtime for Tokio {
 
     fn listen(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         let listen = || {
-            let listener = std::net::TcpListener::bind(addr)?;
-            listener.set_nonblocking(true)?;
+            let listener = chinwag::runtime::bind_std_listener(addr)?;
             let _entered = self.handle.enter();
             Ok(Box::new(Tcp(tokio::net::TcpListener::from_std(listener)?)) as _)
         };
@@ -140,8 +138,13 @@ impl Runtime for Tokio {
     }
 
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+        if let Ok(addr) = name.parse() {
+            return Box::pin(ready(Ok(vec![addr])));
+        }
+        // Not on tokio's own pool: a runtime that is dropped waits for that, and so for silent DNS.
         let name = name.to_owned();
-        Box::pin(async move { Ok(tokio::net::lookup_host(name).await?.collect()) })
+        let lookup = move || Ok(std::net::ToSocketAddrs::to_socket_addrs(&name)?.collect());
+        Box::pin(blocking::unblock(lookup))
     }
 }
 

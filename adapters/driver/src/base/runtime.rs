@@ -43,6 +43,7 @@
 //! | `poll_*` of sockets and streams, and the futures of `connect` and `lookup` | in spawned tasks |
 //! | handlers, and the drop of services | in spawned tasks, or where [`Runtime::is_here`] is true |
 
+mod bind;
 #[cfg(test)]
 pub(crate) mod fake;
 
@@ -58,6 +59,8 @@ use std::task::{Context, Poll, Waker};
 
 use chinwag_core::id::NodeId;
 use chinwag_core::time::{Instant, Now, WallTime};
+
+pub use bind::{bind_std_listener, bind_std_udp};
 
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;

@@ -1,0 +1,68 @@
+//! Sockets of the operating system as every adapter wants them.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+
+use socket2::{Domain, Socket, Type};
+
+/// Connections that the system accepts before the node has: a large cluster that starts together.
+const BACKLOG: i32 = 1_024;
+
+/// Returns a non-blocking UDP socket for [`Runtime::bind_udp`](super::Runtime::bind_udp). One that
+/// is bound to `[::]` carries IPv4 too, whatever the system's default is.
+///
+/// # Errors
+/// The system's.
+pub fn bind_std_udp(addr: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = socket(addr, Type::DGRAM)?;
+    socket.bind(&addr.into())?;
+    Ok(socket.into())
+}
+
+/// Returns a non-blocking listener for [`Runtime::listen`](super::Runtime::listen). One that is
+/// bound to `[::]` accepts IPv4 too, whatever the system's default is.
+///
+/// # Errors
+/// The system's.
+pub fn bind_std_listener(addr: SocketAddr) -> io::Result<TcpListener> {
+    let socket = socket(addr, Type::STREAM)?;
+    // On Windows this option would let another process take the port while it is in use.
+    socket.set_reuse_address(cfg!(not(windows)))?;
+    socket.bind(&addr.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+fn socket(addr: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(addr), kind, None)?;
+    if addr.is_ipv6() {
+        // OpenBSD has no such sockets, and refuses. IPv6 alone still works there.
+        _ = socket.set_only_v6(false);
+    }
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, Ipv6Addr};
+
+    use super::*;
+
+    #[test]
+    fn a_socket_for_all_of_ipv6_has_its_port_of_ipv4_too() {
+        let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
+        if std::net::UdpSocket::bind(any).is_err() {
+            // The host has no IPv6.
+            return;
+        }
+        let (udp, tcp) =
+            (bind_std_udp(any).expect("bound"), bind_std_listener(any).expect("bound"));
+        let four = |addr: io::Result<SocketAddr>| {
+            SocketAddr::from((Ipv4Addr::UNSPECIFIED, addr.expect("it is bound").port()))
+        };
+        let udp_error = bind_std_udp(four(udp.local_addr())).expect_err("it is taken");
+        let tcp_error = bind_std_listener(four(tcp.local_addr())).expect_err("it is taken");
+        assert_eq!([udp_error.kind(), tcp_error.kind()], [io::ErrorKind::AddrInUse; 2]);
+    }
+}
