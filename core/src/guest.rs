@@ -29,11 +29,13 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::fmt;
 use core::mem::take;
+use core::time::Duration;
 
 use crate::id::{Incarnation, NodeId};
 use crate::membership::{
-    ACCUSERS_MAX, Cause, Death, Event, MEMBERS_MAX, Member, Metadata, Snapshot, State,
+    ACCUSERS_MAX, Cause, Death, Event, GoneMember, MEMBERS_MAX, Member, Metadata, Snapshot, State,
 };
+use crate::time::Now;
 use crate::wire::update::decode_epoch;
 use crate::wire::{Reader, put};
 
@@ -41,20 +43,42 @@ use crate::wire::{Reader, put};
 /// have 64 KiB.
 pub const CHUNK_MEMBERS_MAX: usize = 64;
 
+/// Members that died or left of which a guest knows, the latest ones: four chunks at most.
+pub const GONE_MAX: usize = 256;
+
 /// The view begins anew with this chunk.
 const BEGINS: u8 = 1;
 /// The view is complete with this chunk.
 const ENDS: u8 = 2;
 
-/// The chunks that give a guest the whole view: the member whose view it is, then the others
-/// (§5.15.3).
+/// A member, and for how many seconds it has been gone, if that is said.
+type Record<M> = (M, Option<u32>);
+
+/// The chunks that give a guest the whole view: the member whose view it is, then the other live
+/// ones (§5.15.3).
 pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
-    let chunks = (1 + view.members().len()).div_ceil(CHUNK_MEMBERS_MAX);
-    let mut members = core::iter::once(view.local()).chain(view.members());
+    chunks(view, core::iter::empty())
+}
+
+/// The chunks of [`whole`], with the latest members that died or left, and their ages at `now`.
+pub fn whole_at(view: &Snapshot, now: Now) -> impl Iterator<Item = Vec<u8>> {
+    let room = GONE_MAX.min(MEMBERS_MAX.saturating_sub(1 + view.members().len()));
+    let latest = view.gone()[view.gone().len().saturating_sub(room)..].iter();
+    let age = move |gone: &GoneMember| u32::try_from(gone.age(now).as_secs()).unwrap_or(u32::MAX);
+    chunks(view, latest.map(move |gone| (&gone.member, Some(age(gone)))))
+}
+
+fn chunks<'a>(
+    view: &'a Snapshot,
+    gone: impl ExactSizeIterator<Item = Record<&'a Member>>,
+) -> impl Iterator<Item = Vec<u8>> {
+    let chunks = (1 + view.members().len() + gone.len()).div_ceil(CHUNK_MEMBERS_MAX);
+    let live = core::iter::once(view.local()).chain(view.members());
+    let mut records = live.map(|member| (member, None)).chain(gone);
     (0..chunks).map(move |at| {
         let mut flags = if at == 0 { BEGINS } else { 0 };
         flags |= if at + 1 == chunks { ENDS } else { 0 };
-        encode(flags, members.by_ref().take(CHUNK_MEMBERS_MAX))
+        encode(flags, records.by_ref().take(CHUNK_MEMBERS_MAX))
     })
 }
 
@@ -62,13 +86,13 @@ pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
 /// of them. The dead and those that left are sent once more (§5.15.4).
 pub fn changes(members: &[Member]) -> Vec<u8> {
     debug_assert!(members.len() <= CHUNK_MEMBERS_MAX, "a chunk is bounded");
-    encode(0, members.iter())
+    encode(0, members.iter().map(|member| (member, None)))
 }
 
-fn encode<'a>(flags: u8, members: impl Iterator<Item = &'a Member>) -> Vec<u8> {
+fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> Vec<u8> {
     let mut chunk = Vec::from([flags]);
     let mut record = Vec::new();
-    for member in members {
+    for (member, age) in records {
         record.clear();
         record.push(member.state as u8);
         put::u64(&mut record, member.id.get());
@@ -82,13 +106,16 @@ fn encode<'a>(flags: u8, members: impl Iterator<Item = &'a Member>) -> Vec<u8> {
             record.push(u8::try_from(observers.len()).expect("ACCUSERS_MAX is 8"));
             observers.iter().for_each(|id| put::u64(&mut record, id.get()));
         }
+        if let Some(age) = age {
+            put::varint(&mut record, age);
+        }
         put::slice(&mut chunk, &record);
     }
     chunk
 }
 
 /// One member of a chunk. What follows in its slice is of a later version.
-fn decode(record: &[u8]) -> Option<Member> {
+fn decode(record: &[u8]) -> Option<Record<Member>> {
     let mut reader = Reader::new(record);
     let state = match reader.u8()? {
         0 => State::Alive,
@@ -102,7 +129,8 @@ fn decode(record: &[u8]) -> Option<Member> {
     let addr = reader.addr()?;
     let metadata = Metadata::decode(reader.slice()?)?;
     let death = if state == State::Dead { Some(decode_death(&mut reader)?.into()) } else { None };
-    Some(Member { id, epoch, incarnation, state, addr, metadata, rtt: None, death })
+    let member = Member { id, epoch, incarnation, state, addr, metadata, rtt: None, death };
+    Some((member, reader.varint()))
 }
 
 fn decode_death(reader: &mut Reader<'_>) -> Option<Death> {
@@ -136,16 +164,19 @@ pub struct View {
     version: u64,
     local: Member,
     members: BTreeMap<NodeId, Member>,
+    /// The longest gone first.
+    gone: Vec<GoneMember>,
     source: Option<NodeId>,
     /// The view that a member has begun to send, and not yet all of it: that member comes first.
-    coming: Vec<Member>,
+    coming: Vec<Record<Member>>,
 }
 
 impl View {
     /// An empty view of the guest `local`, which is no member and never among them.
     pub fn new(local: Member) -> Self {
         let local = Member { state: State::Left, ..local };
-        Self { version: 0, local, members: BTreeMap::new(), source: None, coming: Vec::new() }
+        let (members, gone) = (BTreeMap::new(), Vec::new());
+        Self { version: 0, local, members, gone, source: None, coming: Vec::new() }
     }
 
     /// Takes in a chunk of the source, or of the member that is to be the source. Returns what has
@@ -154,6 +185,19 @@ impl View {
     /// # Errors
     /// [`Malformed`]: ask another member.
     pub fn handle_chunk(&mut self, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
+        self.read(None, chunk)
+    }
+
+    /// [`View::handle_chunk`] that also keeps the latest [`GONE_MAX`] members that died or left,
+    /// for [`Snapshot::gone`]. No event says that one is forgotten.
+    ///
+    /// # Errors
+    /// [`Malformed`]: ask another member.
+    pub fn handle_chunk_at(&mut self, now: Now, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
+        self.read(Some(now), chunk)
+    }
+
+    fn read(&mut self, now: Option<Now>, chunk: &[u8]) -> Result<Vec<Event>, Malformed> {
         let mut reader = Reader::new(chunk);
         let flags = reader.u8().ok_or(Malformed)?;
         let mut received = Vec::new();
@@ -165,31 +209,37 @@ impl View {
         } else if self.coming.is_empty() {
             // What changes needs a view that it changes.
             self.source.ok_or(Malformed)?;
-            return Ok(self.fold(received));
+            return Ok(self.fold(now, received));
         }
         self.coming.append(&mut received);
         if self.coming.is_empty() || self.coming.len() > MEMBERS_MAX {
             return Err(Malformed);
         }
-        Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace() })
+        Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace(now) })
     }
 
     /// The view that was received takes the place of the one before. Who is not in it is dead
     /// (§5.15.5).
-    fn replace(&mut self) -> Vec<Event> {
+    fn replace(&mut self, now: Option<Now>) -> Vec<Event> {
         let received = take(&mut self.coming);
-        self.source = received.first().map(|source| source.id);
-        let ids: BTreeSet<NodeId> = received.iter().map(|member| member.id).collect();
+        self.source = received.first().map(|(source, _)| source.id);
+        let ids: BTreeSet<NodeId> = received.iter().map(|(member, _)| member.id).collect();
         let missing = self.members.values().filter(|member| !ids.contains(&member.id));
-        let missing = missing.map(|member| dead(member, Cause::Silence));
+        let missing = missing.map(|member| (dead(member, Cause::Silence), None));
         let changed = missing.chain(received).collect();
-        self.fold(changed)
+        self.gone.clear();
+        self.fold(now, changed)
     }
 
     /// Members as they are now.
-    fn fold(&mut self, changed: Vec<Member>) -> Vec<Event> {
+    fn fold(&mut self, at: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
-        for now in changed {
+        for (now, age) in changed {
+            self.gone.retain(|gone| gone.member.id != now.id);
+            if let Some(at) = at.filter(|_| !now.state.is_live()) {
+                let age = Duration::from_secs(age.unwrap_or(0).into());
+                self.remember(GoneMember::new(now.clone(), at, age));
+            }
             let before = self.members.get(&now.id);
             // As at a member: the run before has died when another one joins.
             let over = before.filter(|before| now.state.is_live() && before.epoch != now.epoch);
@@ -199,6 +249,14 @@ impl View {
         }
         self.version += u64::from(!events.is_empty());
         events
+    }
+
+    fn remember(&mut self, gone: GoneMember) {
+        let place = self.gone.partition_point(|known| known.since <= gone.since);
+        self.gone.insert(place, gone);
+        if self.gone.len() > GONE_MAX {
+            self.gone.remove(0);
+        }
     }
 
     fn put(&mut self, now: Member) -> Option<Event> {
@@ -240,7 +298,7 @@ impl View {
     /// The view as an immutable value. [`Snapshot::local`] is the guest, as [`State::Left`].
     pub fn snapshot(&self) -> Snapshot {
         let members = self.members.values().cloned().collect();
-        let gone = Vec::new();
+        let gone = self.gone.clone();
         Snapshot { version: self.version, local: self.local.clone(), members, gone }
     }
 }

@@ -204,8 +204,7 @@ impl Story {
     fn hear(&mut self, claim: &packet::Claim, origin: Origin) -> ModelOutcome {
         const DAY: u64 = 24 * 3_600 * 1_000_000_000;
         let known = self.model.records().get(&claim.about.id).map(|record| record.epoch);
-        let own = (claim.about.id == OWN).then(|| self.model_run().epoch);
-        let is_met = [known, own].contains(&Some(claim.about.epoch));
+        let is_met = claim.about.id == OWN || known == Some(claim.about.epoch);
         let latest = self.wall.saturating_add(DAY) / 1_000_000;
         if claim.state > 1 && claim.about.epoch > latest && !is_met {
             return ModelOutcome::Refused(model::RefusalReason::Future);
@@ -306,6 +305,11 @@ impl Story {
         let Some(ping) = self.pings.get(nth % self.pings.len().max(1)).copied() else { return };
         let head = self.head(input);
         let Some(target) = self.pinged(&ping) else { return };
+        // §4.9.1: when the held run's address then refuses follows from round trips, which are
+        // not modelled.
+        if self.checks.shows_occupant(ping.seq, target, ping.to) {
+            return;
+        }
         let head = Head { sender: target, ..head };
         let ack = Message::Ack { seq: ping.seq, incarnation: 0 };
         if !self.receive(&head, ping.to, ping.plane == Plane::Stream, &[ack]) {

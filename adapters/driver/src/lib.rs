@@ -194,6 +194,7 @@ pub use serve::context::{Caller, Context};
 pub use serve::layout_file::{LayoutsError, check_layouts, layouts_text};
 pub use serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
 pub use stats::counters::{MethodStats, Role, Stats};
+pub use stats::health::Health;
 pub use stats::interceptor::{CallInfo, Interceptor};
 pub use stats::latency::Latency;
 pub use stats::metric::{Metric, MetricKind, MetricUnit};

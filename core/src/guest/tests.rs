@@ -123,3 +123,27 @@ fn whatever_comes_the_view_stays_whole() {
     let mut view = View::new(member(0));
     assert_eq!(view.handle_chunk(&later).expect("it is skipped").len(), 3);
 }
+
+#[test]
+fn s5_15_3_the_latest_deaths_are_sent_with_their_causes_and_ages() {
+    let (now, death) = (Now::default(), Death::new(Cause::Refused, [NodeId::new(1)]));
+    let mut source = view_of(member(1), vec![member(2)]);
+    source.gone.extend((0..300).map(|at| {
+        let (id, death) = (NodeId::new(1_000 + at), Some(death.clone().into()));
+        let dead = Member { id, state: State::Dead, death, ..member(3) };
+        GoneMember::new(dead, now, Duration::from_secs(300 - at))
+    }));
+    let (mut view, mut without) = (View::new(member(0)), View::new(member(0)));
+    for chunk in whole_at(&source, now) {
+        let events = view.handle_chunk_at(now, &chunk).expect("well formed");
+        assert!(events.iter().all(|event| matches!(event, Event::Joined(_))));
+        assert_eq!(without.handle_chunk(&chunk), Ok(events));
+    }
+    assert_eq!(view.snapshot().gone(), &source.gone[300 - GONE_MAX..]);
+    assert_eq!(view.snapshot().members(), without.snapshot().members());
+    let back = Member { id: NodeId::new(1_299), ..member(3) };
+    let left = Member { state: State::Left, ..member(2) };
+    view.handle_chunk_at(now, &changes(&[back, left.clone()])).expect("well formed");
+    let latest = [source.gone[298].clone(), GoneMember::new(left, now, Duration::ZERO)];
+    assert_eq!(view.snapshot().gone()[GONE_MAX - 2..], latest);
+}

@@ -24,7 +24,7 @@ use crate::membership::state::check::{Asked, Check, Claim};
 use crate::membership::state::context::Context;
 use crate::membership::state::exchanges::Asker;
 use crate::membership::state::outbox::{Body, Destination, Outbox, Plane};
-use crate::membership::state::speaker::Via;
+use crate::membership::state::speaker::{Speaker, Via};
 use crate::membership::state::table::LOCAL;
 use crate::membership::{CHECK_TRIES, CHECKS_MAX, Cause, Death, Member, Membership};
 use crate::time::{Instant, Now};
@@ -169,7 +169,7 @@ impl Checks {
         let held = table.find(update.id).filter(|&slot| slot != LOCAL);
         let held = held.map(|slot| (table.run(slot), table.addr(slot)));
         let held = held.filter(|&(_, addr)| addr != claim.addr);
-        let [claimed, held] = [claimed, held].map(|asked| {
+        let [claimed, mut held] = [claimed, held].map(|asked| {
             asked.map(|(run, addr)| Asked {
                 seq: cx.out.next_seq(),
                 run,
@@ -178,6 +178,10 @@ impl Checks {
                 refused_until: None,
             })
         });
+        if let Some(held) = held.as_mut().filter(|held| held.addr == table.addr(LOCAL)) {
+            // This node has taken its address.
+            held.refused_until = Some(cx.now + wait);
+        }
         claimed.iter().chain(&held).for_each(|asked| asked.ping(Plane::Datagram, cx.out));
         // Whether it refuses is evidence. The claimed run is dialled only if it does not answer by
         // datagram, or each restart would cost it a connection with everybody.
@@ -236,14 +240,26 @@ impl Checks {
         None
     }
 
+    /// `speaker` has acked the ping `seq`. If that ping asked at the speaker's own address, held
+    /// runs of other ids are not there: that counts as a refusal, unless they answer by `until`
+    /// (§4.9.1). Returns whether it did.
+    pub(crate) fn occupied(&mut self, seq: u32, speaker: &Speaker, until: Instant) -> bool {
+        let addr = speaker.reply.addr;
+        if !self.questions().any(|asked| asked.seq == seq && asked.addr == addr) {
+            return false;
+        }
+        let held = self.open.iter_mut().filter_map(|check| check.held.as_mut());
+        for held in held.filter(|held| held.addr == addr && held.run.id != speaker.run.id) {
+            held.refuse(until);
+        }
+        self.refresh();
+        true
+    }
+
     /// A connection to `addr` was refused. An answer can still come until `until`.
     pub(crate) fn refused(&mut self, addr: SocketAddr, until: Instant) {
-        for asked in self.open.iter_mut().flat_map(Check::asked) {
-            let is_unanswered = matches!(asked.answer, Answer::Open | Answer::Silent);
-            if asked.addr == addr && is_unanswered {
-                asked.refused_until.get_or_insert(until);
-            }
-        }
+        let asked = self.open.iter_mut().flat_map(Check::asked);
+        asked.filter(|asked| asked.addr == addr).for_each(|asked| asked.refuse(until));
         self.refresh();
     }
 
@@ -260,7 +276,8 @@ impl Checks {
             let is_dialled = core::mem::replace(&mut check.is_dialled, true);
             check.asked().for_each(|asked| asked.ping(Plane::Datagram, out));
             let undialled = check.claimed.iter().filter(|_| !is_dialled);
-            undialled.for_each(|asked| asked.ping(Plane::Stream, out));
+            // The first ping may have gone into a connection that ended with the held run.
+            undialled.chain(&check.held).for_each(|asked| asked.ping(Plane::Stream, out));
         }
         self.refresh();
         None
@@ -293,6 +310,10 @@ impl Checks {
         if decision == Decision::Wait {
             let is_new = !core::mem::replace(&mut check.is_waiting, true);
             check.ends = cx.now + cx.config.probe_interval;
+            if let Some(held) = check.held.as_ref().filter(|_| !is_new) {
+                // Another node may have taken the address meanwhile.
+                cx.out.ping_at(held.addr, held.run, held.seq, Plane::Stream);
+            }
             let (held, asker) = (check.held.as_ref().filter(|_| is_new), check.asker);
             let held = held.map(|held| (held.run, held.addr));
             self.refresh();
@@ -409,6 +430,7 @@ impl Membership {
     /// failure of a dial is no evidence, and is not to be reported here.
     pub fn handle_refused(&mut self, now: Now, addr: impl Into<Address>) {
         let addr = SocketAddr::from(addr.into());
+        self.contact.refused();
         self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait());
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
         self.leave.refused(&mut cx, addr);

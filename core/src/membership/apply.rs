@@ -109,6 +109,7 @@ impl Membership {
             self.checks.hasten(now.mono, member.id);
             let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
             self.watch.review(&cx, member);
+            self.contact.review(&cx, &event);
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
                 self.checks.ask_predecessor(&mut cx, wait, member);

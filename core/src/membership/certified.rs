@@ -59,6 +59,19 @@ impl Membership {
         true
     }
 
+    /// Whether `speaker` is an evicted run that sends a datagram. Its certificate may be revoked,
+    /// so that it cannot hear of its eviction: without answers it knows that it is cut off.
+    #[inline]
+    pub(super) fn is_shut_out(&self, speaker: &Speaker) -> bool {
+        let is_evicted = |slot| {
+            let rank = self.claims.table().get(slot).rank();
+            rank.is_eviction() && rank.epoch == speaker.run.epoch
+        };
+        self.out.certified == Certified::All
+            && speaker.plane == Plane::Datagram
+            && speaker.slot.is_some_and(is_evicted)
+    }
+
     /// Whether others have to hear of a claim over connections, as it is now.
     #[inline]
     pub(super) fn is_for_connections(&self, update: &Update<'_>) -> bool {

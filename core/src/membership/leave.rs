@@ -139,6 +139,8 @@ impl Farewell {
 /// How a node leaves: the farewell, while one is under way.
 #[derive(Debug, Default)]
 pub(crate) struct Leave {
+    /// Whether the run has ended because it was evicted.
+    pub(crate) is_evicted: bool,
     running: Option<Farewell>,
 }
 
@@ -308,7 +310,7 @@ impl Membership {
 
     /// This run was evicted: it is silent from now on.
     pub(super) fn end_evicted(&mut self) {
-        self.leave.running = None;
+        (self.leave.running, self.leave.is_evicted) = (None, true);
         self.prober.probe.abandon(Instant::FAR_FUTURE);
         self.out.emit(Event::Evicted);
         self.out.emit(Event::LeaveCompleted { acked: 0, needed: 0 });

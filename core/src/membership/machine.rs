@@ -10,6 +10,7 @@ use crate::id::{Fence, Incarnation, NodeId};
 use crate::membership::addresses::Addresses;
 use crate::membership::admit::Checks;
 use crate::membership::claims::{Changed, ClaimInputs, Claims};
+use crate::membership::contact::Contact;
 use crate::membership::join::{Join, Reconnect};
 use crate::membership::leave::Leave;
 use crate::membership::probe::Prober;
@@ -55,6 +56,7 @@ pub struct Membership {
     pub(super) relays: Relays,
     pub(super) watch: Watch,
     pub(super) fitness: Fitness,
+    pub(super) contact: Contact,
     pub(super) gossip: Ticks,
     pub(super) broadcasts: Broadcasts,
     pub(super) sync: Sync,
@@ -117,6 +119,7 @@ impl Membership {
             relays: Relays::default(),
             watch: Watch::default(),
             fitness: Fitness::default(),
+            contact: Contact::default(),
             gossip: Ticks::default(),
             broadcasts: Broadcasts::default(),
             sync: Sync::new(&config, now.mono),
@@ -146,6 +149,7 @@ impl Membership {
         if self.claims.table().local().metadata == metadata {
             return Ok(());
         }
+        self.out.stats.metadata_changes += 1;
         let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         let changed = self.claims.set_metadata(&mut inputs, metadata);
         self.carry_out(now, changed);
@@ -250,6 +254,11 @@ impl Membership {
     #[inline]
     pub fn has_left(&self) -> bool {
         self.claims.table().has_left()
+    }
+
+    /// Whether this run was evicted: see [`Event::Evicted`].
+    pub const fn is_evicted(&self) -> bool {
+        self.leave.is_evicted
     }
 
     /// The awareness score: 0 is healthy, each point stretches probes by one interval.

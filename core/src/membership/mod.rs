@@ -7,7 +7,7 @@
 //!             v      +------------------------------- Membership -------------------------------+
 //!             +----->| Claims { Table, Rumors, Suspicions }   Checks   Addresses   Broadcasts   |
 //!                    | Prober   Relays   Watch { Refusals }   Sync   Join   Reconnect   Leave   |
-//!                    | Fitness { LinkCheck }   Ticks                                            |
+//!                    | Fitness { LinkCheck }   Contact   Ticks                                  |
 //!                    +----------------------------------v---------------------------------------+
 //!                                                    Outbox
 //!                               v                        v                         v
@@ -18,7 +18,7 @@
 //! the time, the table and what else it needs with each input, and writes into the outbox.
 //! [`Membership`] hands each input to its part, and does what the part leaves to others.
 //!
-//! [`Membership`] is SWIM with all of Lifeguard: randomised round-robin probes with indirect and
+//! [`Membership`] is SWIM with all of Lifeguard: probes on a wall-clock schedule with indirect and
 //! stream-plane pings, suspicions that shrink with independent confirmations, refutation, rumours
 //! on every datagram, and anti-entropy by digest. `docs/protocol.md` §4 is its specification; code
 //! cites the rule it implements.
@@ -47,6 +47,7 @@ mod apply;
 mod broadcast;
 mod certified;
 mod claims;
+mod contact;
 mod join;
 mod leave;
 mod machine;

@@ -301,6 +301,8 @@ impl Membership {
             return;
         }
         if speaker.run == subject {
+            let until = now.mono + self.prober.round_trip.refusal_wait();
+            let is_occupant = self.checks.occupied(seq, speaker, until);
             if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
                 return self.resolve(now, at);
             }
@@ -313,8 +315,9 @@ impl Membership {
             if self.relays.acked(now.mono, seq, subject, cx.out)
                 || self.reconnect.acked(&mut cx, seq, subject.id, &mut self.sync)
                 || self.fitness.acked(seq, subject.id)
-                // That something has come of it is all that counts (§4.15.2).
-                || self.watch.refusals.has_pinged(seq, subject)
+                || self.watch.refusals.acked(seq, subject)
+                || self.contact.has_pinged(seq)
+                || is_occupant
             {
                 return;
             }

@@ -41,6 +41,9 @@ impl Membership {
         let Ok(header) = Header::decode(&mut reader) else { return false };
         let reply = Destination::new(from.into().into(), Some(header.sender));
         let mut speaker = self.speaker(&header, reply, Plane::Datagram);
+        if self.is_shut_out(&speaker) {
+            return false;
+        }
         (speaker.slot, speaker.is_proven) = (None, false);
         let (sender, mut pinged) = (speaker.run, None);
         loop {
@@ -75,6 +78,7 @@ impl Membership {
             || self.reconnect.awaits(seq, subject.id)
             || self.addresses.awaits(seq, subject)
             || self.fitness.awaits(seq, subject.id)
+            || self.contact.has_pinged(seq)
     }
 
     /// A gossip frame came over a connection from `peer`. A payload that claims another sender is
@@ -108,6 +112,9 @@ impl Membership {
             self.out.stats.stamps_refused += 1;
         }
         let speaker = self.speaker(&header, reply, plane);
+        if self.is_shut_out(&speaker) {
+            return self.out.stats.misdirected += 1;
+        }
         self.addresses.answer_len_max = bytes.len();
         if self.is_done() {
             return self.answer_farewells(&speaker, &mut reader);
@@ -117,6 +124,7 @@ impl Membership {
         }
         self.read_messages(now, &speaker, &mut reader);
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        self.contact.heard(&mut cx, &speaker);
         self.leave.review(&mut cx);
     }
 
@@ -251,6 +259,9 @@ impl Membership {
 
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
         let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
+            self.contact.answered(&mut cx, speaker);
+        }
         match *message {
             Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
             Message::PingReq { seq, target, budget_ms } => {
@@ -319,8 +330,11 @@ impl Membership {
     fn on_ping(&mut self, speaker: &Speaker, seq: u32, target: Mark) {
         let own = Mark::from(self.claims.table().run(LOCAL));
         if target.id != own.id {
-            // The address has another node now; an answer would keep the old one alive.
             self.out.stats.misdirected += 1;
+            // §4.9.1: the address has another node now. The header of the ack says which one.
+            if speaker.plane == Plane::Stream {
+                self.out.answer(speaker.reply, Plane::Stream, Body::Ack { seq });
+            }
             return;
         }
         if !self.addresses.take_answer(speaker, ACK_LEN_MAX) {

@@ -38,6 +38,7 @@ impl Membership {
         first.offer(self.checks.due(), TimeoutReason::Check);
         first.offer(self.watch.due(), TimeoutReason::Refusal);
         first.offer(self.quarantine_due(), TimeoutReason::Quarantine);
+        first.offer(self.contact.due().filter(|_| !has_left), TimeoutReason::Contact);
         first.offer(self.gossip.due(), TimeoutReason::Gossip);
         first.offer(self.sync.due(), TimeoutReason::Sync);
         first.offer(self.join.due(), TimeoutReason::Join);
@@ -69,6 +70,7 @@ impl Membership {
                     self.carry_out_refusals(now);
                 }
                 TimeoutReason::Quarantine => self.on_quarantine_due(now),
+                TimeoutReason::Contact => self.contact.pass(&mut cx),
                 TimeoutReason::Gossip => self.on_gossip_due(now),
                 TimeoutReason::Sync => {
                     if self.sync.pass(&mut cx) {
@@ -94,6 +96,7 @@ impl Membership {
         self.checks.extend_all(late);
         self.watch.refusals.forget_cases();
         self.fitness.excuse();
+        self.contact.extend(late);
         if !self.has_left() {
             self.prober.probe.abandon(now.mono + self.config.probe_timeout_min);
         }

@@ -17,6 +17,7 @@ use crate::packet::{Claim, Run};
 pub(super) struct Side {
     pub(super) seq: u32,
     pub(super) run: Run,
+    addr: SocketAddr,
     pub(super) has_answered: bool,
 }
 
@@ -75,6 +76,12 @@ impl Checks {
         sides.find(|side| side.seq == seq).map(|side| side.run)
     }
 
+    /// Whether an ack of `run` to this ping shows it at the address of another id's held run.
+    pub(super) fn shows_occupant(&self, seq: u32, run: Run, addr: SocketAddr) -> bool {
+        let mut held = self.0.iter().filter_map(|check| check.held);
+        self.asked(seq).is_some() && held.any(|held| held.addr == addr && held.run.id != run.id)
+    }
+
     /// The ping with this number is answered: which claim is decided over that.
     pub(super) fn answered(&mut self, seq: u32, subject: Run) -> Option<usize> {
         for (at, check) in self.0.iter_mut().enumerate() {
@@ -113,7 +120,13 @@ impl Story {
         let has_refuted = check.waits_on.is_some()
             && record.as_ref().is_some_and(|record| record.state == model::State::Alive);
         let held = if has_refuted { Some(true) } else { held };
-        let verdict = self.model.verdict(run, claimed, held);
+        // §4.9.1: the node's own address refuses. A claimant that is not later moves past the run.
+        let refusing = check.held.filter(|held| held.addr == self.model.own().address);
+        let verdict = match (self.model.verdict(run, claimed, held), refusing) {
+            (Verdict::Waits, Some(held)) if run.1 > held.run.epoch => Verdict::Taken,
+            (Verdict::Waits, Some(_)) => Verdict::Dropped,
+            (verdict, _) => verdict,
+        };
         log(|| format!("{} {run:?} {claimed:?} {held:?}: {verdict:?}", self.mono.as_nanos()));
         match verdict {
             Verdict::Open => {}
@@ -168,7 +181,7 @@ impl Story {
                 let is_it = |ping: &&Ping| ping.target == run.mark() && ping.to == at;
                 let ping = sent.iter().rfind(is_it);
                 let ping = ping.unwrap_or_else(|| panic!("§4.9.1: {run:?} is asked at {at}"));
-                Side { seq: ping.seq, run, has_answered: false }
+                Side { seq: ping.seq, run, addr: at, has_answered: false }
             })
         };
         let (claimed, held) = (

@@ -11,6 +11,7 @@ mod frames;
 mod guests;
 mod head_of_line;
 mod hosts;
+mod health;
 mod identity;
 mod kinds;
 mod mistakes;

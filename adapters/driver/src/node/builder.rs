@@ -348,15 +348,16 @@ impl<R: Ambient> Builder<R> {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(self) -> Result<on::Node<R>, StartError> {
-        let runtime = R::current().map_err(StartError::NoRuntime)?;
-        self.start_on(runtime).await.map(on::Node::from)
+        self.start_watched().await.map(|(node, _)| node)
     }
 
     /// [`Builder::start_watched_on`] the runtime that the caller is on.
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start_watched(self) -> Result<(on::Node<R>, Watch), StartError> {
+    pub async fn start_watched(mut self) -> Result<(on::Node<R>, Watch), StartError> {
+        // Windows reports a refusal after 2 s, and also refuses for a process that is only slow.
+        self.config.refusals &= !cfg!(windows);
         let runtime = R::current().map_err(StartError::NoRuntime)?;
         let (node, watch) = self.start_watched_on(runtime).await?;
         Ok((on::Node::from(node), watch))

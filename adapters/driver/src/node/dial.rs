@@ -22,8 +22,13 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
     let dial = async move {
         let dialed = match alarm.race(ends, connecting).await {
             Some(Ok(_)) => Dialed::Connected,
-            Some(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Dialed::Refused,
-            Some(Err(_)) | None => Dialed::Failed,
+            Some(Err(error)) => match error.kind() {
+                ErrorKind::ConnectionRefused => Dialed::Refused,
+                // It was accepted, and the listener closed before this task saw that.
+                ErrorKind::ConnectionReset | ErrorKind::NotConnected => Dialed::Connected,
+                _ => Dialed::Failed,
+            },
+            None => Dialed::Failed,
         };
         owner.inbox.post_dialed(addr, dialed);
     };

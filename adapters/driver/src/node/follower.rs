@@ -197,9 +197,9 @@ impl Follower {
     async fn hear(&mut self, stream: &mut StreamCall<Follow>) -> Result<(), String> {
         let chunk = stream.next().await.ok_or("its stream has ended")?;
         let chunk = chunk.map_err(|status| status.to_string())?;
-        let events = self.view.handle_chunk(&chunk).map_err(|error| error.to_string())?;
+        let now = self.shared.node.runtime.now();
+        let events = self.view.handle_chunk_at(now, &chunk).map_err(|error| error.to_string())?;
         if !events.is_empty() {
-            let now = self.shared.node.runtime.now();
             self.shared.publish(now, Some(self.view.snapshot()), &events);
         }
         Ok(())

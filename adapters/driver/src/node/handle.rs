@@ -258,11 +258,11 @@ impl Node {
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
         let view = ViewStats::new(&shared.board.members(), awareness, key_in_use);
-        let mut methods = Vec::new();
+        let (health, mut methods) = (self.health(), Vec::new());
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);
         let counters = &shared.links.counters;
-        Stats { view, ..counters.read(&membership, shared.links.len(), methods, security) }
+        Stats { view, health, ..counters.read(&membership, shared.links.len(), methods, security) }
     }
 
     // ---- the end ----

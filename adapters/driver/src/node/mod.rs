@@ -9,6 +9,7 @@ mod find;
 pub(crate) mod follower;
 pub(crate) mod guest;
 pub(crate) mod handle;
+mod health;
 pub(crate) mod identity;
 mod member_file;
 pub(crate) mod membership;

@@ -30,6 +30,7 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
             %local,
             "this node was put out of the cluster by another member: start it anew to join again"
         ),
+        Event::CutOff | Event::Reconnected => report_contact(local, event),
         Event::Quarantined { .. } | Event::Readmitted => report_quarantine(local, event),
         Event::Unreached { addr } => tracing::warn!(
             target: "chinwag::node",
@@ -72,6 +73,20 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
             tracing::trace!(target: "chinwag::node", %local, %from, len, "payload");
         }
         _ => {}
+    }
+}
+
+/// Logs that no member answers the node, or that one does again.
+fn report_contact(local: NodeId, event: &Event) {
+    if matches!(event, Event::CutOff) {
+        tracing::error!(
+            target: "chinwag::node",
+            %local,
+            "this node is cut off: no member answers it, so check its network, and whether the \
+             others run"
+        );
+    } else {
+        tracing::info!(target: "chinwag::node", %local, "members answer this node again");
     }
 }
 

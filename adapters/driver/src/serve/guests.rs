@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, whole};
+use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, whole_at};
 use chinwag_core::membership::{Event, Member, State};
 use chinwag_core::rpc::Status;
 
@@ -52,7 +52,7 @@ impl StreamHandler<Follow> for Guests {
         let board = &cx.shared().board;
         loop {
             let mut feed = GuestFeed::new(board);
-            for chunk in whole(feed.watch.members()) {
+            for chunk in whole_at(feed.watch.members(), cx.shared().node.runtime.now()) {
                 outgoing.send(&chunk.into()).await?;
             }
             if feed.local.state == State::Left {

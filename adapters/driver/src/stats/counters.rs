@@ -7,6 +7,7 @@ use chinwag_core::rpc::Code;
 use chinwag_core::seal;
 
 use crate::base::secure::Security;
+use crate::stats::health::Health;
 use crate::stats::latency::Latency;
 use crate::stats::view::ViewStats;
 
@@ -17,6 +18,8 @@ use crate::stats::view::ViewStats;
 pub struct Stats {
     /// The view, in numbers.
     pub view: ViewStats,
+    /// Whether the node is live and ready.
+    pub health: Health,
     /// The membership machine's counters.
     pub membership: membership::Stats,
     /// Connections now, either way, those still being set up included.
@@ -134,6 +137,9 @@ fn by_code<S: serde::Serializer>(errors: &[(Code, u64)], to: S) -> Result<S::Ok,
 /// The driver's own counters, each an atomic of its own: none is on a path where that shows.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
+    /// Calls of `Node::record_metrics`.
+    #[cfg(feature = "metrics")]
+    pub(crate) recorders: AtomicU64,
     pub(crate) dialed: Counter,
     pub(crate) dials_failed: Counter,
     pub(crate) seed_dials_failed: Counter,
@@ -161,6 +167,7 @@ impl Counters {
             security.and_then(Security::certificate_validity).unwrap_or_default();
         Stats {
             view: ViewStats::default(),
+            health: Health::default(),
             membership: *membership,
             connections,
             dialed: self.dialed.get(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chinwag_core::id::NodeId;
 use metrics::{Label, Unit, counter, gauge, histogram};
 
 use crate::stats::counters::{MethodStats, Role, Stats};
@@ -11,32 +12,44 @@ use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 /// Hands the statistics of a node on to the recorder of the crate `metrics`, under the names of
 /// [`Metric`].
 ///
-/// Counters and gauges are set to what the node has counted. Durations become entries of a
-/// histogram, each as long as the bucket that the node counted it in: at most an eighth too long.
-#[derive(Debug, Default)]
+/// Counters rise by what the node has counted since the last time. `Counter::absolute` keeps the
+/// maximum, so it would freeze after a restart of the node within the process. Durations become
+/// entries of a histogram, each as long as the bucket that the node counted it in: at most an eighth
+/// too long.
+#[derive(Debug)]
 pub(crate) struct Facade {
+    /// Tells the nodes of one process apart.
+    node: Label,
     is_described: bool,
+    /// The counts that were recorded before.
+    counted: BTreeMap<(&'static str, Vec<Label>), u64>,
     /// Durations that were recorded before, by method.
     recorded: BTreeMap<(Role, &'static str, &'static str), BTreeMap<Duration, u64>>,
 }
 
 impl Facade {
+    pub(crate) fn new(node: NodeId) -> Self {
+        // Not `node`, which Kubernetes setups use for the host.
+        let node = Label::new("node_id", node.to_string());
+        Self { node, is_described: false, counted: BTreeMap::new(), recorded: BTreeMap::new() }
+    }
+
     pub(crate) fn record(&mut self, stats: &Stats) {
         if !std::mem::replace(&mut self.is_described, true) {
             Metric::ALL.iter().for_each(describe);
         }
         for metric in Metric::ALL {
             match metric.source {
-                Source::Node(read) => set(metric, read(stats), Vec::new()),
+                Source::Node(read) => self.set(metric, read(stats), vec![self.node.clone()]),
                 Source::Method(read) => {
-                    stats.methods.iter().for_each(|of| set(metric, read(of), labels(of)));
+                    stats.methods.iter().for_each(|of| self.set(metric, read(of), self.labels(of)));
                 }
                 Source::Errors => {
                     for method in &stats.methods {
                         for (code, count) in &method.errors {
-                            let mut labels = labels(method);
+                            let mut labels = self.labels(method);
                             labels.push(Label::new("code", code.to_string()));
-                            set(metric, *count, labels);
+                            self.set(metric, *count, labels);
                         }
                     }
                 }
@@ -49,33 +62,42 @@ impl Facade {
 
     /// Those that are new since the last time.
     fn record_durations(&mut self, metric: &Metric, method: &MethodStats) {
+        let histogram = histogram!(metric.name, self.labels(method));
         let key = (method.role, method.service, method.method);
         let recorded = self.recorded.entry(key).or_default();
-        let histogram = histogram!(metric.name, labels(method));
         for (took, count) in method.latency.buckets() {
-            let before = recorded.insert(took, count).unwrap_or(0);
-            let new = usize::try_from(count.saturating_sub(before)).unwrap_or(usize::MAX);
+            let new = rise(recorded.entry(took).or_default(), count);
             if new > 0 {
+                let new = usize::try_from(new).unwrap_or(usize::MAX);
                 histogram.record_many(took.as_secs_f64(), new);
             }
         }
     }
-}
 
-fn set(metric: &Metric, value: u64, labels: Vec<Label>) {
-    match metric.kind {
-        MetricKind::Counter => counter!(metric.name, labels).absolute(value),
-        // Gauges are far below 2^52, which a float holds exactly.
-        _ => gauge!(metric.name, labels).set(value as f64),
+    fn set(&mut self, metric: &Metric, value: u64, labels: Vec<Label>) {
+        if metric.kind == MetricKind::Counter {
+            let new = rise(self.counted.entry((metric.name, labels.clone())).or_default(), value);
+            counter!(metric.name, labels).increment(new);
+        } else {
+            // Gauges are far below 2^52, which a float holds exactly.
+            gauge!(metric.name, labels).set(value as f64);
+        }
+    }
+
+    fn labels(&self, method: &MethodStats) -> Vec<Label> {
+        vec![
+            self.node.clone(),
+            Label::from_static_parts("role", method.role.name()),
+            Label::from_static_parts("service", method.service),
+            Label::from_static_parts("method", method.method),
+        ]
     }
 }
 
-fn labels(method: &MethodStats) -> Vec<Label> {
-    vec![
-        Label::from_static_parts("role", method.role.name()),
-        Label::from_static_parts("service", method.service),
-        Label::from_static_parts("method", method.method),
-    ]
+/// Returns by how much `count` is above `known`, and remembers it. A count that has fallen began
+/// again at zero.
+fn rise(known: &mut u64, count: u64) -> u64 {
+    count.checked_sub(std::mem::replace(known, count)).unwrap_or(count)
 }
 
 fn describe(metric: &Metric) {

@@ -21,6 +21,10 @@ const OCTAVES: usize = 32;
 
 const BUCKETS: usize = 1 + OCTAVES * STEPS;
 
+/// The unit of the sum, in nanoseconds. In single nanoseconds, the sum of 10,000 calls that are
+/// always open would overflow in three weeks.
+const SUM_UNIT: u64 = 100;
+
 /// A histogram that any thread adds to.
 ///
 /// A table of atomics instead of the crate hdrhistogram: that one is written through `&mut`, or
@@ -28,11 +32,13 @@ const BUCKETS: usize = 1 + OCTAVES * STEPS;
 /// hundred kilobytes a method where this takes two.
 pub(crate) struct Histogram {
     buckets: [AtomicU64; BUCKETS],
+    /// In units of [`SUM_UNIT`].
+    sum: AtomicU64,
 }
 
 impl Histogram {
     pub(crate) const fn new() -> Self {
-        Self { buckets: [const { AtomicU64::new(0) }; BUCKETS] }
+        Self { buckets: [const { AtomicU64::new(0) }; BUCKETS], sum: AtomicU64::new(0) }
     }
 
     pub(crate) fn record(&self, took: Duration) {
@@ -41,13 +47,15 @@ impl Histogram {
 
     pub(crate) fn record_many(&self, count: u64, took: Duration) {
         self.buckets[bucket(took)].fetch_add(count, Ordering::Relaxed);
+        let all = nanos(took).saturating_mul(count).saturating_add(SUM_UNIT / 2);
+        self.sum.fetch_add(all / SUM_UNIT, Ordering::Relaxed);
     }
 
     pub(crate) fn read(&self) -> Latency {
         let counts: Vec<u64> =
             self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
         let used = counts.iter().rposition(|&count| count > 0).map_or(0, |last| last + 1);
-        Latency { counts: counts[..used].into() }
+        Latency { counts: counts[..used].into(), sum: self.sum.load(Ordering::Relaxed) }
     }
 }
 
@@ -63,12 +71,21 @@ impl fmt::Debug for Histogram {
 pub struct Latency {
     /// Up to the last one that is not empty.
     counts: Box<[u64]>,
+    /// In units of [`SUM_UNIT`].
+    sum: u64,
 }
 
 impl Latency {
     /// Returns the number of calls recorded.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
+    }
+
+    /// Returns the time that all calls took together. Each is rounded to 100 ns.
+    pub fn sum(&self) -> Duration {
+        const PER_SECOND: u64 = 1_000_000_000 / SUM_UNIT;
+        Duration::from_secs(self.sum / PER_SECOND)
+            + Duration::from_nanos(self.sum % PER_SECOND * SUM_UNIT)
     }
 
     /// The duration that a share `q` of the calls did not pass: 0.5 is the median, 1.0 the longest.
@@ -105,7 +122,7 @@ impl Latency {
             if self.counts.len() >= other.counts.len() { (self, other) } else { (other, self) };
         let mut counts = longer.counts.clone();
         counts.iter_mut().zip(&shorter.counts).for_each(|(count, more)| *count += more);
-        Self { counts }
+        Self { counts, sum: self.sum.saturating_add(other.sum) }
     }
 
     /// Each bucket that is not empty: the duration that no call in it passes, and how many calls.

@@ -4,13 +4,14 @@
 //! table. A name is `chinwag_`, the name of the field, and what Prometheus wants at its end.
 
 use crate::stats::counters::{MethodStats, Stats};
+use crate::stats::health::Health;
 
 /// One metric; see [`Stats::to_openmetrics`]. All are in [`Metric::ALL`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Metric {
     /// The name that queries use: of a counter it ends with `_total`, and a histogram adds
-    /// `_bucket`.
+    /// `_bucket`, `_count` and `_sum`.
     pub name: &'static str,
     /// One sentence for people.
     pub help: &'static str,
@@ -101,6 +102,13 @@ metrics! {
     OTHER_KEYS: Gauge "chinwag_members_with_other_key" Count = Node(|s| s.view.other_keys as u64);
     /// Awareness score: 0 is healthy.
     AWARENESS: Gauge "chinwag_awareness" Count = Node(|s| s.view.awareness.into());
+    // Health.
+    /// 1 if the node should get requests, else 0.
+    READY: Gauge "chinwag_ready" Count = Node(|s| s.health.is_ready().into());
+    /// 1 if no member answers this node, else 0.
+    CUT_OFF: Gauge "chinwag_cut_off" Count = Node(|s| (s.health == Health::CutOff).into());
+    /// 1 if this node was put out of the cluster, else 0.
+    EVICTED: Gauge "chinwag_evicted" Count = Node(|s| (s.health == Health::Evicted).into());
     // Membership.
     /// Datagrams sent.
     DATAGRAMS_OUT: Counter "chinwag_datagrams_out_total" Count
@@ -163,6 +171,9 @@ metrics! {
         = Node(|s| s.membership.acks_unmatched);
     /// Times this node refuted that it is suspected or dead.
     REFUTATIONS: Counter "chinwag_refutations_total" Count = Node(|s| s.membership.refutations);
+    /// Times this node changed its own metadata.
+    METADATA_CHANGES: Counter "chinwag_metadata_changes_total" Count
+        = Node(|s| s.membership.metadata_changes);
     /// Times this process stood still for longer than a probe may take.
     PAUSES: Counter "chinwag_pauses_total" Count = Node(|s| s.membership.pauses);
     /// Exchanges of tables begun.

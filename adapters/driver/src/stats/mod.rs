@@ -3,6 +3,7 @@
 pub(crate) mod counters;
 #[cfg(feature = "metrics")]
 pub(crate) mod facade;
+pub(crate) mod health;
 pub(crate) mod interceptor;
 pub(crate) mod latency;
 pub(crate) mod meter;

@@ -18,6 +18,14 @@ pub const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0;
 /// count is an estimate, and always the same, as Prometheus needs them.
 const BUCKETS_LOG2: std::ops::RangeInclusive<u32> = 14..=36;
 
+impl Metric {
+    /// Returns the upper bounds of the buckets of [`Metric::METHOD_DURATION`], in seconds. An
+    /// exporter of the crate `metrics` needs them to write a histogram and not a summary.
+    pub fn duration_buckets() -> Vec<f64> {
+        BUCKETS_LOG2.map(|log2| Duration::from_nanos(1 << log2).as_secs_f64()).collect()
+    }
+}
+
 impl Stats {
     /// Adds all [metrics](Metric) to `out`, in the format OpenMetrics 1.0. The text is complete
     /// with [`OPENMETRICS_END`] after it.
@@ -29,9 +37,6 @@ impl Stats {
     /// page.push_str(chinwag::OPENMETRICS_END);
     /// # }
     /// ```
-    ///
-    /// Histograms have the buckets that the node counted in, and no sum: quantiles can be computed,
-    /// means cannot.
     pub fn to_openmetrics(&self, out: &mut String) {
         for metric in Metric::ALL {
             metric.write(self, out).expect("writing to a string does not fail");
@@ -85,7 +90,10 @@ fn write_buckets(name: &str, method: &MethodStats, out: &mut String) -> fmt::Res
     for (end, count) in cumulative(&method.latency) {
         writeln!(out, "{name}_bucket{{{labels},le=\"{}\"}} {count}", end.as_secs_f64())?;
     }
-    writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", method.latency.count())
+    let (count, sum) = (method.latency.count(), method.latency.sum().as_secs_f64());
+    writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {count}")?;
+    writeln!(out, "{name}_count{{{labels}}} {count}")?;
+    writeln!(out, "{name}_sum{{{labels}}} {sum}")
 }
 
 fn cumulative(latency: &Latency) -> impl Iterator<Item = (Duration, u64)> {

@@ -51,7 +51,8 @@ pub(crate) enum Answer {
     Alive,
     /// Nobody has answered in time.
     Silent,
-    /// The host refuses connections to the address, and nobody has answered since.
+    /// The host refuses connections to the address, or another node has it, and the run has not
+    /// answered since.
     Refused,
 }
 

@@ -3,11 +3,13 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use smallvec::SmallVec;
 
 use super::{
-    ACCEPTED_AGAIN, AGAIN_AFTER, Dialed, Effect, Juror, Jury, OTHERS_MAX, PINGS, RefusalInputs,
+    ACCEPTED_AGAIN, ACCEPTED_AGAIN_MAX, AGAIN_AFTER, Dialed, Effect, Juror, Jury, OTHERS_MAX,
+    PINGS, RefusalInputs,
 };
 use crate::id::NodeId;
 use crate::membership::{ACCUSERS_MAX, Cause, Death};
@@ -33,11 +35,13 @@ pub(super) struct Case {
     pub(super) ends: Instant,
     /// The numbers of its pings.
     pub(super) seqs: SmallVec<[u32; 8]>,
+    /// Whether one of them was answered.
+    pub(super) has_acked: bool,
     /// As it was reported; then the node needs no other observer.
     pub(super) reported: Option<Arc<Death>>,
     stage: Stage,
-    /// Whether its host has accepted a dial once.
-    is_accepted: bool,
+    /// The pause after the last dial, if its host has accepted that.
+    accepted_pause: Option<Duration>,
     /// How often its host has refused.
     refusals: u32,
     /// When it is dialled again.
@@ -63,7 +67,8 @@ impl Case {
             seqs: SmallVec::new(),
             reported: None,
             stage: Stage::Dialing,
-            is_accepted: false,
+            has_acked: false,
+            accepted_pause: None,
             refusals: 0,
             again_at: None,
             has_lost: false,
@@ -105,10 +110,10 @@ impl Case {
         }
     }
 
-    /// Whether a payload that comes now was sent after the member's host refused, or after somebody
-    /// else said that it does.
+    /// Whether a payload that comes now was sent after the member's host refused, after somebody
+    /// else said that it does, or in answer to a ping of this case.
     pub(super) fn is_heard(&self) -> bool {
-        !self.has_lost || self.is_refused()
+        !self.has_lost || self.is_refused() || self.has_acked
     }
 
     /// Whether its host refuses connections.
@@ -130,6 +135,10 @@ impl Case {
     }
 
     pub(super) fn take_vote(&mut self, juror: Juror, vote: Vote, out: &mut Vec<Effect>) {
+        if vote == Vote::Dead && self.has_lost && !self.is_accused() {
+            // Dials that were accepted before the accuser was refused do not contradict it.
+            self.accepted_pause = None;
+        }
         let known = self.jury.iter_mut().find(|(known, _)| known.id == juror.id);
         let is_asked = match known {
             Some((_, said)) => {
@@ -166,9 +175,14 @@ impl Case {
         }
         match dialed {
             // The kernel may close the listener of a killed process after its connections.
-            Dialed::Connected if !self.is_accepted && !self.is_refused() => {
-                self.is_accepted = true;
-                self.again_at = Some(inputs.now + ACCEPTED_AGAIN);
+            Dialed::Connected if self.may_be_ending() => {
+                let doubled = self.accepted_pause.map(|pause| ACCEPTED_AGAIN_MAX.min(2 * pause));
+                let pause = *self.accepted_pause.insert(doubled.unwrap_or(ACCEPTED_AGAIN));
+                self.again_at = Some(inputs.now + pause);
+                if doubled.is_some() {
+                    // A member that lives ends the dials with its ack.
+                    out.push(Effect::Ping(self.subject, self.addr));
+                }
                 return true;
             }
             // Something listens there: whoever it is, the host does not say that the run is over.
@@ -185,6 +199,16 @@ impl Case {
         }
         self.seek_proof(inputs, out);
         true
+    }
+
+    /// Whether an accepted dial leaves open that the process has ended. The second one after an
+    /// accusation does not: the accuser waits for this node's veto.
+    fn may_be_ending(&self) -> bool {
+        !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
+    }
+
+    fn is_accused(&self) -> bool {
+        self.jury.iter().any(|(_, vote)| *vote == Some(Vote::Dead))
     }
 
     fn dial_other(&mut self, out: &mut Vec<Effect>) {

@@ -44,9 +44,12 @@ pub(crate) const SEATS_INTERVAL: Duration = Duration::from_millis(200);
 const PINGS: u32 = 4;
 /// The least time that a single observer lets pass between two refusals.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// A host that accepts a dial is dialled once more after this: an ending process may still have its
+/// A host that accepts a dial is dialled again after this: an ending process may still have its
 /// listener when its connections are closed already.
 const ACCEPTED_AGAIN: Duration = Duration::from_millis(10);
+/// That pause doubles up to this while the member is silent. A verdict takes up to 50 ms more, so
+/// it falls within 100 ms of the listener's end.
+const ACCEPTED_AGAIN_MAX: Duration = Duration::from_millis(30);
 /// What a case may take. A dial whose first packet is lost comes to something after a second.
 const CASE_LIFETIME: Duration = Duration::from_secs(3);
 /// Cases at once; those of further members go by silence. Far above the members that one node
@@ -249,6 +252,14 @@ impl Refusals {
         let is_case = |case: &Case| case.subject == run && case.seqs.contains(&seq);
         self.subjects.iter().any(|subject| subject.run == run && subject.seq == Some(seq))
             || self.cases.iter().any(is_case)
+    }
+
+    /// `run` has acked a ping with this number. Returns whether it was sent from here.
+    pub(crate) fn acked(&mut self, seq: u32, run: Run) -> bool {
+        for case in self.cases.iter_mut().filter(|case| case.subject == run) {
+            case.has_acked |= case.seqs.contains(&seq);
+        }
+        self.has_pinged(seq, run)
     }
 
     /// A ping that was asked for has this number.

@@ -244,6 +244,39 @@ fn a_dial_that_is_accepted_once_and_then_refused_is_a_refusal() {
 }
 
 #[test]
+fn a_silent_member_is_dialled_until_its_listener_closes_or_it_answers() {
+    for has_answered in [false, true] {
+        let mut bench = Bench::new();
+        bench.lost();
+        for _ in 0..50 {
+            bench.said.clear();
+            // A datagram that was under way when the process ended proves nothing.
+            bench.dialed(9, Dialed::Connected).heard().pass(ACCEPTED_AGAIN_MAX);
+            assert!(bench.said.contains(&Effect::Dial(home(9))));
+        }
+        assert!(bench.said.contains(&Effect::Ping(SUBJECT, home(9))));
+        bench.machine.pinged(7, SUBJECT);
+        if has_answered {
+            assert!(bench.machine.acked(7, SUBJECT));
+            assert_eq!(bench.heard().machine.len(), 0);
+        }
+        bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
+        bench.voted(2, Vote::Dead).voted(3, Vote::Unknown);
+        assert_eq!(bench.death().is_some(), !has_answered);
+    }
+}
+
+#[test]
+fn two_accepted_dials_after_an_accusation_are_a_veto() {
+    let veto = Effect::Vote(NodeId::new(2), SUBJECT, Vote::Alive);
+    let mut bench = Bench::new();
+    bench.lost().dialed(9, Dialed::Connected).pass(ACCEPTED_AGAIN).voted(2, Vote::Dead);
+    bench.dialed(9, Dialed::Connected).pass(ACCEPTED_AGAIN);
+    assert!(!bench.said.contains(&veto), "that dial may be older than the refusal");
+    assert!(bench.dialed(9, Dialed::Connected).said.contains(&veto));
+}
+
+#[test]
 fn a_second_hand_death_needs_a_refusal_and_silence() {
     let death = Arc::new(Death::new(Cause::Refused, [4, 5].map(NodeId::new)));
     for (dialed, dies) in

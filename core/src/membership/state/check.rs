@@ -72,11 +72,19 @@ pub(crate) struct Asked {
     pub(crate) run: Run,
     pub(crate) addr: SocketAddr,
     pub(crate) answer: Answer,
-    /// A connection to the address was refused: until when an answer can still come.
+    /// The address has refused a connection, or another node has it: until when an answer can
+    /// still come.
     pub(crate) refused_until: Option<Instant>,
 }
 
 impl Asked {
+    /// The address says that the run is not there. That holds unless it answers by `until`.
+    pub(crate) fn refuse(&mut self, until: Instant) {
+        if matches!(self.answer, Answer::Open | Answer::Silent) {
+            self.refused_until.get_or_insert(until);
+        }
+    }
+
     /// Pings the run, unless it has answered.
     pub(crate) fn ping(&self, plane: Plane, out: &mut Outbox) {
         if self.answer == Answer::Open {

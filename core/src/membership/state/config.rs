@@ -162,8 +162,8 @@ pub struct Config {
     pub probes_as_published: bool,
     /// Whether a member is declared dead at once when its host says that its process has ended
     /// (§4.15), by this node, and this node by others. Off where the address that a node advertises
-    /// is not one of its own host, as behind a proxy: a driver sees to that. Default true; false in
-    /// [`Config::wan`].
+    /// is not one of its own host, as behind a proxy: a driver sees to that. `Builder::start`
+    /// also switches it off on Windows. Default true; false in [`Config::wan`].
     pub refusals: bool,
     /// Whether this node takes itself out of the cluster while its link is bad (§4.16). Default
     /// false: a partition of a small cluster can look like a bad link, and keep a member out for

@@ -31,6 +31,8 @@ pub enum TimeoutReason {
     Leave,
     /// A tombstone is forgotten.
     Tombstone,
+    /// No member has answered for long: some are pinged, or the node is cut off.
+    Contact,
 }
 
 /// The earliest deadline so far, and among equals the one offered first. This is asked for several

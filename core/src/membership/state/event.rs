@@ -125,6 +125,13 @@ pub enum Event {
         /// The address of that node.
         from: SocketAddr,
     },
+    /// No member has answered this node for longer than the cluster forgives, so the others have
+    /// probably declared it dead (`docs/protocol.md` §4.17). It comes within twice
+    /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any size. The view is out
+    /// of date from here on: it loses its members over minutes.
+    CutOff,
+    /// A member answers again after [`Event::CutOff`].
+    Reconnected,
 }
 
 impl Event {
@@ -152,6 +159,8 @@ impl Event {
             Self::Message { .. } => "message",
             Self::LeaveCompleted { .. } => "leave_completed",
             Self::TooOld { .. } => "too_old",
+            Self::CutOff => "cut_off",
+            Self::Reconnected => "reconnected",
         }
     }
 
@@ -181,6 +190,11 @@ pub struct GoneMember {
 }
 
 impl GoneMember {
+    /// A member that has been gone for `age` at `now`.
+    pub(crate) fn new(member: Member, now: Now, age: Duration) -> Self {
+        Self { member, since: Since::ago(now.mono, age) }
+    }
+
     /// How long it has been gone at `now`, by the clock of the node that the view is from.
     pub fn age(&self, now: Now) -> Duration {
         self.since.age(now.mono)

@@ -56,6 +56,8 @@ pub struct Stats {
     pub acks_unmatched: u64,
     /// Times the node refuted a claim about itself.
     pub refutations: u64,
+    /// Times the node has changed its own metadata.
+    pub metadata_changes: u64,
     /// Times its own timers were so late that it passed no verdicts (see `Config::pause_guard`).
     pub pauses: u64,
     /// The number of table exchanges started.

@@ -7,6 +7,7 @@ mod attacks;
 pub(super) mod bench;
 mod bursts;
 mod cluster;
+mod contact;
 mod deaths;
 mod defects;
 mod exchanges;

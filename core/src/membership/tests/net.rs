@@ -71,6 +71,8 @@ pub(crate) struct Net {
     /// Pairs (from, to) that no datagram and no stream crosses.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     pub(crate) no_datagrams: bool,
+    /// Hosts to and from which no stream crosses.
+    pub(crate) without_streams: BTreeSet<usize>,
     /// Which members prove over connections who they are.
     certified: Certified,
     /// Addresses of hosts that are gone as a whole: nobody refuses there.
@@ -136,6 +138,7 @@ impl Net {
             loss_percent: 0,
             cut: BTreeSet::new(),
             no_datagrams: false,
+            without_streams: BTreeSet::new(),
             certified: Certified::Nobody,
             silent: BTreeSet::new(),
             rejected: BTreeSet::new(),
@@ -455,7 +458,10 @@ impl Net {
     }
 
     fn is_cut(&self, payload: &Payload) -> bool {
-        self.by_addr.get(&payload.to).is_some_and(|&to| self.cut.contains(&(payload.from, to)))
+        let Some(&to) = self.by_addr.get(&payload.to) else { return false };
+        let lacks_streams =
+            [payload.from, to].iter().any(|host| self.without_streams.contains(host));
+        self.cut.contains(&(payload.from, to)) || lacks_streams && payload.plane == Plane::Stream
     }
 
     /// Does what a driver does after every input.

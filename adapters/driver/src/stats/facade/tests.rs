@@ -19,12 +19,13 @@ use crate::stats::latency::Histogram;
 struct Values(Mutex<Vec<f64>>);
 
 impl CounterFn for Values {
-    fn increment(&self, _: u64) {
-        panic!("counters are set to what the node has counted");
+    fn increment(&self, by: u64) {
+        let before = lock(&self.0).first().copied().unwrap_or_default();
+        GaugeFn::set(self, before + by as f64);
     }
 
-    fn absolute(&self, value: u64) {
-        GaugeFn::set(self, value as f64);
+    fn absolute(&self, _: u64) {
+        panic!("recorders keep the maximum of absolute values");
     }
 }
 
@@ -113,8 +114,8 @@ fn the_recorder_gets_what_the_node_has_counted_and_each_duration_once() {
         bytes_out: 0,
         latency: durations.read(),
     }];
-    let (kept, mut facade) = (Kept::default(), Facade::default());
-    let of_method = "role=outbound service=shop method=buy";
+    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let of_method = "node_id=1 role=outbound service=shop method=buy";
     for expected in [0, 2, 3] {
         while usize::try_from(durations.read().count()).expect("few") < expected {
             durations.record(Duration::from_millis(1));
@@ -125,11 +126,23 @@ fn the_recorder_gets_what_the_node_has_counted_and_each_duration_once() {
         assert_eq!(recorded.len(), expected);
         assert!(recorded.iter().all(|took| (0.001..0.001_126).contains(took)), "{recorded:?}");
     }
-    assert_eq!(kept.get("chinwag_connections"), [5.0]);
-    assert_eq!(kept.get("chinwag_retries_total"), [9.0]);
+    assert_eq!(kept.get("chinwag_connections node_id=1"), [5.0]);
+    assert_eq!(kept.get("chinwag_retries_total node_id=1"), [9.0]);
     let errors = format!("chinwag_method_errors_total {of_method} code=Overloaded");
     assert_eq!(kept.get(&errors), [2.0]);
     assert_eq!(lock(&kept.described).len(), Metric::ALL.len());
+}
+
+#[test]
+fn counters_go_on_after_a_restart_and_nodes_of_one_process_stay_apart() {
+    let kept = Kept::default();
+    for (id, retries) in [(1, 900), (2, 5), (1, 3)] {
+        lock(&kept.described).clear();
+        let stats = Stats { retries, ..Stats::default() };
+        metrics::with_local_recorder(&kept, || Facade::new(id.into()).record(&stats));
+    }
+    assert_eq!(kept.get("chinwag_retries_total node_id=1"), [903.0]);
+    assert_eq!(kept.get("chinwag_retries_total node_id=2"), [5.0]);
 }
 
 /// `Node::record_metrics`: at once, and then again and again.
@@ -146,6 +159,8 @@ fn a_node_records_for_as_long_as_it_runs() {
     metrics::with_local_recorder(&kept, || {
         node.record_metrics(Duration::from_secs(1));
         assert!(take() > 0);
+        node.record_metrics(Duration::from_secs(1));
+        assert_eq!(take(), 0, "a second recorder would count everything twice");
         for _ in 0..3 {
             runtime.run();
             assert_eq!(take(), 0, "it is not time yet");

@@ -31,5 +31,6 @@ fn every_number_of_the_statistics_is_a_metric() {
     let stats = Stats::default();
     let of_node = |metric: &&Metric| metric.total(&stats).is_some();
     let written = serde_json::to_value(&stats).expect("JSON");
-    assert_eq!(Metric::ALL.iter().filter(of_node).count(), numbers(&written));
+    let of_health = [Metric::READY, Metric::CUT_OFF, Metric::EVICTED].len();
+    assert_eq!(Metric::ALL.iter().filter(of_node).count(), numbers(&written) + of_health);
 }

@@ -1,0 +1,53 @@
+//! How a node finds its [`Health`].
+
+use crate::base::sync::lock;
+use crate::node::handle::Node;
+use crate::stats::health::Health;
+
+impl Node {
+    /// Returns whether the node is live and ready, and if not, why. It is cheap, and sends nothing.
+    ///
+    /// ```
+    /// # fn example(node: chinwag::Node) -> (u16, String) {
+    /// let health = node.health();
+    /// let status = if health.is_ready() { 200 } else { 503 };
+    /// (status, health.to_string())
+    /// # }
+    /// ```
+    pub fn health(&self) -> Health {
+        let (is_evicted, is_cut_off) = {
+            let machine = lock(&self.shared().machine);
+            (machine.is_evicted(), machine.is_cut_off())
+        };
+        let view = self.view();
+        if is_evicted {
+            Health::Evicted
+        } else if self.shared().node.life.is_closed() {
+            Health::Ended
+        } else if self.is_leaving() {
+            Health::Leaving
+        } else if is_cut_off {
+            Health::CutOff
+        } else if !view.local().state.is_live() {
+            Health::Quarantined
+        } else if view.members().is_empty() && self.has_other_seeds() {
+            Health::Joining
+        } else {
+            Health::Ready
+        }
+    }
+
+    /// Returns whether another member has put this run out of the cluster ([`Node::evict`]).
+    /// [`Node::is_leaving`] is true then too, but also while a node drains in good order.
+    pub fn is_evicted(&self) -> bool {
+        lock(&self.shared().machine).is_evicted()
+    }
+
+    /// Whether some seed may be another node. One that has no address yet may be.
+    fn has_other_seeds(&self) -> bool {
+        let own = [self.advertised_addr(), self.local_addr()];
+        let seeds = lock(&self.shared().node.seeds);
+        let mut addrs = seeds.iter().map(|(name, _)| seeds.addrs(name));
+        addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
+    }
+}
