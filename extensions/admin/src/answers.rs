@@ -58,7 +58,8 @@ pub struct GoneMember {
 }
 
 impl GoneMember {
-    pub(crate) fn new(gone: &chinwag::GoneMember, now: Now) -> Self {
+    /// Describes `gone` as it is at `now`, by the clock of the node or guest whose view has it.
+    pub fn new(gone: &chinwag::GoneMember, now: Now) -> Self {
         let member = &gone.member;
         let death = member.death.as_deref();
         Self {

@@ -8,7 +8,7 @@ use chinwag_tokio::{Code, Metric, NodeId};
 use serde_json::json;
 
 use crate::load::quantile;
-use crate::members::silent;
+use crate::members::{death, silent};
 use crate::output::{self, Table, moment};
 use crate::session::{Answered, Failure, Session, any_answered};
 
@@ -18,16 +18,18 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(45);
 const PING_EVERY: Duration = Duration::from_millis(200);
 
 pub(crate) async fn why(session: &Session, id: NodeId) -> Result<(), Failure> {
-    let answers = any_answered(session.ask_all(&ListEvents { about: Some(id.get()) }).await?)?;
-    let seen = in_order(&answers);
+    let answers = session.ask_all(&ListEvents { about: Some(id.get()) }).await?;
+    let seen = history(session, id, &answers);
+    let answers = if seen.is_empty() { any_answered(answers)? } else { answers };
     let mut table = Table::new(&["WHEN", "SEEN BY", "EVENT", "DETAIL"]);
     for (by, event) in &seen {
         let at = moment(event.at_nanos);
         if session.json {
-            let (by, what, detail) = (by.get(), &event.event, &event.detail);
+            let (by, what, detail) = (by.map(NodeId::get), &event.event, &event.detail);
             output::json(&json!({ "at": at, "seen_by": by, "event": what, "detail": detail }))?;
         } else {
-            table.row([at, by.to_string(), event.event.clone(), event.detail.clone()]);
+            let by = by.map_or_else(String::new, |by| by.to_string());
+            table.row([at, by, event.event.clone(), event.detail.clone()]);
         }
     }
     if !session.json {
@@ -40,14 +42,28 @@ pub(crate) async fn why(session: &Session, id: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What members have seen, each event with the one that saw it, in the order of time.
-pub(crate) fn in_order(answers: &[Answered<Vec<SeenEvent>>]) -> Vec<(NodeId, &SeenEvent)> {
+/// What members have seen of `id`, each event with the one that saw it, in the order of time. If
+/// none says anything, it is the member's end as the guest's own view has it.
+pub(crate) fn history(
+    session: &Session,
+    id: NodeId,
+    answers: &[Answered<Vec<SeenEvent>>],
+) -> Vec<(Option<NodeId>, SeenEvent)> {
     let seen = answers.iter().flat_map(|answered| {
         let events = answered.result.iter().flatten();
-        events.map(|event| (answered.member.id, event))
+        events.map(|event| (Some(answered.member.id), event.clone()))
     });
     let mut seen: Vec<_> = seen.collect();
     seen.sort_by_key(|(_, event)| event.at_nanos);
+    if seen.is_empty() {
+        seen.extend(session.gone().iter().find(|gone| gone.id == id.get()).map(|gone| {
+            let ago_nanos = gone.ago_ms.saturating_mul(1_000_000);
+            let at_nanos = session.guest.now().wall.as_nanos().saturating_sub(ago_nanos);
+            let event = if gone.cause.is_some() { "died" } else { "left" }.into();
+            let by = gone.observers.first().copied().map(NodeId::new);
+            (by, SeenEvent { at_nanos, event, about: Some(gone.id), detail: death(gone) })
+        }));
+    }
     seen
 }
 

@@ -19,7 +19,7 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
     let answers = members.iter().find(|answered| answered.result.is_ok());
     let gone = match answers {
         Some(answered) => session.ask(answered.member.id, &ListGone).await.unwrap_or_default(),
-        None => Vec::new(),
+        None => session.gone(),
     };
     if session.json {
         let members = members.iter().map(|answered| member_json(answered, now_nanos));

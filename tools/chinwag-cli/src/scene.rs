@@ -121,7 +121,8 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
         let Ok(answers) = session.ask_all(&Count).await else { return };
         let gone = match answers.iter().find(|answered| answered.result.is_ok()) {
             Some(answered) => session.ask(answered.member.id, &ListGone).await.ok(),
-            None => None,
+            // A member of an earlier release sends a guest none.
+            None => Some(session.gone()).filter(|gone| !gone.is_empty()),
         };
         if looks.send(Look { begun, answers, gone }).await.is_err() {
             return;

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::commands::in_order;
+use crate::commands::history;
 use crate::output::{self, moment};
 use crate::scene::{Scene, interrupted, observe};
 use crate::session::{Failure, Session};
@@ -122,10 +122,11 @@ impl Server {
             Ok(answers) => answers,
             Err(failure) => return text(StatusCode::BAD_GATEWAY, failure.to_string()),
         };
-        let seen = in_order(&answers).into_iter().rev().map(|(by, event)| {
-            let (at, by) = (moment(event.at_nanos), by.to_string());
-            json!({ "at": at, "seen_by": by, "event": event.event, "detail": event.detail })
-        });
+        let seen =
+            history(&self.session, id.into(), &answers).into_iter().rev().map(|(by, event)| {
+                let (at, by) = (moment(event.at_nanos), by.map(|by| by.to_string()));
+                json!({ "at": at, "seen_by": by, "event": event.event, "detail": event.detail })
+            });
         answer(StatusCode::OK, "application/json", seen.collect::<Value>().to_string())
     }
 }

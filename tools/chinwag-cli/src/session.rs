@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_admin::Administration;
+use chinwag_admin::{Administration, GoneMember};
 use chinwag_tokio::{
     Certificates, Code, ConnectError, Guest, Handler, Member, Message, NodeId, Payload, Secret,
     SecretError, Status, View,
@@ -79,6 +79,12 @@ impl Session {
             let ids = ids.collect::<Vec<_>>().join(", ");
             Failure::Refused(format!("no live member has the id {id}; there are: {ids}"))
         })
+    }
+
+    /// The members that died or left, as the guest's own view has them: this needs no `Admin`.
+    pub(crate) fn gone(&self) -> Vec<GoneMember> {
+        let now = self.guest.now();
+        self.guest.members().gone().iter().map(|gone| GoneMember::new(gone, now)).collect()
     }
 
     /// Asks one member.

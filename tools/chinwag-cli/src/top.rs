@@ -146,6 +146,9 @@ impl Screen {
         };
         let state = match (version, is_reached) {
             (0, _) => "  asking the members".into(),
+            (_, true) if members.iter().all(|member| member.error.is_some()) => {
+                format!("  {live}{gone}   calls unknown").into()
+            }
             (_, true) => format!("  {live}{gone}   {calls:.0} calls/s").into(),
             (_, false) => "  no member answers; the last known state is:".red(),
         };

@@ -175,6 +175,18 @@ async fn without_a_secret_nobody_commands_unless_the_program_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_the_extension_the_cause_of_a_death_is_known() {
+    let cluster = Cluster::start(false, None).await;
+    cluster.nodes[0].evict(3).expect("it is there");
+    cluster.nodes[0].wait_for(|view| view.live() == 2, GENEROUS).await.expect("it is out");
+    let why = cluster.prints(&["why", "3"]).await;
+    assert!(why.lines().any(|row| row.contains("died") && row.contains("evicted")), "{why}");
+    let seen = &cluster.json(&["why", "3"]).await[0];
+    assert_eq!((&seen["seen_by"], &seen["detail"]), (&1.into(), &"evicted, seen by 1".into()));
+    assert_eq!(cluster.json(&["members"]).await[2]["cause"], "evicted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_the_extension_the_members_are_seen_all_the_same() {
     let cluster = Cluster::start(false, None).await;
     let members = cluster.prints(&["members"]).await;

@@ -68,6 +68,22 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_the_extension_the_page_says_that_calls_are_unknown() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(false, None).await;
+    cluster.nodes[0].evict(3).expect("it is there");
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser
+        .shows("/^Calls are unknown.*Admin/.test(document.querySelector('#legend')?.innerText)")
+        .await;
+    browser.shows("document.getElementById('summary').innerText.includes('calls unknown')").await;
+    browser.shows("document.getElementById('gone').innerText.includes('evicted')").await;
+    browser.evaluate("document.querySelector('#gone button').click()").await;
+    browser.shows("document.getElementById('why').innerText.includes('died')").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_local_name_gets_the_page() {
     let cluster = Cluster::start(true, Some(Admin::default())).await;
     let (_server, url) = serve(&cluster).await;
