@@ -2,7 +2,8 @@
 # Try it: curl -T README.md 127.0.0.1:8001/cache/readme; curl 127.0.0.1:8002/cache/readme
 x-node: &node
   image: chinwag-shards:latest
-  build: { context: .., dockerfile: deploy/Dockerfile }
+  # The image is built here, and is in no registry.
+  pull_policy: never
   # leave_timeout and drain_timeout, with some seconds to spare.
   stop_grace_period: 45s
   restart: on-failure
@@ -13,16 +14,20 @@ x-node: &node
 services:
   one:
     <<: *node
+    # One service builds it: three builds of one tag can collide.
+    build: { context: .., dockerfile: deploy/Dockerfile }
     environment: { SHARDS_ID: 1, SHARDS_LISTEN: "10.77.0.11:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "two:7001,three:7001" }
     networks: { nodes: { ipv4_address: 10.77.0.11 } }
     ports: ["127.0.0.1:8001:8001"]
   two:
     <<: *node
+    depends_on: [one]
     environment: { SHARDS_ID: 2, SHARDS_LISTEN: "10.77.0.12:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,three:7001" }
     networks: { nodes: { ipv4_address: 10.77.0.12 } }
     ports: ["127.0.0.1:8002:8001"]
   three:
     <<: *node
+    depends_on: [one]
     environment: { SHARDS_ID: 3, SHARDS_LISTEN: "10.77.0.13:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,two:7001" }
     networks: { nodes: { ipv4_address: 10.77.0.13 } }
     ports: ["127.0.0.1:8003:8001"]

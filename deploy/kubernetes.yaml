@@ -54,15 +54,19 @@ spec:
           secret: { secretName: shards, defaultMode: 288 }
       containers:
         - name: shards
+          # Load it into the cluster (`kind load docker-image chinwag-shards:latest`), or push it
+          # and name it here. Without the policy, the tag `latest` is always pulled.
           image: chinwag-shards:latest
+          imagePullPolicy: IfNotPresent
           args: [/etc/shards.toml]
           env:
-            - name: POD_IP
+            # Apart from the port, because an IPv6 address comes without brackets.
+            - name: SHARDS_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # The number of the pod, which it keeps when it is replaced (Kubernetes 1.28).
             - name: SHARDS_ID
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
-            - { name: SHARDS_LISTEN, value: "$(POD_IP):7001" }
+            - { name: SHARDS_LISTEN, value: "0.0.0.0:7001" }
             - { name: SHARDS_HTTP, value: "0.0.0.0:8001" }
             - { name: SHARDS_SEEDS, value: "shards:7001" }
             - { name: SHARDS_MEMBERSHIP__PRESET, value: lan }

@@ -45,3 +45,33 @@ tests:
             exp_annotations:
               summary: "The nodes of shop do not see the same members"
               description: "There are 2 views. Parts of the cluster may have lost each other."
+
+  # Node a has the hiccups of a restart. Each of the others has one lasting fault.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_ready{job="shop", instance="a"}', values: '0x3 1x57' }
+      - { series: 'chinwag_cut_off{job="shop", instance="a"}', values: '0 1 0x58' }
+      - { series: 'chinwag_evicted{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_dials_failed_total{job="shop", instance="a"}', values: '0+4x60' }
+      - { series: 'chinwag_seed_dials_failed_total{job="shop", instance="a"}', values: '0+4x60' }
+      - { series: 'chinwag_handshakes_refused_total{job="shop", instance="a"}', values: '0x20 9x40' }
+      - { series: 'chinwag_seal_unknown_key_total{job="shop", instance="a"}', values: '0x20 9x40' }
+      - { series: 'chinwag_ready{job="shop", instance="b"}', values: '0x60' }
+      - { series: 'chinwag_cut_off{job="shop", instance="b"}', values: '1x60' }
+      - { series: 'chinwag_ready{job="shop", instance="c"}', values: '0x60' }
+      - { series: 'chinwag_evicted{job="shop", instance="c"}', values: '1x60' }
+      - { series: 'chinwag_ready{job="shop", instance="d"}', values: '0x60' }
+      - { series: 'chinwag_dials_failed_total{job="shop", instance="e"}', values: '0+30x60' }
+      - { series: 'chinwag_seed_dials_failed_total{job="shop", instance="e"}', values: '0x60' }
+      - { series: 'chinwag_handshakes_refused_total{job="shop", instance="f"}', values: '0+1x60' }
+      - { series: 'chinwag_seal_unknown_key_total{job="shop", instance="g"}', values: '0+1x60' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[45m]))
+        eval_time: 45m
+        exp_samples:
+          - { labels: '{alertname="ChinwagCutOff", instance="b"}', value: 1 }
+          - { labels: '{alertname="ChinwagEvicted", instance="c"}', value: 1 }
+          - { labels: '{alertname="ChinwagNotReady", instance="d"}', value: 1 }
+          - { labels: '{alertname="ChinwagDialsFail", instance="e"}', value: 1 }
+          - { labels: '{alertname="ChinwagHandshakesRefused", instance="f"}', value: 1 }
+          - { labels: '{alertname="ChinwagUnknownKey", instance="g"}', value: 1 }

@@ -55,3 +55,50 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has used two keys for half an hour"
           description: "{{ $value }} members use another key than {{ $labels.instance }}. Finish the change of the secret: docs/security.md."
+
+      - alert: ChinwagCutOff
+        expr: chinwag_cut_off == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No member answers {{ $labels.instance }}"
+          description: "The others have probably declared it dead. Check its network."
+
+      - alert: ChinwagEvicted
+        expr: chinwag_evicted == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} was evicted and still runs"
+          description: "It is no member any more. Stop the process, or restart it to join again."
+
+      - alert: ChinwagNotReady
+        expr: chinwag_ready == 0 unless chinwag_cut_off == 1 unless chinwag_evicted == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not been ready for ten minutes"
+          description: "Its readiness probe, or Node::health, gives the reason."
+
+      - alert: ChinwagDialsFail
+        expr: rate(chinwag_dials_failed_total[5m]) - rate(chinwag_seed_dials_failed_total[5m]) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot connect to a member"
+          description: "A firewall, a sidecar or a certificate blocks TCP while gossip passes. Balanced calls skip that member."
+
+      - alert: ChinwagHandshakesRefused
+        expr: increase(chinwag_handshakes_refused_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Encrypted connections of {{ $labels.instance }} keep failing"
+          description: "A certificate has expired or is revoked, or a peer has another secret. The log names the peer and the cause."
+
+      - alert: ChinwagUnknownKey
+        expr: increase(chinwag_seal_unknown_key_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops datagrams whose key it lacks"
+          description: "It has missed a change of the secret, or the sender has. Compare the keys with chinwag keys list."

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,7 +19,9 @@ use chinwag::{
     AppError, Code, Context, Group, Handler, Incoming, Message, Methods, Never, Node, Outgoing,
     Picks, Service, Status, StreamHandler, Streaming, View, WeakNode,
 };
+use chinwag_admin::Admin;
 use chinwag_tokio::Secret;
+use clap::Parser;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Method, Request, StatusCode};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -29,18 +31,30 @@ use crate::web::{self, Answer, answer};
 const COPIES: usize = 2; // nodes that have a key
 const VALUE_LEN_MAX: usize = 1 << 20; // bytes
 
+/// One node of a cache that is spread over a cluster.
+#[derive(Parser)]
+#[command(version, after_help = VARIABLES)]
+struct Args {
+    /// The file with the settings.
+    #[arg(default_value = "examples/shards.toml")]
+    file: String,
+}
+
+const VARIABLES: &str = "Variables go over the file: SHARDS_ID, SHARDS_LISTEN, SHARDS_IP, \
+    SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, and SHARDS_MEMBERSHIP__PRESET and the like.";
+
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
     id: u64,
     listen: SocketAddr,
+    ip: Option<IpAddr>, // takes the place of the one in `listen`
     http: SocketAddr,
     secret: Option<PathBuf>, // a file; without one, nothing is encrypted
     seeds: Vec<String>,
     membership: chinwag::Config,
 }
 
-/// Variables go over the file: `SHARDS_ID`, `SHARDS_MEMBERSHIP__PROBE_INTERVAL`.
 fn settings(file: &str) -> Result<Settings, config::ConfigError> {
     let variables = config::Environment::with_prefix("SHARDS").prefix_separator("_");
     let variables = variables.separator("__").try_parsing(true).list_separator(",");
@@ -277,8 +291,12 @@ fn refused(status: &Status) -> Answer {
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stderr, reason = "ports can be the system's choice")]
 pub async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let file = std::env::args().nth(1).unwrap_or_else(|| "examples/shards.toml".into());
-    let Settings { id, listen, http, secret, seeds, membership } = settings(&file)?;
+    let Settings { id, listen, ip, mut http, secret, seeds, membership } =
+        settings(&Args::parse().file)?;
+    let listen = SocketAddr::new(ip.unwrap_or(listen.ip()), listen.port());
+    if ip.is_some_and(|ip| ip.is_ipv6()) && http.ip().is_unspecified() {
+        http.set_ip(Ipv6Addr::UNSPECIFIED.into()); // probes come to the pod's address
+    }
     let (stop, stopped) = async_channel::bounded(1);
     ctrlc::set_handler(move || _ = stop.try_send(()))?; // SIGTERM, too
     let seeds = seeds.into_iter().filter(|seed| !seed.is_empty()); // as of `SHARDS_SEEDS=`
@@ -287,6 +305,7 @@ pub async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         node = node.secret(Secret::from_file(file)?);
     }
     let node = node.start().await?;
+    node.add_extension(Admin::default()).await?; // for the tool `chinwag`
     let cache = Cache::start(&node)?;
     let http = web::serve(&node, http, move |request| {
         let cache = cache.clone();

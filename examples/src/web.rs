@@ -1,9 +1,9 @@
 //! What a node shows of itself over HTTP, on hyper: `/metrics` for Prometheus, `/health` and
 //! `/ready` for whoever starts and stops it, and what the program adds.
 //!
-//! *Healthy* is a node that runs: restart it if it is not. *Ready* is one that has found others, or
-//! has nobody to look for, and is not leaving: send it requests while it is. A node that lost its
-//! network is healthy and not ready, and a restart would not help it.
+//! Both follow [`Node::health`], and give its reason. Restart a node that is not healthy, and send
+//! requests to one that is ready. A node that lost its network is healthy and not ready, because a
+//! restart would not help it.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, State, WeakNode};
+use chinwag::{Node, OPENMETRICS_END, OPENMETRICS_TYPE, WeakNode};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -77,10 +77,12 @@ fn of_node(node: &WeakNode, path: &str) -> Option<Answer> {
     let Some(node) = node.upgrade() else {
         return Some(answer(StatusCode::SERVICE_UNAVAILABLE, "the node has ended\n"));
     };
+    let health = node.health();
     Some(match path {
-        "/health" => answer(StatusCode::OK, "healthy\n"),
-        "/ready" if is_ready(&node) => answer(StatusCode::OK, "ready\n"),
-        "/ready" => answer(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+        "/health" if health.is_live() => answer(StatusCode::OK, "healthy\n"),
+        "/health" => answer(StatusCode::SERVICE_UNAVAILABLE, format!("{health}\n")),
+        "/ready" if health.is_ready() => answer(StatusCode::OK, "ready\n"),
+        "/ready" => answer(StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{health}\n")),
         "/metrics" => {
             let mut page = String::new();
             node.stats().to_openmetrics(&mut page);
@@ -95,7 +97,5 @@ fn of_node(node: &WeakNode, path: &str) -> Option<Answer> {
 
 /// Whether requests should be sent to the node.
 pub fn is_ready(node: &Node) -> bool {
-    let members = node.members();
-    let has_company = members.live() > 1 || node.seeds().is_empty();
-    has_company && members.local().state == State::Alive
+    node.health().is_ready()
 }

@@ -36,6 +36,12 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) {
         let given = settings.insert(name.into(), here.into());
         assert!(given.is_some_and(|given| !given.is_empty()), "{name} differs from node to node");
     }
+    if let Some(ip) = settings.get_mut("SHARDS_IP") {
+        // As Kubernetes gives it: without brackets.
+        let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
+        *ip = if has_ipv6 { "::1" } else { "127.0.0.1" }.into();
+    }
+    let ip = settings.get("SHARDS_IP").cloned().unwrap_or_default();
     // A secret is a file of the host's.
     let folder = tempfile::tempdir().expect("a folder");
     if let Some(file) = settings.get_mut("SHARDS_SECRET") {
@@ -55,6 +61,7 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) {
     let mut said = String::new();
     let mut stderr = BufReader::new(child.stderr.take().expect("piped"));
     stderr.read_line(&mut said).expect("text");
+    assert!(said.contains(&ip), "{said}");
     let http = said.trim().rsplit_once("http://").unwrap_or_else(|| panic!("{said}")).1;
     for path in ["/health", "/ready"] {
         let mut stream = TcpStream::connect(http).expect("it listens");
@@ -73,6 +80,7 @@ fn a_node_runs_with_the_settings_of_each_compose_service() {
     let compose: Value = serde_saphyr::from_str(&read("compose.yaml")).expect("YAML");
     let services = compose["services"].as_object().expect("services");
     assert_eq!(services.len(), 3);
+    assert_eq!(services.values().filter(|service| !service["build"].is_null()).count(), 1);
     for service in services.values() {
         let settings = service["environment"].as_object().expect("settings");
         run(settings.iter().map(|(name, value)| (name.clone(), text(value))));
@@ -94,6 +102,7 @@ fn a_node_runs_with_the_settings_of_the_pod() {
         (text(&of["name"]), text(value))
     });
     run(settings);
+    assert_eq!(container["imagePullPolicy"], "IfNotPresent", "the image is in no registry");
     // Seeds are the headless service, under the port that the nodes listen on.
     let port = &service["spec"]["ports"][0]["port"];
     let seeds = format!("{}:{port}", text(&service["metadata"]["name"]));

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use chinwag::{Metric, MetricKind};
+use chinwag_examples::shards::Cache;
 use serde_json::Value;
 
 fn monitoring(file: &str) -> PathBuf {
@@ -71,9 +72,8 @@ fn the_dashboard_loads_and_its_panels_lie_beside_each_other() {
 /// What Prometheus itself says.
 #[test]
 fn prometheus_accepts_rules_and_queries() {
-    let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
     let run = |args: &[&std::ffi::OsStr]| {
-        let output = Command::new(&promtool).args(args).output().ok()?;
+        let output = Command::new(promtool()).args(args).output().ok()?;
         let text =
             String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         Some((output.status.success(), text.into_owned()))
@@ -103,4 +103,33 @@ fn prometheus_accepts_rules_and_queries() {
     let (is_good, said) =
         run(&["check".as_ref(), "rules".as_ref(), file.as_ref()]).expect("it is there");
     assert!(is_good, "{said}");
+}
+
+#[test]
+fn prometheus_accepts_the_metrics() {
+    chinwag_sim::check(0..1, |world| async move {
+        let boot = |node: chinwag::Node| async move { Cache::start(&node) };
+        let (nodes, caches) = world.cluster_of(2, boot).await;
+        caches.get(0).expect("it runs").keys().await.expect("both answer");
+        let mut page = String::new();
+        nodes[0].stats().to_openmetrics(&mut page);
+        assert!(page.contains("chinwag_method_duration_seconds_sum{"));
+        // `promtool check metrics` reads only the older text format, and the import OpenMetrics.
+        let stamped =
+            |line: &str| format!("{line}{}\n", if line.starts_with('#') { "" } else { " 1" });
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("page");
+        let page = page.lines().map(stamped).collect::<String>() + chinwag::OPENMETRICS_END;
+        fs::write(&file, page).expect("written");
+        let mut import = Command::new(promtool());
+        import.args(["tsdb", "create-blocks-from", "openmetrics"]).arg(file).arg(dir.path());
+        match import.output() {
+            Ok(output) => assert!(output.status.success(), "{output:?}"),
+            Err(_) => eprintln!("skipped: promtool is not installed (Debian: prometheus)"),
+        }
+    });
+}
+
+fn promtool() -> std::ffi::OsString {
+    std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into())
 }

@@ -131,6 +131,32 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
+fn help_is_no_file_name() {
+    let program = env!("CARGO_BIN_EXE_chinwag-shards");
+    let output = Command::new(program).arg("--help").output().expect("it was built");
+    let help = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && help.contains("SHARDS_SEEDS"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_answers_the_tool_and_is_not_healthy_once_it_is_evicted() {
+    let process = Process::start(1, "");
+    let other = chinwag_tokio::Node::builder(2, ([127, 0, 0, 1], 0).into()).cluster("shards");
+    let other = other.seeds([process.node.clone()]).start().await.expect("a free port");
+    other.wait_for(|view| view.live() == 2, secs(90)).await.expect("it joins");
+    let admin = other.client::<chinwag_admin::Administration>(1).timeout(secs(90));
+    let counts = admin.call(&chinwag_admin::Count).await.expect("it has the extension");
+    assert!(counts.totals.iter().any(|total| total.0 == "chinwag_ready"));
+    assert_eq!(process.ask("GET", "/health", b"").0, 200);
+    other.evict(1).expect("it is a member");
+    wait_until("it is not healthy", || process.ask("GET", "/health", b"").0 == 503);
+    for path in ["/health", "/ready"] {
+        let (status, reason) = process.ask("GET", path, b"");
+        assert!(status == 503 && String::from_utf8_lossy(&reason).contains("evicted"), "{path}");
+    }
+}
+
+#[test]
 fn of_three_processes_one_is_killed_and_comes_back() {
     let one = Process::start(1, "");
     assert_eq!(one.ask("GET", "/ready", b"").0, 200, "it has nobody to look for");

@@ -77,6 +77,7 @@ pub(super) async fn report(mut watch: Watch, output: Arc<Output>) {
                 json!({ "addr": addr.to_string() })
             }
             Event::Isolated | Event::Evicted | Event::Readmitted => json!({}),
+            Event::CutOff | Event::Reconnected => json!({}),
             Event::Quarantined { cause } => json!({ "cause": cause.name() }),
             Event::Unreachable(member) => member_event(&member),
             Event::ForeignCluster { from, cluster } => {
