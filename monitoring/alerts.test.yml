@@ -75,3 +75,21 @@ tests:
           - { labels: '{alertname="ChinwagDialsFail", instance="e"}', value: 1 }
           - { labels: '{alertname="ChinwagHandshakesRefused", instance="f"}', value: 1 }
           - { labels: '{alertname="ChinwagUnknownKey", instance="g"}', value: 1 }
+
+  # At 2,700 s: a has no certificate, b has most of its time left, c a tenth, and d none.
+  - interval: 1m
+    input_series:
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="a"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="b"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="b"}', values: '9000x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="c"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="c"}', values: '3000x60' }
+      - { series: 'chinwag_certificate_not_before_seconds{job="shop", instance="d"}', values: '0x60' }
+      - { series: 'chinwag_certificate_not_after_seconds{job="shop", instance="d"}', values: '2000x60' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - { labels: '{alertname="ChinwagCertificateExpiresSoon", instance="c"}', value: 1 }
+          - { labels: '{alertname="ChinwagCertificateExpired", instance="d"}', value: 1 }

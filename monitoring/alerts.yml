@@ -102,3 +102,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops datagrams whose key it lacks"
           description: "It has missed a change of the secret, or the sender has. Compare the keys with chinwag keys list."
+
+      # When the log begins to warn: a fifth of its lifetime before the end, and 14 days at most.
+      - alert: ChinwagCertificateExpiresSoon
+        expr: >-
+          (chinwag_certificate_not_after_seconds - time() > 0)
+          < clamp_max((chinwag_certificate_not_after_seconds - chinwag_certificate_not_before_seconds) / 5, 14 * 86400)
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew it, and reload the files: docs/security.md."
+
+      - alert: ChinwagCertificateExpired
+        expr: (chinwag_certificate_not_after_seconds > 0) <= time()
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired"
+          description: "Peers refuse its connections. Renew it, and reload the files."

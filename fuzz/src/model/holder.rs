@@ -105,7 +105,8 @@ impl Model {
         let is_here = address == Some(record.details.address);
         let is_asked = kept.held.map_or(is_here, |epoch| epoch == record.epoch);
         if !is_asked || Self::is_ordered(&kept.claim, kept.origin, record) {
-            return Verdict::Again;
+            // §4.9.1: a claim that a run lives waits for its answer, whatever is held by now.
+            return if is_live && claimed.is_none() { Verdict::Open } else { Verdict::Again };
         }
         let is_later = kept.claim.epoch > record.epoch;
         if !kept.claim.state.is_live() {

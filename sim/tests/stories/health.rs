@@ -12,6 +12,7 @@ use chinwag::{Cause, Config, Event, Health, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
 
 use crate::encrypted::secret;
+use crate::renewal::{Authority, FOR_EVER, reload};
 
 async fn cluster(world: &World, count: usize) -> Vec<Node> {
     world.cluster(count, |_: &Node| Ok::<_, std::fmt::Error>(())).await
@@ -70,6 +71,26 @@ fn s4_9_8_an_evicted_node_is_not_live_and_one_that_leaves_is() {
         assert_eq!(seen(&nodes[0]), (Health::Joining, true, false));
         nodes[0].shutdown().await;
         assert_eq!(seen(&nodes[0]), (Health::Ended, false, false));
+    });
+}
+
+#[test]
+fn a_node_is_not_ready_while_its_certificate_is_expired_or_revoked() {
+    check(0..1, |world| async move {
+        let authority = Authority::new(2);
+        authority.issue(1, 1, secs(20));
+        let nodes = authority.cluster(&world, 2).await;
+        let healths = || [nodes[0].health(), nodes[1].health()];
+        assert_eq!(healths(), [Health::Ready; 2]);
+        world.run_for(secs(22)).await;
+        assert_eq!(healths(), [Health::CertificateExpired, Health::Ready]);
+        authority.issue(1, 10, FOR_EVER);
+        authority.revoke(&[2]);
+        reload(&nodes[..1]);
+        // Whether or not the reload is refused, the node has read that it is revoked.
+        _ = nodes[1].security().expect("encrypted").reload_certificates();
+        assert_eq!(healths(), [Health::Ready, Health::CertificateRevoked]);
+        assert!(nodes[1].health().is_live());
     });
 }
 

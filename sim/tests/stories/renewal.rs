@@ -87,7 +87,7 @@ impl Authority {
     }
 
     /// Starts `count` nodes with these certificates.
-    async fn cluster(&self, world: &World, count: usize) -> Vec<Node> {
+    pub(crate) async fn cluster(&self, world: &World, count: usize) -> Vec<Node> {
         let all: Vec<_> = (1..).take(count).map(|id| self.certificates(id)).collect();
         let configure = move |builder: chinwag::Builder<_>, host: u32| {
             builder.secret(secret(0)).certificates(all[host as usize].clone())

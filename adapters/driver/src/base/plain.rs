@@ -53,6 +53,10 @@ impl Security {
         match *self {}
     }
 
+    pub(crate) fn certificate_trouble(&self) -> Option<Distrust> {
+        match *self {}
+    }
+
     pub(crate) fn trust_changes(&self) -> u64 {
         match *self {}
     }

@@ -1,5 +1,7 @@
 //! How a node finds its [`Health`].
 
+use chinwag_core::rpc::Distrust;
+
 use crate::base::sync::lock;
 use crate::node::handle::Node;
 use crate::stats::health::Health;
@@ -20,12 +22,18 @@ impl Node {
             (machine.is_evicted(), machine.is_cut_off())
         };
         let view = self.view();
+        let security = self.shared().node.security.as_ref();
+        let distrust = security.and_then(|security| security.certificate_trouble());
         if is_evicted {
             Health::Evicted
         } else if self.shared().node.life.is_closed() {
             Health::Ended
         } else if self.is_leaving() {
             Health::Leaving
+        } else if distrust == Some(Distrust::Revoked) {
+            Health::CertificateRevoked
+        } else if distrust == Some(Distrust::Expired) {
+            Health::CertificateExpired
         } else if is_cut_off {
             Health::CutOff
         } else if !view.local().state.is_live() {

@@ -18,6 +18,10 @@ pub enum Health {
     CutOff,
     /// The node has taken itself out: see [`Event::Quarantined`](crate::Event::Quarantined).
     Quarantined,
+    /// The node's certificate has expired, so peers refuse its connections.
+    CertificateExpired,
+    /// A revocation list of the node names its own certificate.
+    CertificateRevoked,
     /// The node leaves, or has left. Calls in flight may still be finishing.
     Leaving,
     /// The node was put out of the cluster. Only a new process can join again.
@@ -45,6 +49,8 @@ impl fmt::Display for Health {
             Self::Joining => "joining: no other member has been found through the seeds",
             Self::CutOff => "cut off: no member answers this node",
             Self::Quarantined => "quarantined: this node loses too many packets",
+            Self::CertificateExpired => "certificate expired: renew it, and reload the files",
+            Self::CertificateRevoked => "certificate revoked: replace it, and reload the files",
             Self::Leaving => "leaving: this node takes no new calls",
             Self::Evicted => "evicted: restart the process to join again",
             Self::Ended => "ended: this node has shut down",

@@ -115,7 +115,6 @@ impl Security {
     }
 
     /// Why others refuse this node's certificate, as far as it can know by itself.
-    #[cfg_attr(not(test), allow(dead_code))]
     pub(crate) fn certificate_trouble(&self) -> Option<Distrust> {
         let trust = self.trust()?;
         let checks = &trust.credentials.checks;
