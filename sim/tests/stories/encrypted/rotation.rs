@@ -1,5 +1,5 @@
-//! Nobody is left out while a cluster changes its secret or has wrong clocks (`docs/protocol.md`
-//! §2.7, §2.9).
+//! Nobody is left out while a cluster changes its secret or has wrong clocks, and an evicted node
+//! does not look healthy (`docs/protocol.md` §2.7, §2.9, §4.9.12).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 
 use crate::encrypted::{Add, Adder, all_call_all, cluster, secret, total};
+use crate::renewal::{Authority, reload};
 
 const NODES: u32 = 4;
 const OLD: u8 = 0;
@@ -180,4 +181,35 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
             assert_eq!(watches.iter_mut().map(heard).sum::<usize>(), 100);
         });
     }
+}
+
+#[test]
+fn s4_9_12_a_node_that_is_revoked_and_then_evicted_finds_itself_alone() {
+    check(0..1, |world| async move {
+        let authority = Authority::new(3);
+        // Beside the world's own nodes, whose oracles know of no eviction.
+        let mut nodes: Vec<Node> = Vec::new();
+        for (host, of_world) in (0..).zip(cluster(&world, 3).await) {
+            let id = u64::from(host) + 1;
+            let node =
+                Node::builder(id, (of_world.local_addr().ip(), 8_000).into()).cluster("demo");
+            let node = node.seeds(nodes.first().map(|first| first.local_addr().to_string()));
+            let node = node.secret(secret(NEW)).certificates(authority.certificates(id));
+            nodes.push(node.start_on(world.runtime(host)).await.expect("it starts"));
+        }
+        world.run_for(secs(5)).await;
+        let mut watch = nodes[2].watch();
+        authority.revoke(&[3]);
+        reload(&nodes[..2]);
+        world.run_for(secs(5)).await;
+        assert_eq!(nodes[0].members().live(), 3, "revocation alone ends no membership");
+        nodes[0].evict(nodes[2].id()).expect("a member");
+        world.run_for(secs(90)).await;
+        let mut events = std::iter::from_fn(|| watch.try_next());
+        assert!(events.any(|event| matches!(event, Event::Isolated)));
+        assert_eq!([0, 1, 2].map(|at| nodes[at].members().live()), [2, 2, 1]);
+        for node in nodes {
+            node.shutdown().await;
+        }
+    });
 }
