@@ -14,8 +14,8 @@ use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 ///
 /// Counters rise by what the node has counted since the last time. `Counter::absolute` keeps the
 /// maximum, so it would freeze after a restart of the node within the process. Durations become
-/// entries of a histogram, each as long as the bucket that the node counted it in: at most an eighth
-/// too long.
+/// entries of a histogram, each as long as the bucket that the node counted it in: at most an
+/// eighth too long.
 #[derive(Debug)]
 pub(crate) struct Facade {
     /// Tells the nodes of one process apart.
