@@ -34,7 +34,7 @@ fn views() -> Views {
     let mut views = Views::new(3, false);
     for (refutations, (epoch, incarnation)) in (0..).zip([(5, 0), (5, 3), (6, 0)]) {
         let own = member(1, epoch, incarnation, State::Alive);
-        let word = Word { has_left: false, refutations };
+        let word = Word { has_left: false, refutations, metadata_changes: 0 };
         views.local(1, &own, false).and_then(|()| views.life(1, &own, word)).expect("its own word");
     }
     views
@@ -131,7 +131,7 @@ fn a_node_that_thinks_ill_of_itself_or_goes_back_is_caught() {
 fn a_life_raised_for_nothing_or_after_the_end_is_caught() {
     let raised = member(1, 6, 1, State::Alive);
     let check = |node: Member, refutations| {
-        caught(views().life(1, &node, Word { has_left: false, refutations }))
+        caught(views().life(1, &node, Word { has_left: false, refutations, metadata_changes: 0 }))
     };
     assert_eq!(check(member(1, 6, 0, State::Alive), 2), "nothing");
     assert_eq!(check(raised.clone(), 3), "nothing", "it has refuted once more");
@@ -139,8 +139,10 @@ fn a_life_raised_for_nothing_or_after_the_end_is_caught() {
     assert_eq!(check(with_dc(raised.clone()), 2), "nothing");
     assert_eq!(check(member(1, 6, 1, State::Left), 2), "own_life");
     assert_eq!(check(member(1, 6, 1, State::Dead), 2), "nothing", "it goes into quarantine");
+    let undone = Word { has_left: false, refutations: 2, metadata_changes: 2 };
+    assert_eq!(caught(views().life(1, &raised, undone)), "nothing", "a change, and back");
     let mut views = views();
-    let gone = Word { has_left: true, refutations: 2 };
+    let gone = Word { has_left: true, refutations: 2, metadata_changes: 0 };
     assert_eq!(caught(views.life(1, &member(1, 6, 0, State::Left), gone)), "nothing");
     assert_eq!(caught(views.life(1, &raised, Word { refutations: 3, ..gone })), "own_life");
 }

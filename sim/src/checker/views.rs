@@ -19,6 +19,15 @@ pub struct Word {
     pub has_left: bool,
     /// The number of refutations that the node has made.
     pub refutations: u64,
+    /// How often it has changed its metadata. Two changes in one step may cancel out.
+    pub metadata_changes: u64,
+}
+
+impl Word {
+    /// What a machine with these counters says.
+    pub const fn new(has_left: bool, stats: &chinwag_core::membership::Stats) -> Self {
+        Self { has_left, refutations: stats.refutations, metadata_changes: stats.metadata_changes }
+    }
 }
 
 /// The rank of what stands in `member`.
@@ -157,6 +166,7 @@ impl Views {
         // §4.16: only a node in quarantine holds itself dead.
         let is_out = |own: &Member| own.state == State::Dead;
         let has_cause = word.refutations > then.refutations
+            || word.metadata_changes > then.metadata_changes
             || before.metadata != local.metadata
             || before.addr != local.addr
             || is_out(&before) != is_out(local);

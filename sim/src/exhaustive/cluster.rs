@@ -328,7 +328,7 @@ impl Cluster {
         };
         process.own_version = machine.version();
         let (local, has_left) = (machine.local(), machine.has_left());
-        let word = Word { has_left, refutations: machine.stats().refutations };
+        let word = Word::new(has_left, &machine.stats());
         self.views.local(node, &local, has_left)?;
         self.views.life(node, &local, word)
     }

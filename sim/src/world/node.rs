@@ -156,7 +156,7 @@ impl World {
             mutation.local(node, self.now, &mut local);
             score = mutation.awareness(node, self.now, score);
         }
-        let word = Word { has_left: machine.has_left(), refutations: machine.stats().refutations };
+        let word = Word::new(machine.has_left(), &machine.stats());
         self.deaths.epoch(node, local.epoch.get());
         self.views.life(node, &local, word)?;
         self.views.local(node, &local, machine.has_left())?;

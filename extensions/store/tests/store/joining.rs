@@ -295,3 +295,15 @@ fn a_store_restores_its_entry_in_the_metadata() {
         assert_eq!(node.members().local().metadata.get("store"), None);
     });
 }
+
+#[test]
+fn a_store_is_closed_and_added_again_in_one_step() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, plain).await;
+        fleet.keyspace(0).put(1, "x", All).await.expect("all are there");
+        world.run_for(secs(1)).await;
+        fleet.store(0).close().await;
+        fleet.add(0).await.ready().await.expect("it runs");
+        assert_eq!(fleet.keyspace(0).get(1, All).await.expect("all are there"), bytes("x"));
+    });
+}

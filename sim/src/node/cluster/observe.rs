@@ -162,7 +162,7 @@ impl Cluster {
             let local = &altered;
             self.deaths.epoch(host, local.epoch.get());
             let has_left = process.has_left && local.state == State::Left;
-            let word = Word { has_left, refutations: process.node.stats().membership.refutations };
+            let word = Word::new(has_left, &process.node.stats().membership);
             self.views.life(host, local, word)?;
             self.views.local(host, local, has_left)?;
         }
