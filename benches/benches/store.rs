@@ -1,11 +1,12 @@
 //! `cargo bench -p chinwag-benches --bench store`: 10,000 small documents put on three replicas
 //! that all acknowledge, in memory and durable; with `--features peers` beside datacake's store.
-//! About a minute. `-- --quick` for one round of fewer documents; `-- --json FILE` for every value.
+//! Then the bootstrap of a new replica with 100,000 and with 1,000,000 keys. About two minutes.
+//! `-- --quick` for one round of fewer documents; `-- --json FILE` for every value.
 
 use std::error::Error;
 
 use chinwag_benches::args::Common;
-use chinwag_benches::store::{Plan, run};
+use chinwag_benches::store::{Plan, bootstrap, run};
 use clap::Parser;
 
 #[derive(Parser)]
@@ -14,14 +15,19 @@ struct Args {
     /// Rounds of all cells [default: 5; --quick: 1]
     #[arg(long)]
     rounds: Option<usize>,
+    /// The numbers of keys of the bootstrap [default: 100000,1000000; --quick: 10000]
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
+    keys: Option<Vec<u64>>,
     #[command(flatten)]
     common: Common,
 }
 
 fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let Args { rounds, common } = Args::parse();
+    let Args { rounds, keys, common } = Args::parse();
     let is_quick = common.quick || common.test;
     let rounds = rounds.unwrap_or(if is_quick { 1 } else { 5 }).max(1);
-    common.report(vec![run(&Plan { rounds, is_quick })?]);
+    let keys =
+        keys.unwrap_or_else(|| if is_quick { vec![10_000] } else { vec![100_000, 1_000_000] });
+    common.report(vec![run(&Plan { rounds, is_quick })?, bootstrap::run(&keys)?]);
     Ok(())
 }

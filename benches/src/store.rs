@@ -5,6 +5,7 @@
 //! at once, and by one that waits for each. What was acknowledged is counted on every replica
 //! afterwards, so a contender that acknowledges what it has not got fails instead of winning.
 
+pub mod bootstrap;
 mod contenders;
 #[cfg(feature = "peers")]
 mod datacake;
