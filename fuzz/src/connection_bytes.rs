@@ -63,7 +63,6 @@ fn config() -> Config {
         stream_window: 16 << 10,
         stream_window_max: 32 << 10,
         response_window: 16 << 10,
-        response_window_max: 32 << 10,
         waiting_calls_max: 8,
         waiting_len_max: 64 << 10,
         answers_out_max: 64 << 10,

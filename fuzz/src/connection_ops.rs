@@ -5,7 +5,8 @@
 //! anywhere. Both sides must hear and send the same to the byte (`docs/protocol.md` §5.2). Every
 //! call ends once, a handler runs at most once for a call, what arrives is what was sent and in the
 //! order in which it was (§5.4.2, §5.10.7, §5.11), and what has been released can be sent again
-//! (§5.12).
+//! (§5.12). One-way messages arrive in order or count as lost (§5.6), and a side that is told of
+//! the other's room stays within it (§5.12.11).
 
 mod ledger;
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag_core::rng::Rng;
-use chinwag_core::rpc::{Code, Config, Fingerprint, Headers, Request, Shape, Status};
+use chinwag_core::rpc::{Budget, Code, Config, Fingerprint, Headers, Request, Shape, Status};
 use chinwag_core::time::Now;
 
 use crate::input::Input;
@@ -101,14 +102,20 @@ impl Story {
     /// Everything that both sides heard and sent.
     fn play(data: &[u8], is_split: bool) -> [Ledger; 2] {
         let mut input = Input::new(data);
-        let splits = Rng::new(u64::from(input.u16()));
+        let seed = input.u16();
+        let splits = Rng::new(u64::from(seed));
         let configs = [config(&mut input), config(&mut input)];
-        let side = |(id, config)| Side {
-            end: End::new(id, config),
-            ledger: Ledger::default(),
-            pipe: Vec::new(),
-        };
-        let sides = [1, 2].map(|id| side((id, configs[usize::from(id == 2)].clone())));
+        let sides = [1, 2].map(|id| {
+            let mut end = End::new(id, configs[usize::from(id == 2)].clone());
+            // Mostly both report their room; now and then they are on nodes with little memory.
+            if u64::from(seed % 8) != id && seed % 8 != 3 {
+                end.machine.report_room();
+            }
+            if seed / 8 % 4 == 1 {
+                end.machine.draw_on(&Budget::new(200 << 10));
+            }
+            Side { end, ledger: Ledger::default(), pipe: Vec::new() }
+        });
         let splits = is_split.then_some(splits);
         let mut story = Self { sides, now: start(), splits, bodies: 0, next: 0 };
         for _ in 0..STEPS_MAX {
@@ -213,9 +220,32 @@ impl Story {
         let number = self.number();
         let (body, attachments) = (self.body(input, number), attachments(input));
         let side = &mut self.sides[at];
-        let request = request("tell", &body, &attachments, Shape::UNARY, None, input.u8());
-        let result = side.end.act(|machine| machine.one_way(now, request));
-        side.ledger.note(format!("one-way {number} {result:?}"));
+        let said = input.u8();
+        let deadline = (said % 16 == 15).then(|| Duration::from_millis(u64::from(said)));
+        let request = request("tell", &body, &attachments, Shape::UNARY, deadline, said);
+        let earlier = side.end.machine.mailbox().accepted.saturating_sub(u64::from(said % 4));
+        let call = side.ledger.pick_call(said);
+        let (result, withdrawn) = side.end.act(|machine| {
+            let mut withdrawn = None;
+            match (said / 4, call) {
+                (50 | 51, _) => {
+                    withdrawn = machine.withdraw_one_way(now, earlier).then_some(earlier);
+                }
+                (52, _) => _ = machine.detach_one_way(earlier),
+                (53, _) => machine.pause_one_ways(),
+                (54 | 55, _) => machine.resume_one_ways(now),
+                (56, Some(call)) => machine.detach(now, call),
+                (57, Some(call)) => _ = machine.withdraw(now, call),
+                _ => {}
+            }
+            let place = machine.mailbox().accepted;
+            let result = match said % 8 == 5 {
+                true => machine.await_one_way(now, request).map(|place| (place, true)),
+                false => machine.one_way(now, request).map(|()| (place, false)),
+            };
+            (result, withdrawn)
+        });
+        side.ledger.told(number, result, withdrawn);
     }
 
     fn send(&mut self, at: usize, input: &mut Input<'_>) {
@@ -252,6 +282,10 @@ impl Story {
         let side = &mut self.sides[at];
         for held in side.ledger.take_held(count) {
             side.end.act(|machine| machine.release(now, held));
+        }
+        let begun = side.ledger.take_unsettled(count);
+        if begun > 0 {
+            side.end.act(|machine| machine.settle_one_ways(now, begun, 0));
         }
     }
 
@@ -293,6 +327,10 @@ impl Story {
         if how % 4 == 1 {
             self.sides[0].end.act(|machine| machine.go_away(now));
         }
+        for side in &mut self.sides {
+            side.end.act(|machine| machine.resume_one_ways(now));
+        }
+        let mut was_still = false;
         for round in 0.. {
             assert!(round < ROUNDS_MAX, "two connections that release everything come to rest");
             let mut moved = 0;
@@ -304,9 +342,15 @@ impl Story {
                 self.hear(1 - at);
                 self.release(1 - at, usize::MAX);
             }
-            if moved == 0 {
+            // What the last round released is reported in the next.
+            if std::mem::replace(&mut was_still, moved == 0) && moved == 0 {
                 break;
             }
+        }
+        let is_open = self.sides.iter().all(|side| side.end.machine.peer().is_some());
+        for side in &self.sides {
+            let is_stuck = is_open && side.end.machine.has_one_ways();
+            assert!(!is_stuck, "§5.6.2: one-way messages go on once all are settled and released");
         }
         for at in [0, 1] {
             self.sides[at].end.act(|machine| machine.handle_closed(now));
@@ -316,6 +360,11 @@ impl Story {
         let [one, other] = &self.sides;
         one.ledger.agrees(&other.ledger);
         other.ledger.agrees(&one.ledger);
+        for (side, peer) in [(one, other), (other, one)] {
+            let (progress, has_reports) =
+                (side.end.machine.mailbox(), side.end.machine.has_reports());
+            side.ledger.mail_agrees(&peer.ledger, progress.lost, has_reports);
+        }
     }
 }
 
@@ -377,7 +426,6 @@ fn config(input: &mut Input<'_>) -> Config {
         stream_window_max: of(3, 16 << 10, 1 << 20),
         request_budget: of(4, 64 << 10, 4 << 20),
         response_window: of(4, 16 << 10, 1 << 20),
-        response_window_max: of(4, 16 << 10, 4 << 20),
         methods_max: if small >> 5 & 1 == 1 { 2 } else { 100 },
         events_max: of(6, 16, 8_192) as usize,
         transmit_len_max: of(7, 4 << 10, 256 << 10) as usize,
@@ -387,7 +435,6 @@ fn config(input: &mut Input<'_>) -> Config {
         waiting_calls_max: of(0, 3, 100) as usize,
         waiting_len_max: of(6, 64 << 10, 8 << 20) as usize,
         room_wait_max: Duration::from_millis(200),
-        answer_wait_max: Duration::from_millis(300),
         drain_timeout: Duration::from_millis(500),
         ..Config::default()
     }

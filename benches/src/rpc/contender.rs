@@ -10,7 +10,7 @@ use chinwag_tokio::Tokio;
 
 use super::floor::{Floor, FloorCopy};
 use super::measure::{self, Throughput};
-use super::node::{Encrypted, RawBytes, Typed, TypedVec};
+use super::node::{Encrypted, OneWay, RawBytes, Typed, TypedVec};
 #[cfg(feature = "peers")]
 use super::peers;
 use super::pingpong::PingPong;
@@ -55,6 +55,8 @@ pub enum Kind {
     /// Typed messages on tokio, with a `Vec<u8>` field: owned by the handler, so copied out of the
     /// view and in again.
     TypedVec,
+    /// One-way messages like those of [`Kind::Typed`], sent as fast as their receiver begins them.
+    OneWay,
     /// [`Kind::Typed`] in a cluster with a secret: every byte over TLS 1.3.
     Encrypted,
     /// [`Kind::Typed`] on smol as it comes: its global executor with one thread.
@@ -88,6 +90,7 @@ impl Kind {
         Self::Raw,
         Self::Typed,
         Self::TypedVec,
+        Self::OneWay,
         Self::Encrypted,
         Self::Smol,
         Self::Smol2,
@@ -113,6 +116,7 @@ impl Kind {
             Self::Raw => "raw",
             Self::Typed => "typed",
             Self::TypedVec => "typed-vec",
+            Self::OneWay => "one-way",
             Self::Encrypted => "encrypted",
             Self::Smol => "smol",
             Self::Smol2 => "smol-2",
@@ -138,6 +142,11 @@ impl Kind {
         !matches!(self, Self::PingPong | Self::PingPongSmol | Self::PingPongSmol2)
     }
 
+    /// Whether its calls are answered. If not, only its throughput says anything.
+    pub fn has_answers(self) -> bool {
+        self != Self::OneWay
+    }
+
     /// Starts it, on two threads of its own if it does not say otherwise.
     pub fn start(self) -> Box<dyn Contender> {
         match self {
@@ -149,6 +158,7 @@ impl Kind {
             Self::Raw => on_tokio::<RawBytes>(),
             Self::Typed => on_tokio::<Typed>(),
             Self::TypedVec => on_tokio::<TypedVec>(),
+            Self::OneWay => on_tokio::<OneWay>(),
             Self::Encrypted => on_tokio::<Encrypted>(),
             Self::Smol => on_smol::<Typed>(),
             Self::Smol2 => on_two_of_smol::<Typed>(),

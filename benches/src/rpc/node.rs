@@ -111,7 +111,7 @@ struct Echo;
 impl Service for Echo {
     const NAME: &'static str = "bench";
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Msg>().add::<MsgVec>().add::<EchoRaw>();
+        methods.add::<Msg>().add::<MsgVec>().add::<EchoRaw>().add::<Note>();
     }
 }
 
@@ -154,6 +154,22 @@ impl Handler<MsgVec> for Echo {
     async fn handle(&self, _: &Context, msg: View<MsgVec>) -> Result<MsgVec, Status> {
         let body = msg.body.as_slice().to_owned();
         Ok(MsgVec { id: msg.id.to_native(), name: msg.name.as_str().to_owned(), body })
+    }
+}
+
+/// A [`Msg`] that is not answered.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+pub(super) struct Note(Msg);
+
+impl Message for Note {
+    type Reply = ();
+    const NAME: &'static str = "note";
+}
+
+impl Handler<Note> for Echo {
+    async fn handle(&self, _: &Context, note: View<Note>) -> Result<(), Status> {
+        std::hint::black_box(note.0.body.len());
+        Ok(())
     }
 }
 
@@ -280,5 +296,34 @@ impl Setup for TypedVec {
             message,
             is_answer,
         }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Sender {
+    client: Client<Echo>,
+    note: Arc<Note>,
+}
+
+impl Caller for Sender {
+    /// Done once the message is within the window, so senders go at the pace of the handlers.
+    async fn call(&mut self) {
+        self.client.send(&*self.note).await.expect("accepted");
+    }
+}
+
+/// One-way messages with a `Bytes` field.
+pub(super) struct OneWay(Nodes);
+
+impl Setup for OneWay {
+    type Caller = Sender;
+
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
+        Self(Nodes::start(&runtime, connections).await)
+    }
+
+    fn caller(&self, connection: usize, size: usize) -> Sender {
+        let note = Note(Msg { id: 7, name: NAME.into(), body: vec![7; size].into() });
+        Sender { client: self.0.client.client(self.0.servers[connection].id()), note: note.into() }
     }
 }

@@ -125,7 +125,7 @@ impl Plan {
                 self.round(round, &contenders, &mut report);
             }
         }
-        for kind in kinds.into_iter().filter(|kind| kind.is_multiplexed()) {
+        for kind in kinds.into_iter().filter(|kind| kind.is_multiplexed() && kind.has_answers()) {
             self.in_children(kind, &mut report);
         }
         report
@@ -149,9 +149,11 @@ impl Plan {
             let time = self.time(size);
             for (_, part) in Part::EVERY {
                 for (kind, contender) in after.iter().chain(before) {
-                    let is_wanted =
-                        self.only.has(part) && (kind.is_multiplexed() || part == Part::Latency);
-                    if is_wanted && part.is_of_size() {
+                    let applies = match part {
+                        Part::Latency => kind.has_answers(),
+                        _ => kind.is_multiplexed(),
+                    };
+                    if applies && self.only.has(part) && part.is_of_size() {
                         measure(part, &**contender, size, time, &mut |metric, value| {
                             report.add(*kind, metric, size, value);
                         });
@@ -160,7 +162,7 @@ impl Plan {
             }
         }
         for (kind, contender) in after.iter().chain(before) {
-            if kind.is_multiplexed() && self.only.has(Part::Behind) {
+            if kind.is_multiplexed() && kind.has_answers() && self.only.has(Part::Behind) {
                 let (small, large) = BEHIND;
                 let (nanos, calls) = contender.behind(small, large, self.time(large));
                 let (p50, p99) = percentiles(nanos);

@@ -157,6 +157,7 @@ fn role(kind: Kind) -> Role {
         Kind::Typed => Role::Main,
         Kind::Raw
         | Kind::TypedVec
+        | Kind::OneWay
         | Kind::Encrypted
         | Kind::Smol
         | Kind::Smol2
@@ -177,6 +178,7 @@ fn name(kind: Kind) -> &'static str {
         Kind::Raw => "chinwag, raw",
         Kind::Typed => "chinwag",
         Kind::TypedVec => "chinwag, Vec",
+        Kind::OneWay => "chinwag, one-way messages",
         Kind::Encrypted => "chinwag, encrypted",
         Kind::Smol => "chinwag on smol",
         Kind::Smol2 => "chinwag on smol, 2 threads",

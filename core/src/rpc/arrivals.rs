@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::answers::ANSWERS;
 use super::budget::charged;
-use super::charges::{charge_of_message, depth_of, is_large};
+use super::charges::{charge_of_message, depth_of};
 use super::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
 use super::connection::Connection;
 use super::event::{CloseReason, Event};
@@ -19,7 +19,7 @@ use super::inbound::Ends;
 use super::outbound::failed;
 use super::receive::Frame;
 use super::status::{Code, Status};
-use super::stream::{Held, ORDER, Shape, StreamRef};
+use super::stream::{Held, HeldKind, ORDER, Shape, StreamRef};
 use crate::clock::Timestamp;
 use crate::time::{Instant, Now};
 
@@ -45,12 +45,13 @@ impl Connection {
             let why =
                 "the called node takes no more calls of this caller at once (`in_flight_max`)";
             Some((Code::Overloaded, why))
-        } else if self.outbox.len() + self.flows.inbound_len()
-            >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR)
-        {
-            Some((Code::Overloaded, "the caller does not read its answers"))
+        } else if self.outbox.len() >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR) {
+            Some((Code::Overloaded, "the caller does not read its answers (`outbound_len_max`)"))
+        } else if self.flows.inbound_count() > self.config.in_flight_max {
+            // A caller keeps a slot until it has the answer, or has cancelled.
+            Some((Code::Overloaded, "the caller does not wait for its answers (`in_flight_max`)"))
         } else if self.has_events_full() {
-            Some((Code::Overloaded, "the called node is behind with its work"))
+            Some((Code::Overloaded, "the called node is behind with its work (`events_max`)"))
         } else {
             None
         }
@@ -101,7 +102,7 @@ impl Connection {
         }
         if !self.open_request(now, header, request, headers, body, attachments) {
             let why =
-                "the called node keeps no more for streams of this caller (`stream_reserve_max`)";
+                "the called node keeps no more for streams (`stream_reserve_max`, `held_max`)";
             return self.refuse(now, header.call, Code::Overloaded, why);
         }
         Ok(())
@@ -156,9 +157,10 @@ impl Connection {
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
         if is_late || self.away.refuses() || self.has_events_full() {
-            self.stats.one_way_dropped += 1;
+            self.drop_one_way();
             return Ok(());
         }
+        self.reports.deliver();
         let (method_id, Extension { stamp, headers, .. }) = (header.method, extension);
         self.events.push_back(Event::OneWay {
             method_id,
@@ -176,38 +178,33 @@ impl Connection {
         self.stamps.observe(now, frame.extension.stamp);
         let Frame { header, extension, body, .. } = frame;
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
-        let mut charge = if is_large(header) { charge_of_message(header) } else { 0 };
+        let drawn = self.charges.take(header).filter(|_| header.code == 0);
+        let held = drawn.map_or(Held::NOTHING, |drawn| {
+            Held(HeldKind::Answer { charge: charge_of_message(header), _drawn: drawn })
+        });
         let result = match header.code {
             0 => Ok(body),
-            code => {
-                self.answers.refuse(now.mono, header, self.pings.round_trip);
-                charge = 0;
-                Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body))
-            }
+            code => Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body)),
         };
-        self.on_response(now, header.call, charge, extension.headers, attachments, result);
+        self.on_response(now, header.call, held, extension.headers, attachments, result);
         Ok(())
     }
 
-    /// An answer to the call of this number, which is charged so much.
+    /// An answer to the call of this number.
     pub(super) fn on_response(
         &mut self,
         now: Now,
         number: u32,
-        charge: u32,
+        held: Held,
         headers: Headers,
         attachments: Vec<Bytes>,
         result: Result<Bytes, Status>,
     ) {
         let Some(call) = self.calls.find(number) else {
             self.stats.late_replies += 1;
-            return self.answers.release(now.mono, charge, self.pings.round_trip);
+            return;
         };
         let Some(open) = self.calls.end(call) else { return };
-        let held = match charge {
-            0 => Held::NOTHING,
-            charge => self.answers.hold(now.mono, call, charge),
-        };
         self.close_call(call, &open);
         self.events.push_back(Event::Response { call, headers, result, attachments, held });
         // At once, and not when all that has come has been read: so it does not matter how the
@@ -275,6 +272,7 @@ impl Connection {
             return Ok(());
         };
         if let StreamRef::Call(call) = stream
+            && !self.has_reports()
             && self.calls.uncharge(call)
         {
             self.begin_waiting(now);
@@ -285,22 +283,18 @@ impl Connection {
     }
 
     /// The peer goes no further with a message that was under way (§5.10.3).
-    pub(super) fn on_abort(
-        &mut self,
-        now: Now,
-        aborted: Option<FrameHeader>,
-    ) -> Result<(), CloseReason> {
+    pub(super) fn on_abort(&mut self, aborted: Option<FrameHeader>) -> Result<(), CloseReason> {
         self.stats.frames_in += 1;
         let Some(header) = aborted else {
             return Ok(());
         };
         drop(self.charges.take(header));
-        self.answers.refuse(now.mono, header, self.pings.round_trip);
         match header.kind {
             Kind::Response if self.calls.find(header.call).is_some() => {
                 return Err(CloseReason::Protocol("an answer that has begun is finished"));
             }
             Kind::Data => self.streams.abort_chunk(header.lane()),
+            Kind::OneWay => self.drop_one_way(),
             _ => {}
         }
         Ok(())

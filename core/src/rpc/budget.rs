@@ -1,8 +1,9 @@
 //! [`Budget`]: bytes that many may hold together, and [`Charge`]: what one of them holds
 //! (`docs/protocol.md` §5.12.3, §5.12.9).
 //!
-//! A budget is never waited for: what does not fit is refused. So giving back notifies nobody,
-//! takes no lock, and may happen anywhere, in the drop of a user's value too.
+//! Nobody waits on a budget: what does not fit is refused, and a sender that wants to know asks.
+//! So giving back notifies nobody, takes no lock, and may happen anywhere, in the drop of a user's
+//! value too.
 
 use alloc::sync::Arc;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -11,6 +12,9 @@ use bytes::Bytes;
 
 /// Quarters of a budget that may be used: all of it.
 pub(super) const ALL_OF_IT: usize = 4;
+
+/// Half of a budget, in quarters.
+pub(super) const HALF_OF_IT: usize = 2;
 
 /// So many quarters of a number of bytes.
 pub(super) fn share(max: usize, quarters: usize) -> usize {
@@ -25,17 +29,70 @@ pub struct Budget {
     max: usize,
     /// What is drawn here is drawn there, too.
     parent: Option<Arc<Self>>,
+    /// Whether a draw may use all of it, whatever share of its parent it may use.
+    is_undivided: bool,
+    /// Of a node: as many bytes again, for what exceeds the [`Allowance`] of a connection.
+    overflow: Option<Arc<Self>>,
+}
+
+/// Bytes that a connection may hold by itself. Beyond them it draws on the overflow of its node
+/// (`docs/protocol.md` §5.12.9).
+#[derive(Debug)]
+pub(super) struct Allowance {
+    own: Arc<Budget>,
+    overflow: Option<Arc<Budget>>,
+}
+
+impl Allowance {
+    pub(super) fn new(max: usize, node: Option<&Arc<Budget>>) -> Self {
+        let overflow = node.and_then(|node| node.overflow().cloned());
+        Self { own: Budget::within(max, None), overflow }
+    }
+
+    pub(super) fn draw(&self, amount: usize) -> Option<Charge> {
+        let beyond = || self.overflow.as_ref()?.draw(amount, ALL_OF_IT);
+        self.own.draw(amount, ALL_OF_IT).or_else(beyond)
+    }
+
+    /// Bytes that are held, without those of the overflow.
+    #[cfg(test)]
+    pub(super) fn held(&self) -> usize {
+        self.own.held()
+    }
 }
 
 impl Budget {
     /// A budget of `max` bytes. One of a node is handed to
-    /// [`Connection::draw_on`](super::Connection::draw_on) of each of its connections.
+    /// [`Connection::draw_on`](super::Connection::draw_on) of each of its connections. It comes
+    /// with an overflow of as many bytes again, for answers and calls that wait.
     pub fn new(max: usize) -> Arc<Self> {
-        Self::within(max, None)
+        Arc::new(Self { overflow: Some(Self::within(max, None)), ..Self::bare(max, None) })
     }
 
     pub(super) fn within(max: usize, parent: Option<Arc<Self>>) -> Arc<Self> {
-        Arc::new(Self { held: AtomicUsize::new(0), max, parent })
+        Arc::new(Self::bare(max, parent))
+    }
+
+    /// A budget of `max` bytes with the same parent, all of which every draw may use.
+    pub(super) fn undivided(&self, max: usize) -> Arc<Self> {
+        Arc::new(Self { is_undivided: true, ..Self::bare(max, self.parent.clone()) })
+    }
+
+    fn bare(max: usize, parent: Option<Arc<Self>>) -> Self {
+        Self { held: AtomicUsize::new(0), max, parent, is_undivided: false, overflow: None }
+    }
+
+    pub(super) fn overflow(&self) -> Option<&Arc<Self>> {
+        self.overflow.as_ref()
+    }
+
+    /// Whether so many quarters of this budget have room for `amount`, whatever its parent has.
+    pub(super) fn has_room(&self, amount: usize, quarters: usize) -> bool {
+        self.held().checked_add(amount).is_some_and(|sum| sum <= self.limit(quarters))
+    }
+
+    fn limit(&self, quarters: usize) -> usize {
+        if self.is_undivided { self.max } else { share(self.max, quarters) }
     }
 
     /// Bytes that are held now.
@@ -55,7 +112,7 @@ impl Budget {
     }
 
     fn add(&self, amount: usize, quarters: usize) -> bool {
-        let limit = share(self.max, quarters);
+        let limit = self.limit(quarters);
         let more = |held: usize| held.checked_add(amount).filter(|&sum| sum <= limit);
         if self.held.fetch_update(Relaxed, Relaxed, more).is_err() {
             return false;
@@ -84,13 +141,29 @@ pub(super) struct Charge {
 }
 
 impl Charge {
-    /// Draws as much more, if the budget has room for it.
-    pub(super) fn add(&self, more: usize) -> bool {
-        let has_room = self.budget.add(more, ALL_OF_IT);
+    /// Draws as much more, if so many quarters of the budget have room for it.
+    pub(super) fn add(&self, more: usize, quarters: usize) -> bool {
+        let has_room = self.budget.add(more, quarters);
         if has_room {
             self.amount.fetch_add(more, Relaxed);
         }
         has_room
+    }
+
+    /// Holds `amount` from now on, if the budget has room for it.
+    pub(super) fn resize(&mut self, amount: usize) -> bool {
+        self.shrink(amount);
+        let more = amount - *self.amount.get_mut();
+        more == 0 || self.add(more, ALL_OF_IT)
+    }
+
+    /// Gives back what it holds beyond `amount`.
+    #[inline]
+    pub(super) fn shrink(&mut self, amount: usize) {
+        let held = self.amount.get_mut();
+        if *held > amount {
+            self.budget.give_back(core::mem::replace(held, amount) - amount);
+        }
     }
 }
 

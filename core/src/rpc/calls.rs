@@ -5,11 +5,11 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::charges::share_of_budget;
 use super::config::SLOTS_MAX;
 use super::event::CallId;
-use super::room::WaitingCall;
+use super::shares::{CallLimits, Class, Shares};
 use super::slots::Slots;
+use super::waiting_call::WaitingCall;
 
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
@@ -36,35 +36,6 @@ pub(super) enum Progress {
     Begun { number: u32, position: Option<u64> },
 }
 
-/// What decides which slots, and how much of the request budget, a call may have (§5.12.2,
-/// §5.12.3).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Class {
-    pub(super) is_streaming: bool,
-    /// Calls around it.
-    pub(super) depth: u8,
-    /// What its request is charged at the peer; 0 for one of at most 8 KiB.
-    pub(super) charge: u32,
-}
-
-/// What both ends, and what waits for the socket, allow the calls made here.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CallLimits {
-    pub(super) in_flight_max: u32,
-    pub(super) request_budget: u32,
-    /// So much waits for the socket that no further small request begins, or no large one
-    /// (§5.12.2).
-    pub(super) holds_small: bool,
-    pub(super) holds_large: bool,
-}
-
-impl CallLimits {
-    /// The same for a request that has waited until only the peer can say whether it fits.
-    pub(super) fn whatever_is_held(self) -> Self {
-        Self { request_budget: u32::MAX, ..self }
-    }
-}
-
 #[derive(Debug)]
 struct Entry {
     serial: u32,
@@ -85,12 +56,8 @@ pub(super) struct Calls {
     wire: Vec<WireSlot>,
     /// Free slots of the wire, the longest free first.
     free: VecDeque<u32>,
-    /// Calls that have begun: all, those that stream, and those that no handler makes.
-    begun: u32,
-    begun_streaming: u32,
-    begun_shallow: u32,
-    /// What the requests of the calls that have begun are charged.
-    charged: u64,
+    /// What the calls hold that have begun.
+    pub(super) shares: Shares,
 }
 
 impl Calls {
@@ -101,7 +68,7 @@ impl Calls {
 
     /// Calls that have begun.
     pub(super) fn begun_count(&self) -> u32 {
-        self.begun
+        self.shares.count()
     }
 
     /// Opens a call that waits.
@@ -112,28 +79,6 @@ impl Calls {
         CallId { slot: self.entries.insert(Entry { serial, open }), serial }
     }
 
-    /// Whether a call of this class may begin (§5.12.2, §5.12.3).
-    pub(super) fn has_room(&self, limits: CallLimits, class: Class) -> bool {
-        let limit = limits.in_flight_max;
-        // Three quarters, rounded up.
-        let most = limit - limit / 4;
-        let is_held = if class.is_charged() { limits.holds_large } else { limits.holds_small };
-        self.begun < limit
-            && (!class.is_streaming || self.begun_streaming < most)
-            && (!class.is_shallow() || self.begun_shallow < most)
-            && self.fits_budget(limits.request_budget, class)
-            && !is_held
-    }
-
-    /// Whether the peer can be expected to have room for the request (§5.12.3).
-    fn fits_budget(&self, budget: u32, class: Class) -> bool {
-        if class.charge == 0 || self.charged == 0 {
-            return true;
-        }
-        let share = share_of_budget(budget as usize, class.depth) as u64;
-        self.charged + u64::from(class.charge) <= share / 4 * 3
-    }
-
     /// Opens a call that begins at once, if it may: its id, and its number on the wire.
     #[inline]
     pub(super) fn open_begun(
@@ -142,7 +87,7 @@ impl Calls {
         class: Class,
         limits: CallLimits,
     ) -> Option<(CallId, u32)> {
-        if !self.has_room(limits, class) {
+        if self.shares.lack(limits, class).is_some() {
             return None;
         }
         let number = self.take_slot(limits, class)?;
@@ -152,7 +97,7 @@ impl Calls {
         Some((call, number))
     }
 
-    /// Gives an open call that waits a slot, for which [`Calls::has_room`] was asked: its number on
+    /// Gives an open call that waits a slot, for which [`Shares::lack`] was asked: its number on
     /// the wire, and what waited.
     pub(super) fn begin(
         &mut self,
@@ -174,10 +119,7 @@ impl Calls {
         let slot = self.free_slot(limits.in_flight_max.min(SLOTS_MAX))?;
         let entry = &mut self.wire[slot as usize];
         entry.generation = (entry.generation + 1) % GENERATIONS;
-        self.begun += 1;
-        self.begun_streaming += u32::from(class.is_streaming);
-        self.begun_shallow += u32::from(class.is_shallow());
-        self.charged += u64::from(class.charge);
+        self.shares.add(class);
         Some(entry.generation << SLOT_BITS | slot)
     }
 
@@ -219,13 +161,25 @@ impl Calls {
         Some((call, self.get(call)?.class.is_streaming))
     }
 
-    /// The handler of this call has sent something: its request counts no longer (§5.12.3).
-    /// Returns whether it did until now.
+    /// The handler of this call has sent something: its request counts no longer at a peer that
+    /// does not report (§5.12.3). Returns whether it did until now.
     pub(super) fn uncharge(&mut self, call: CallId) -> bool {
-        let begun = self.get_mut(call).filter(|open| open.number().is_some());
-        let charge = begun.map_or(0, |open| core::mem::take(&mut open.class.charge));
-        self.charged -= u64::from(charge);
-        charge > 0
+        let is_charged = |open: &&mut Open| open.number().is_some() && open.class.is_charged();
+        let Some(open) = self.get_mut(call).filter(is_charged) else { return false };
+        let before = open.class;
+        open.class.charge = 0;
+        self.shares.remove(before);
+        self.shares.add(Class { charge: 0, ..before });
+        true
+    }
+
+    /// What an open call that waits will send.
+    pub(super) fn waiting_mut(&mut self, call: CallId) -> Option<&mut WaitingCall> {
+        if let Progress::Waiting(waiting) = &mut self.get_mut(call)?.progress {
+            Some(waiting)
+        } else {
+            None
+        }
     }
 
     /// The request of this open call begins at `position`.
@@ -242,11 +196,7 @@ impl Calls {
         if let Progress::Begun { number, .. } = entry.open.progress {
             self.wire[slot_of(number)].call = None;
             self.free.push_back(number & (SLOTS_MAX - 1));
-            let class = entry.open.class;
-            self.begun -= 1;
-            self.begun_streaming -= u32::from(class.is_streaming);
-            self.begun_shallow -= u32::from(class.is_shallow());
-            self.charged -= u64::from(class.charge);
+            self.shares.remove(entry.open.class);
         }
         Some(entry.open)
     }
@@ -268,37 +218,6 @@ impl Open {
     /// Where in the stream its request begins, once it does.
     pub(super) fn position(&self) -> Option<u64> {
         if let Progress::Begun { position, .. } = self.progress { position } else { None }
-    }
-}
-
-impl Class {
-    /// Levels of depth: deeper calls go first.
-    pub(super) const LEVELS: usize = 3;
-    /// Queues of one level, whose calls take turns.
-    pub(super) const QUEUES_OF_LEVEL: usize = 4;
-    /// Queues of calls that wait, one a class.
-    pub(super) const QUEUES: usize = Self::LEVELS * Self::QUEUES_OF_LEVEL;
-
-    /// The number of its queue: what handlers call goes first. Calls of one queue need the same of
-    /// the peer, so that none waits behind one that needs more.
-    pub(super) fn index(self) -> usize {
-        let level = 2 - usize::from(self.depth.min(2));
-        level << 2 | usize::from(self.is_charged()) << 1 | usize::from(self.is_streaming)
-    }
-
-    /// Whether the requests in the queue of this number are charged.
-    pub(super) fn is_queue_charged(index: usize) -> bool {
-        index & 2 > 0
-    }
-
-    /// Whether its request is charged.
-    pub(super) fn is_charged(self) -> bool {
-        self.charge > 0
-    }
-
-    /// Whether no handler makes it.
-    fn is_shallow(self) -> bool {
-        self.depth == 0
     }
 }
 

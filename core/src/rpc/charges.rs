@@ -1,19 +1,21 @@
-//! [`Charges`]: what the large requests and one-way messages of the peer are charged
-//! (`docs/protocol.md` §5.12.3).
+//! [`Charges`]: what the large messages of the peer are charged (`docs/protocol.md` §5.12.3,
+//! §5.12.7).
 
 use alloc::sync::Arc;
 
-use super::budget::{ALL_OF_IT, Budget, Charge, share};
+use super::budget::{ALL_OF_IT, Allowance, Budget, Charge, share};
 use super::config::{COPY_LEN_MAX, Config};
 use super::credit::charge_of;
-use super::frame::{FrameHeader, LANES};
+use super::frame::{FrameHeader, Kind, LANES};
 
-/// The budget, and what those have of it that are coming in: one that comes whole, and one on each
+/// The budgets, and what those have of them that are coming in: one that comes whole, and one on each
 /// lane.
 #[derive(Debug)]
 pub(super) struct Charges {
-    /// What all of them hold, whoever holds them.
+    /// What requests and one-way messages hold, whoever holds them.
     pub(super) budget: Arc<Budget>,
+    /// What answers hold until they are taken.
+    pub(super) untaken: Allowance,
     whole: Option<Charge>,
     lanes: [Option<Charge>; LANES as usize],
 }
@@ -21,7 +23,23 @@ pub(super) struct Charges {
 impl Charges {
     pub(super) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let budget = Budget::within(config.request_budget as usize, node.cloned());
-        Self { budget, whole: None, lanes: Default::default() }
+        let untaken = Allowance::new(config.untaken_max(), node);
+        Self { budget, untaken, whole: None, lanes: Default::default() }
+    }
+
+    /// The peer keeps to the shares of the depths by itself. Its requests overtake each other, so
+    /// only their sum is checked.
+    pub(super) fn trust_shares(&mut self, config: &Config) {
+        self.budget = self.budget.undivided(config.requests_held_max());
+    }
+
+    /// Why a request was not charged.
+    pub(super) fn refusal(&self, header: FrameHeader) -> &'static str {
+        let charge = charge_of_message(header) as usize;
+        match self.budget.has_room(charge, quarters_of(depth_of(header))) {
+            true => "the called node holds as much for its callers as it may (`held_max`)",
+            false => "the called node keeps no more requests of this caller (`request_budget`)",
+        }
     }
 
     fn of(&mut self, header: FrameHeader) -> &mut Option<Charge> {
@@ -31,7 +49,10 @@ impl Charges {
     /// A message begins: it is charged whole. `false`: the budget has no room for it.
     pub(super) fn draw(&mut self, header: FrameHeader) -> bool {
         let charge = charge_of_message(header) as usize;
-        let charge = self.budget.draw(charge, quarters_of(depth_of(header)));
+        let charge = match header.kind {
+            Kind::Response => self.untaken.draw(charge),
+            _ => self.budget.draw(charge, quarters_of(depth_of(header))),
+        };
         let has_room = charge.is_some();
         *self.of(header) = charge;
         has_room

@@ -42,7 +42,12 @@ impl Connection {
             self.streams.end(StreamRef::Call(call));
         }
         self.stats.calls_out_ended += 1;
-        self.drop_queued(Owner::Call(call))
+        let has_request = self.drop_queued(Owner::Call(call));
+        if has_request && open.position().is_none() {
+            // The peer never hears of it.
+            self.reports.sent -= u64::from(open.class.charge);
+        }
+        has_request
     }
 
     /// What waits of a call that is over is dropped. Returns whether its request had not wholly
@@ -50,7 +55,8 @@ impl Connection {
     pub(super) fn drop_queued(&mut self, owner: Owner) -> bool {
         let has_request =
             self.flows.has(owner) && self.flows.drop_call(owner, &mut self.outbox.trash);
-        self.away.send_owed(&self.flows, &mut self.outbox);
+        self.answers.shrink(self.flows.answers_len());
+        self.send_owed_go_away();
         // Nothing may be left to be written, so the next write is too late to notify those who
         // waited for this room.
         self.unblock();
@@ -99,7 +105,15 @@ impl Connection {
         while let Some(due) = self.deadlines.pop_due(now.mono) {
             match due {
                 StreamRef::Call(call) => {
-                    self.end_call(call, Code::DeadlineExceeded, "the deadline passed");
+                    let waiting = self.calls.get(call).filter(|open| open.number().is_none());
+                    let why = match waiting.and_then(|open| self.room.lack_of(open.class)) {
+                        Some(lack) => &format!(
+                            "the deadline passed while the call waited for room: {}",
+                            lack.text()
+                        ),
+                        None => "the deadline passed",
+                    };
+                    self.end_call(call, Code::DeadlineExceeded, why);
                 }
                 StreamRef::Inbound(id) => {
                     if !self.close_inbound(id) {
@@ -117,7 +131,7 @@ impl Connection {
 
     /// The connection's own timers (§5.8.1, §5.1.6, §5.9.3).
     pub(super) fn expire_timers(&mut self, now: Instant) {
-        let open = self.calls_open() + self.inbound_open();
+        let open = self.open();
         match self.phase {
             Phase::Closed => return,
             Phase::Greeting { since, .. } if now >= since + self.config.hello_timeout => {
@@ -141,7 +155,7 @@ impl Connection {
     pub(super) fn close_if_drained(&mut self) {
         let is_drained = matches!(self.phase, Phase::Open(_))
             && self.away.has_both()
-            && self.calls_open() + self.inbound_open() == 0
+            && self.open() == 0
             && self.queued_len() == 0;
         if is_drained {
             self.close(CloseReason::Drained);
@@ -167,15 +181,13 @@ impl Connection {
             let status = last_status(&reason, has_left, has_request);
             self.events.push_back(Event::failed(call, status));
         }
-        for waited in self.room.take_early().1 {
-            waited.discard(&mut self.outbox.trash);
-        }
-        self.room = Room::new(&self.config);
+        self.stats.one_way_dropped += self.mailbox.close(&mut self.outbox.trash);
+        self.room = Room::new(&self.config, None);
         self.deadlines.clear();
         self.inbound.clear();
         self.streams.clear();
         self.flows.clear(&mut self.outbox.trash);
-        self.answers.clear();
+        self.answers.shrink(0);
         self.charges.clear();
         if matches!(self.phase, Phase::Open(_)) {
             self.outbox.clear();

@@ -4,8 +4,9 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::credit::charge_of;
-use super::frame::LANES;
+use super::credit::{MESSAGE_CHARGE, charge_of};
+use super::frame::{LANES, padded};
+use super::shares::LEVELS;
 
 /// Bytes of one frame header, and the unit everything on a stream is padded to (§5.2): rkyv's
 /// largest alignment.
@@ -78,8 +79,18 @@ const WINDOW_CEILING: u32 = 64 * 1024 * 1024;
 /// The largest that a window can be let grow to, and the largest budget.
 const BUDGET_CEILING: u32 = 1024 * 1024 * 1024;
 
-/// How many times `outbound_len_max` of answers, and of chunks to the peer's calls, may wait before
-/// new requests are refused.
+/// Bytes of one-way messages that may be sent and not begun at their receiver. Each counts its
+/// headers, its body up to 8 KiB, and 128 bytes. So thousands of small ones travel in a round trip.
+pub const MAILBOX_WINDOW: usize = 1024 * 1024;
+
+/// Bytes of waiting calls of handlers that one connection holds without drawing on its node. As
+/// many bytes of calls may wait for which nobody waits.
+pub(super) const WAITING_ALLOWANCE: usize = 128 * 1024 * 1024;
+
+/// Calls of one connection that may wait for room while nobody waits for them.
+pub(super) const DETACHED_CALLS_MAX: usize = 16_384;
+
+/// How many times `outbound_len_max` of small messages may wait before new requests are refused.
 pub const ANSWERS_FACTOR: usize = 4;
 
 /// Limits and timers of a connection. The first group travels in the hello and binds the peer.
@@ -101,48 +112,53 @@ pub struct Config {
     /// Bytes of requests and one-way messages of more than 8 KiB that are held for the peer,
     /// whoever holds them: at least twice `message_len_max`, ..=1 GiB. Default 64 MiB: four of the
     /// largest, or thousands of ten kilobytes, each of which a handler may keep for as long as it
-    /// likes.
+    /// likes. Nested calls may exceed it by one message for each depth up to 7, so that they cannot
+    /// wait for each other. As many bytes of one-way messages to the peer may wait here.
     pub request_budget: u32,
-    /// Bytes that all open directions of streams are promised together: 64 KiB..=1 GiB. Default 64
-    /// MiB: a thousand directions whose chunks have 64 KiB.
+    /// Bytes that the streams of the peer's calls are promised together, and those of the calls to
+    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB.
     pub stream_reserve_max: u32,
     /// Bytes that all streams may have beyond what they are promised: ..=1 GiB. Default 16 MiB.
+    /// When it is used up, a stream that is read fast grows on the overflow of its node.
     pub stream_pool_max: u32,
-    /// What a stream's window grows to with its first chunk: 16 KiB..=16 MiB. Default 256 KiB: 25
+    /// What a stream's window grows to once it is used: 16 KiB..=16 MiB. Default 256 KiB: 25
     /// MB/s at 10 ms of round trip, and it grows when it is used up fast.
     pub stream_window: u32,
     /// What that may grow to: at least `stream_window`, and at most a quarter of the pool whatever
     /// is said here. Default 4 MiB.
     pub stream_window_max: u32,
-    /// Bytes of responses of more than 8 KiB that are accepted before any are taken: 16 KiB..=64
-    /// MiB. Default 1 MiB.
+    /// Bytes of responses of more than 8 KiB that the peer may send in the round trip after the
+    /// first one: 16 KiB..=64 MiB. Default 1 MiB. After that, answers need no credit.
     pub response_window: u32,
-    /// What that may grow to: `response_window`..=1 GiB. Default 16 MiB.
+    /// Has no effect.
+    #[deprecated(note = "answers have no window; `answers_out_max` bounds their memory")]
     pub response_window_max: u32,
-    /// How long an answer that nobody takes may keep others out: default 10 s, longer than any
-    /// caller that still runs should be away.
+    /// Has no effect.
+    #[deprecated(note = "an answer is kept until it is taken")]
     pub answer_wait_max: Duration,
 
-    /// Calls that wait for room: 1..=1,048,576. Default 16,384: as many as may be open at most. One
+    /// Calls that wait for room: 1..=1,048,576, which is the default. Set it to shed load. One
     /// caller may have as many as are left for all others: half of them while it is alone.
     pub waiting_calls_max: usize,
-    /// Bytes of calls that wait for room: at least 64 KiB. Default 128 MiB: a caller that is alone
-    /// may have half of it, which is as much as the peer may hold of those that have room.
+    /// Bytes of calls that wait for room, and of one-way messages: at least 64 KiB. By default there
+    /// is no limit, since whoever waits for a call holds its memory anyway. Set it to shed load.
     pub waiting_len_max: usize,
-    /// How long a call waits for room. Default 2 s: a burst has passed by then; what has not is
-    /// overload, and is better known early.
+    /// How long a call waits for room that nothing is certain to give back: room that is held by
+    /// streams without a deadline, by requests that handlers have kept, or by the calls around it.
+    /// Default 2 s. Any other call waits until its deadline.
     pub room_wait_max: Duration,
 
     /// Methods the peer may name on one connection: 1..=65,535. Default 1,024: a thousand
     /// services' worth, at most half a megabyte of names.
     pub methods_max: u16,
 
-    /// Bytes that wait for the socket beyond which calls wait for room and no one-way message is
-    /// taken (each may overshoot by one message): at least 64 KiB. Default 8 MiB, about 70 ms of a
+    /// Bytes that wait for the socket beyond which calls and one-way messages wait for room
+    /// (each may overshoot by one message): at least 64 KiB. Default 8 MiB, about 70 ms of a
     /// 1 Gbit/s link.
     pub outbound_len_max: usize,
-    /// Bytes of answers that wait to be sent beyond which no further large one is kept: at least 64
-    /// KiB. Default 64 MiB.
+    /// Bytes of answers that wait to be sent, and of answers that wait to be taken, beyond which a
+    /// connection draws on the overflow of its node: at least 64 KiB. Default 64 MiB. While more
+    /// wait to be sent, handlers with large answers wait to begin.
     pub answers_out_max: usize,
     /// Events queued beyond which new requests are refused, and one-way messages and gossip
     /// dropped: at least 16. Default 8,192: as many as one full receive slab can hold, so a
@@ -219,8 +235,8 @@ impl Default for Config {
             response_window: 1024 * 1024,
             response_window_max: 16 * 1024 * 1024,
             answer_wait_max: Duration::from_secs(10),
-            waiting_calls_max: 16_384,
-            waiting_len_max: 128 * 1024 * 1024,
+            waiting_calls_max: 1 << 20,
+            waiting_len_max: isize::MAX.unsigned_abs(),
             room_wait_max: Duration::from_secs(2),
             methods_max: 1_024,
             outbound_len_max: 8 * 1024 * 1024,
@@ -263,8 +279,6 @@ impl Config {
             ("stream_window", c.stream_window == self.stream_window),
             ("stream_window_max", c.stream_window_max == self.stream_window_max),
             ("response_window", c.response_window == self.response_window),
-            ("response_window_max", c.response_window_max == self.response_window_max),
-            ("answer_wait_max", c.answer_wait_max == self.answer_wait_max),
             ("waiting_calls_max", c.waiting_calls_max == self.waiting_calls_max),
             ("waiting_len_max", c.waiting_len_max == self.waiting_len_max),
             ("room_wait_max", c.room_wait_max == self.room_wait_max),
@@ -291,19 +305,19 @@ impl Config {
     }
 
     /// Bytes of memory that a connection holds for its peer at most, whatever the peer does
-    /// (`docs/protocol.md` §5.7.7). What the node's own application asked to send comes beside it.
+    /// (`docs/protocol.md` §5.7.7). What the node's own application asked to send comes beside it,
+    /// and so does what the connection draws on the overflow of its node.
     pub fn held_max(&self) -> usize {
         let of = |bytes: u32| bytes as usize;
-        let Self { request_budget, stream_pool_max, .. } = self.modernized();
+        let modern = self.modernized();
         let third_more = |bytes: usize| bytes + bytes / 3;
         let small = 16 * 1024 + of(self.headers_len_max) + 1024;
         let largest = of(self.message_len_max) + 208;
         third_more(
-            of(request_budget)
-                + of(self.stream_reserve_max)
-                + of(stream_pool_max)
-                + of(self.response_window_max)
-                + largest,
+            modern.requests_held_max()
+                + 2 * of(self.stream_reserve_max)
+                + of(modern.stream_pool_max)
+                + self.untaken_max().min(BUDGET_CEILING as usize),
         ) + usize::from(LANES) * largest
             + (2 * of(self.in_flight_max) + self.events_max) * small
             + usize::from(self.methods_max) * 600
@@ -335,6 +349,18 @@ impl Config {
         Self { stream_pool_max, request_budget, ..moved }
     }
 
+    /// Bytes of large requests that are held at most for a peer that reports its room.
+    pub(super) fn requests_held_max(&self) -> usize {
+        let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
+        (self.request_budget as usize).saturating_add(largest.saturating_mul(LEVELS - 1))
+    }
+
+    /// Bytes of untaken answers that need no overflow: at least those that can arrive at once.
+    pub(super) fn untaken_max(&self) -> usize {
+        let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
+        self.answers_out_max.max(largest.saturating_mul(LANES.into()))
+    }
+
     /// This configuration with every value moved into its range. Timers are at least 1 ms, so that
     /// a timer that fires always moves time forward.
     pub(super) fn clamped(&self) -> Self {
@@ -354,8 +380,6 @@ impl Config {
             stream_window,
             stream_window_max: self.stream_window_max.clamp(stream_window, BUDGET_CEILING),
             response_window,
-            response_window_max: self.response_window_max.clamp(response_window, BUDGET_CEILING),
-            answer_wait_max: at_least(self.answer_wait_max),
             waiting_calls_max: self.waiting_calls_max.clamp(1, 1 << 20),
             waiting_len_max: self.waiting_len_max.max(64 * 1024),
             room_wait_max: at_least(self.room_wait_max),

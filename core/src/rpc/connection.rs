@@ -1,6 +1,7 @@
 //! [`Connection`]: the machine over one byte stream (`docs/protocol.md` §5).
 
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::sync::Arc;
 use core::fmt;
 
@@ -16,11 +17,13 @@ use super::frame::{FrameHeader, Kind};
 use super::go_away::GoAway;
 use super::hello::{Hello, PeerHello};
 use super::inbound::Inbound;
+use super::mailbox::Mailbox;
 use super::methods::{MethodName, Methods};
 use super::mutant::{Defect, Defects};
 use super::outbox::Outbox;
 use super::pings::Pings;
 use super::receive::Receiver;
+use super::reports::Reports;
 use super::room::Room;
 use super::stamps::Stamps;
 use super::stats::Stats;
@@ -78,13 +81,16 @@ pub struct Connection {
     /// The calls made here; those that wait are in `room`, too.
     pub(super) calls: Calls,
     pub(super) room: Room,
+    /// The one-way messages sent from here.
+    pub(super) mailbox: Mailbox,
+    pub(super) reports: Reports,
     /// The calls of the peer.
     pub(super) inbound: Inbound,
     pub(super) deadlines: Deadlines,
     pub(super) methods: Methods,
     pub(super) streams: Streams,
-    /// Windows and budgets of what else the peer sends.
     pub(super) answers: Answers,
+    /// What the large messages of the peer hold.
     pub(super) charges: Charges,
     pub(super) pings: Pings,
     pub(super) away: GoAway,
@@ -127,12 +133,14 @@ impl Connection {
             outbox,
             flows: Flows::new(config.fragment_len, config.interleaved_max),
             calls: Calls::default(),
-            room: Room::new(&config),
+            room: Room::new(&config, None),
+            mailbox: Mailbox::default(),
+            reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),
             deadlines: Deadlines::default(),
             methods: Methods::default(),
             streams: Streams::new(&config, None),
-            answers: Answers::new(&config, None, now.mono),
+            answers: Answers::new(&config, None),
             charges: Charges::new(&config, None),
             pings: Pings::new(now.mono),
             away: GoAway::default(),
@@ -181,25 +189,22 @@ impl Connection {
     /// Time passed. Early calls are no-ops.
     pub fn handle_timeout(&mut self, now: Now) {
         self.expire_calls(now);
+        // Pings must not pile up before a peer that does not read.
+        if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() && self.outbox.len() == 0 {
+            self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);
+        }
         self.begin_waiting(now);
-        let mut has_expired = false;
-        while self.peer().is_some()
-            && !self.defects.has(Defect::RoomWaitHasNoEnd)
-            && let Some(call) = self.room.pop_overdue(now.mono, &self.calls)
+        while !self.defects.has(Defect::RoomWaitHasNoEnd)
+            && let Some((call, lack)) = self.room.pop_stalled(now.mono, &self.calls)
         {
-            let why = "the peer had no room for the call within `room_wait_max`";
-            self.end_call(call, Code::Overloaded, why);
-            has_expired = true;
-        }
-        if has_expired {
-            // Those behind them may have waited for long enough to begin whatever is held.
+            let why = format!(
+                "{}, and no room came within `room_wait_max`: it is held by streams without a \
+                 deadline, by requests that handlers keep, or by calls that may wait for this one",
+                lack.text()
+            );
+            self.end_call(call, Code::Overloaded, &why);
+            // Those behind it may need less.
             self.begin_waiting(now);
-        }
-        while !self.defects.has(Defect::UntakenStays)
-            && let Some(call) = self.answers.make_room(now.mono, self.pings.round_trip)
-        {
-            self.stats.answers_dropped += 1;
-            self.events.push_back(Event::AnswerDropped(call));
         }
         self.expire_timers(now.mono);
         self.close_if_drained();
@@ -226,6 +231,7 @@ impl Connection {
         }
         let moved = self.outbox.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
+            self.answers.shrink(self.flows.answers_len());
             self.begin_waiting(now);
             self.unblock();
         }
@@ -236,14 +242,24 @@ impl Connection {
     /// Whether [`Connection::grant`] has something to send. Not once the connection is closed: half
     /// a frame may have been given out, whose other half a grant would be taken for.
     pub(super) fn is_grant_due(&self) -> bool {
-        !self.is_closed() && (self.streams.is_grant_due() || self.answers.is_grant_due)
+        !self.is_closed()
+            && (self.streams.is_grant_due()
+                || self.answers.is_grant_due
+                || self.reports.is_due(&self.charges.budget))
     }
 
-    /// Sends the grants that are due, one a window at most (§5.12.8).
+    /// Sends the report and the grants that are due, one a window at most (§5.12.8, §5.12.11).
     fn grant(&mut self, now: Now) {
-        while let Some((header, total)) =
-            self.streams.take_grant().or_else(|| self.answers.take_grant())
-        {
+        if let Some(report) = self.reports.take(&self.charges.budget) {
+            self.outbox.plain(FrameHeader::new(Kind::Room, 0), report.encode().as_flattened());
+        }
+        if let Some((header, total)) = self.answers.take_grant() {
+            self.outbox.plain(header, &total.to_le_bytes());
+        }
+        if !self.streams.is_grant_due() {
+            return;
+        }
+        while let Some((header, total)) = self.streams.take_grant() {
             self.outbox.plain(header, &total.to_le_bytes());
         }
         if let Some(number) = self.pings.next_probe(now.mono) {
@@ -275,12 +291,11 @@ impl Connection {
             Phase::Closed => return None,
             Phase::Greeting { since, .. } => (*since + self.config.hello_timeout, None),
             Phase::Open(_) => {
-                let open = self.calls_open() + self.inbound_open();
-                (self.pings.silent_at(&self.config, open), self.room.next_at())
+                (self.pings.silent_at(&self.config, self.open()), self.room.next_at())
             }
         };
         let drain = self.away.ends_at(&self.config);
-        let others = [room, drain, self.deadlines.next(), self.answers.next_at()];
+        let others = [room, drain, self.deadlines.next(), self.reports.ask_at];
         others.into_iter().flatten().chain([own]).min()
     }
 
@@ -357,7 +372,29 @@ impl Connection {
 
     /// Bytes that wait to be written.
     pub fn queued_len(&self) -> usize {
-        self.outbox.len() + self.flows.len() + self.room.len()
+        self.outbox.len() + self.flows.len() + self.room.len() + self.mailbox.len()
+    }
+
+    /// Calls of both sides that are open. One-way messages that are not settled count as one.
+    pub(super) fn open(&self) -> u32 {
+        self.calls_open() + self.inbound_open() + u32::from(self.has_one_ways())
+    }
+
+    /// Whether more than [`Config::answers_out_max`] bytes of answers wait to be written. A driver
+    /// then lets handlers wait that have large answers, so that they do not use up the overflow of
+    /// the node (`docs/protocol.md` §5.12.7).
+    pub fn are_answers_behind(&self) -> bool {
+        self.flows.answers_len() > self.config.answers_out_max
+    }
+
+    /// Whether both sides [report their room](Self::report_room). `false` before the peer's hello.
+    pub fn has_reports(&self) -> bool {
+        self.reports.agreed.is_some()
+    }
+
+    /// Whether any call made here waits for room, or for the peer's hello.
+    pub fn has_waiting_calls(&self) -> bool {
+        self.room.has_calls()
     }
 
     /// Whether either side is going away, so that new calls belong elsewhere.

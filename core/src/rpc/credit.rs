@@ -2,8 +2,8 @@
 //! (`docs/protocol.md` §5.12).
 //!
 //! Both count bytes since the connection, or the stream, began. The receiver grants what was
-//! released plus the window. A chunk begins when its whole charge fits; an answer while anything is
-//! left, so that one that is larger than the window goes too, alone.
+//! released plus the window. A chunk begins when its whole charge fits. An answer to a caller that
+//! keeps a window for them begins while anything is left, so that a larger one goes too, alone.
 
 use core::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) struct Inflow {
     weighed: u64,
 }
 
-/// The peer began a message without credit (§5.12.6, §5.12.7).
+/// The peer began a message without credit (§5.12.6).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Overdrawn;
 
@@ -45,15 +45,6 @@ impl Inflow {
     /// A message begins, all of whose charge must fit.
     pub(super) fn begin_within(&mut self, charge: u32) -> Result<(), Overdrawn> {
         if self.received + u64::from(charge) > self.granted {
-            return Err(Overdrawn);
-        }
-        self.received += u64::from(charge);
-        Ok(())
-    }
-
-    /// A message begins, of whatever size, if anything is left.
-    pub(super) fn begin(&mut self, charge: u32) -> Result<(), Overdrawn> {
-        if self.received >= self.granted {
             return Err(Overdrawn);
         }
         self.received += u64::from(charge);
@@ -93,23 +84,9 @@ impl Inflow {
         self.received - self.released
     }
 
-    /// Whether nothing is left of the window: others may wait for what is held.
-    pub(super) fn is_exhausted(&self) -> bool {
-        self.held() >= self.window
-    }
-
-    /// Whether a grant of a window that one consumer empties is worth a frame (§5.12.8).
+    /// Whether a grant is worth a frame (§5.12.8).
     pub(super) fn is_grant_due(&self) -> bool {
         self.released + self.window >= self.granted + (self.window / 2).max(1)
-    }
-
-    /// The same of a window that many empty, of whom some may be slow: half of what those leave
-    /// (§5.12.8). Half of the whole would stop the others as soon as the slow ones hold half of
-    /// it.
-    pub(super) fn is_shared_grant_due(&self) -> bool {
-        let allowed = self.released + self.window;
-        let usable = self.window.saturating_sub(self.held());
-        allowed > self.granted && usable > 0 && 2 * (allowed - self.granted) >= usable
     }
 
     /// The total to grant now.

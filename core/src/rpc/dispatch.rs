@@ -3,19 +3,20 @@
 
 use alloc::vec::Vec;
 
-use super::charges::is_large;
+use super::charges::{charge_of_message, is_large};
 use super::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
 use super::connection::{Connection, Phase};
-use super::credit::Overdrawn;
 use super::event::{CloseReason, Event};
 use super::frame::{FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, headers_len};
 use super::headers::Headers;
-use super::hello::PeerHello;
+use super::hello::{Accepted, Offer, PeerHello};
 use super::lanes::BadFragment;
 use super::limits::{Limits, exceeds};
 use super::mutant::Defect;
 use super::receive::{BadExtension, Frame, Receiver};
+use super::reports::Report;
 use super::status::{Code, Status};
+use super::stream::Held;
 use crate::time::Now;
 
 /// What to do with a frame whose header is in.
@@ -37,12 +38,12 @@ impl Connection {
     pub(super) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
         if let Phase::Greeting { hello, .. } = &self.phase {
             let accepted = hello.accept(&self.config, receiver.waiting())?;
-            let Some((peer, len)) = accepted else {
+            let Some(Accepted { peer, offer, len }) = accepted else {
                 return Ok(());
             };
             receiver.skip(len);
             receiver.open();
-            self.connected(now, peer);
+            self.connected(now, peer, offer);
         }
         loop {
             while self.read_plain(now, receiver) {}
@@ -60,7 +61,7 @@ impl Connection {
                     },
                     Verdict::Abort => {
                         let aborted = receiver.abort(header).map_err(bad_fragment)?;
-                        self.on_abort(now, aborted)?;
+                        self.on_abort(aborted)?;
                         continue;
                     }
                     Verdict::Wait => return Ok(()),
@@ -85,22 +86,22 @@ impl Connection {
     }
 
     /// The peer's hello is accepted: what waited for it goes out (§5.1.1).
-    fn connected(&mut self, now: Now, peer: PeerHello) {
+    fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
         self.flows.open_answers(peer.response_window);
         self.phase = Phase::Open(peer);
-        let (gossip, one_ways) = self.room.take_early();
-        gossip.iter().for_each(|payload| self.outbox.gossip(payload));
-        for waited in one_ways {
-            if self.send_waiting(now, None, waited).is_err() {
-                self.stats.one_way_dropped += 1;
-            }
+        self.reports.agreed = offer.filter(|_| self.reports.is_offered);
+        if self.has_reports() {
+            self.charges.trust_shares(&self.config);
+        } else {
+            self.mailbox.withdraw_awaited(&mut self.outbox.trash);
         }
-        self.room.restart(now.mono);
+        self.room.take_gossip().iter().for_each(|payload| self.outbox.gossip(payload));
+        self.send_letters(now);
         self.begin_waiting(now);
         self.unblock();
         if self.away.since.is_some() {
-            self.away.send(&self.flows, &mut self.outbox);
+            self.send_go_away();
         }
     }
 
@@ -129,12 +130,19 @@ impl Connection {
                 return Ok(Verdict::Skip);
             }
             Kind::Gossip => return Ok(Verdict::Take),
-            Kind::Unknown(_) if header.flags & FLAG_ESSENTIAL != 0 => {
+            Kind::Room if self.has_reports() => {
+                let is_fitting = receiver.is_extension_fitting(header);
+                if !is_fitting || !(Report::LEN..=COPY_LEN_MAX).contains(&body_len) {
+                    return Err(CloseReason::Protocol("a report of room has three numbers"));
+                }
+                return Ok(Verdict::Take);
+            }
+            Kind::Unknown(_) | Kind::Room if header.flags & FLAG_ESSENTIAL != 0 => {
                 return Err(CloseReason::Protocol(
                     "an essential frame is of a kind this version has not",
                 ));
             }
-            Kind::Unknown(_) => {
+            Kind::Unknown(_) | Kind::Room => {
                 self.stats.unknown_frames += 1;
                 return Ok(Verdict::Skip);
             }
@@ -148,7 +156,7 @@ impl Connection {
             Kind::Cancel => self.on_cancel(now, header.call),
             Kind::Ping | Kind::Pong => {
                 // A keepalive while no call is open: a time to give back what busier ones needed.
-                self.pings.is_resting = self.calls_open() + self.inbound_open() == 0;
+                self.pings.is_resting = self.open() == 0;
                 if self.pings.is_resting {
                     self.outbox.rest();
                 }
@@ -185,31 +193,39 @@ impl Connection {
             is_too_large = exceeds(headers_len(extension), self.config.headers_len_max);
         }
         let is_large = is_large(header);
-        let is_large_answer = is_large && header.kind == Kind::Response;
-        if is_large_answer && let Err(Overdrawn) = self.answers.begin(header) {
-            return Err(CloseReason::Protocol("an answer begins with credit"));
+        match header.kind {
+            Kind::Response if is_large && !self.defects.has(Defect::UntakenStays) => {
+                self.answers.begin();
+            }
+            Kind::Request | Kind::OneWay if is_large => {
+                self.reports.arrived += u64::from(charge_of_message(header));
+            }
+            _ => {}
         }
         match self.judge_size(now, header, is_too_large, is_large || header.is_fragmented())? {
-            Verdict::Skip => {
-                self.answers.refuse(now.mono, header, self.pings.round_trip);
-                Ok(Verdict::Skip)
-            }
             // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
-            Verdict::Take if is_large && !is_large_answer && !self.charges.draw(header) => {
-                if self.defects.has(Defect::BudgetIsWaitedFor) {
-                    return Ok(Verdict::Wait);
-                }
-                if header.kind == Kind::OneWay {
-                    self.stats.one_way_dropped += 1;
-                } else {
-                    let why =
-                        "the called node keeps no more requests of this caller (`request_budget`)";
-                    self.refuse(now, header.call, Code::Overloaded, why)?;
-                }
-                Ok(Verdict::Skip)
-            }
+            Verdict::Take if is_large && !self.charges.draw(header) => self.turn_away(now, header),
             verdict => Ok(verdict),
         }
+    }
+
+    /// There is no memory for a large message.
+    fn turn_away(&mut self, now: Now, header: FrameHeader) -> Result<Verdict, CloseReason> {
+        match header.kind {
+            Kind::Response => {
+                self.stats.answers_dropped += 1;
+                self.fail_response(now, header.call, Status::untaken());
+            }
+            _ if self.defects.has(Defect::BudgetIsWaitedFor) => return Ok(Verdict::Wait),
+            Kind::OneWay => self.drop_one_way(),
+            _ => self.refuse(now, header.call, Code::Overloaded, self.charges.refusal(header))?,
+        }
+        Ok(Verdict::Skip)
+    }
+
+    /// The answer to the call of this number is skipped.
+    fn fail_response(&mut self, now: Now, number: u32, status: Status) {
+        self.on_response(now, number, Held::NOTHING, Headers::new(), Vec::new(), Err(status));
     }
 
     /// Decides on a message, of which is known whether it is too large, and whether its body comes
@@ -235,8 +251,7 @@ impl Connection {
             }
             Kind::Response if is_too_large => {
                 let why = Limits::of_config(&self.config).exceeded_by(header);
-                let status = Status::new(Code::TooLarge, why);
-                self.on_response(now, header.call, 0, Headers::new(), Vec::new(), Err(status));
+                self.fail_response(now, header.call, Status::new(Code::TooLarge, why));
                 Ok(Verdict::Skip)
             }
             Kind::Response if is_large && self.calls.find(header.call).is_none() => {
@@ -244,7 +259,7 @@ impl Connection {
                 Ok(Verdict::Skip)
             }
             Kind::OneWay if is_too_large || self.away.refuses() && is_large => {
-                self.stats.one_way_dropped += 1;
+                self.drop_one_way();
                 Ok(Verdict::Skip)
             }
             _ => Ok(Verdict::Take),
@@ -297,6 +312,7 @@ impl Connection {
             Kind::Response => self.on_answer(now, frame),
             Kind::Data => self.on_data(now, frame),
             Kind::Credit => self.on_credit(*header, body),
+            Kind::Room => self.on_room(now, body),
             Kind::Intern => {
                 let defined = self.methods.define(header.method, body, self.config.methods_max);
                 defined.map_err(CloseReason::Protocol)

@@ -162,10 +162,8 @@ pub enum Event {
         /// To be released when the caller has taken the answer.
         held: Held,
     },
-    /// Nobody has taken the answer of this call for long, and others need its room: what is kept of
-    /// it is to be dropped, and the call ended as
-    /// [`Status::untaken`] says
-    /// (`docs/protocol.md` §5.12.7).
+    /// Never emitted.
+    #[deprecated(note = "an answer is kept until it is taken")]
     AnswerDropped(CallId),
     /// A chunk of a stream. They come in order, each once, after the `Request` and before the
     /// `Response` or `Cancelled` of their call.
@@ -290,7 +288,7 @@ impl fmt::Display for CloseReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// Too many calls wait for room, or too many bytes wait to be sent.
+    /// Too many calls, or too many bytes of one-way messages, wait for room.
     Full,
     /// The message is larger than the peer accepts (or, before its hello, than this side would), or
     /// has more than 16 attachments.
@@ -365,7 +363,7 @@ pub enum RespondError {
     /// The answer or its headers are larger than the peer accepts. The call was answered with
     /// `TooLarge` instead.
     TooLarge,
-    /// So much of other answers waits that this one was not kept. The call was answered with
+    /// The node has no memory left for answers that wait, and this one was not kept. The call was answered with
     /// `Overloaded` instead (`docs/protocol.md` §5.7.4).
     Full,
 }

@@ -14,7 +14,7 @@ use super::frame::{EXTENSION_FIXED_LEN, FrameHeader, Kind, NO_TIMEOUT};
 use super::headers::Headers;
 use super::limits::exceeds;
 use super::receive::Receiver;
-use super::stream::Shape;
+use super::stream::{Held, Shape};
 use crate::clock::Timestamp;
 use crate::time::Now;
 
@@ -83,7 +83,8 @@ impl Connection {
             _ => {
                 let body = receiver.take_plain(plain);
                 self.stamps.observe(now, stamp);
-                self.on_response(now, header.call, 0, Headers::new(), Vec::new(), Ok(body));
+                let (held, headers) = (Held::NOTHING, Headers::new());
+                self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
             }
         }
         self.stats.frames_in += 1;

@@ -21,7 +21,6 @@ use hashbrown::HashTable;
 use super::credit::{Outflow, TakenBack, charge_of};
 use super::event::CallId;
 use super::frame::{FLAG_ABORT, FLAG_MORE, FrameHeader, Kind, LANES, lane_flags, padded};
-use super::mutant::{Defect, Defects};
 use super::outbox::Outbox;
 use super::slots::Slots;
 use super::trash::Trash;
@@ -82,7 +81,8 @@ pub(super) struct Flows {
     turned_at: u64,
     /// What the peer takes of large answers.
     answers: Outflow,
-    pub(super) defects: Defects,
+    /// Flows of the peer's calls.
+    inbound_count: u32,
 }
 
 impl Flows {
@@ -101,7 +101,7 @@ impl Flows {
             serial: 0,
             turned_at: 0,
             answers: Outflow::default(),
-            defects: Defects::default(),
+            inbound_count: 0,
         }
     }
 
@@ -120,14 +120,14 @@ impl Flows {
         self.lens.all - self.lens.parked
     }
 
-    /// Those of answers and chunks to the peer's calls.
-    pub(super) fn inbound_len(&self) -> usize {
-        self.lens.inbound
-    }
-
     /// Those of answers.
     pub(super) fn answers_len(&self) -> usize {
         self.lens.answers
+    }
+
+    /// Calls of the peer of which an answer or a chunk waits.
+    pub(super) fn inbound_count(&self) -> u32 {
+        self.inbound_count
     }
 
     /// Messages that may take a turn.
@@ -169,7 +169,7 @@ impl Flows {
             self.turned_at = position;
         }
         let len = message.len();
-        self.lens.add(&message, owner, len);
+        self.lens.add(&message, len);
         if let Some(at) = self.find(owner) {
             self.flow_mut(at).queue.push_back(message);
             return;
@@ -179,11 +179,10 @@ impl Flows {
         let at =
             self.flows.insert(Flow { owner, serial, queue, under_way: None, is_parked: false });
         self.ring.push_back(Key { at, serial });
-        if owner != Owner::Nobody {
-            let flows = &self.flows;
-            let hash_of = |&at: &u32| flows.get(at as usize).map_or(0, |flow| hash(flow.owner));
-            self.index.insert_unique(hash(owner), at, hash_of);
-        }
+        self.inbound_count += u32::from(matches!(owner, Owner::Inbound(_)));
+        let flows = &self.flows;
+        let hash_of = |&at: &u32| flows.get(at as usize).map_or(0, |flow| hash(flow.owner));
+        self.index.insert_unique(hash(owner), at, hash_of);
     }
 
     /// The peer's hello is in: it takes so many bytes of large answers.
@@ -246,16 +245,10 @@ impl Flows {
         len_max: usize,
     ) -> Option<FlowStep> {
         let whole_len_max = self.whole_len_max();
-        // An answer is charged whole when it begins (§5.12.1): always, but for a mutant.
-        let charges_whole = !self.defects.has(Defect::CreditByFragment);
         let (mut left, mut turn, mut has_sent) = (len_max, FlowStep { began: None }, false);
         loop {
             if self.flow(key.at).under_way.is_some() {
-                if !charges_whole && !self.charge_fragment(key) {
-                    break;
-                }
-                let most = if charges_whole { left } else { left.min(self.turn_len) };
-                let piece = self.continue_first(key.at, outbox, most);
+                let piece = self.continue_first(key.at, outbox, left);
                 (left, has_sent) = (left - piece.min(left), has_sent || piece > 0);
                 if self.flow(key.at).under_way.is_some() {
                     self.ring.push_back(key);
@@ -281,7 +274,8 @@ impl Flows {
                 self.park(key);
                 break;
             }
-            if is_answer && (charges_whole || !is_long) {
+            // An answer is charged whole when it begins (§5.12.1).
+            if is_answer {
                 self.answers.begin(charge_of(len));
             }
             if let (Kind::Request, Owner::Call(call)) = (kind, self.flow(key.at).owner) {
@@ -291,22 +285,6 @@ impl Flows {
             (left, has_sent) = (left.saturating_sub(if is_long { 0 } else { need }), true);
         }
         has_sent.then_some(turn)
-    }
-
-    /// Whether a mutant may send the next fragment of what this flow has under way. If that is an
-    /// answer, the fragment is charged, or waits with the lane that it has.
-    fn charge_fragment(&mut self, key: Key) -> bool {
-        let first = self.flow(key.at).queue.front();
-        if first.is_none_or(|first| first.header.kind != Kind::Response) {
-            return true;
-        }
-        let is_open = self.answers.is_open();
-        if is_open {
-            self.answers.begin(charge_of(self.turn_len));
-        } else {
-            self.parked.push_back(key);
-        }
-        is_open
     }
 
     /// The first message of this flow is an answer without credit.
@@ -338,9 +316,9 @@ impl Flows {
             message.header.flags |= FLAG_MORE | lane_flags(lane);
             outbox.head(now, message);
             flow.under_way = Some((lane, len));
-            self.lens.sub(message, flow.owner, FrameHeader::LEN);
+            self.lens.sub(message, FrameHeader::LEN);
         } else {
-            self.lens.sub(message, flow.owner, message.len());
+            self.lens.sub(message, message.len());
             outbox.whole(now, message);
             flow.queue.pop_front();
         }
@@ -358,7 +336,7 @@ impl Flows {
             return 0;
         }
         outbox.fragment(lane, piece, &mut message.content);
-        self.lens.sub(message, flow.owner, piece);
+        self.lens.sub(message, piece);
         flow.under_way = Some((lane, rest - piece));
         if piece == rest {
             flow.under_way = None;
@@ -448,12 +426,13 @@ impl Flows {
             entry.remove();
         }
         let Some(flow) = self.flows.remove_if(at, |_| true) else { return };
+        self.inbound_count -= u32::from(matches!(owner, Owner::Inbound(_)));
         for (nth, message) in flow.queue.into_messages().enumerate() {
             let left = match flow.under_way.filter(|_| nth == 0) {
                 Some((_, rest)) => rest,
                 None => message.len(),
             };
-            self.lens.sub(&message, owner, left);
+            self.lens.sub(&message, left);
             self.lens.parked -= if flow.is_parked && nth == 0 { left } else { 0 };
             message.content.discard(trash);
         }

@@ -36,6 +36,7 @@ pub(super) enum Kind {
     Data,
     Fragment,
     Credit,
+    Room,
     Unknown(u8),
 }
 
@@ -54,6 +55,7 @@ impl Kind {
             Self::Data => 16,
             Self::Fragment => 17,
             Self::Credit => 18,
+            Self::Room => 19,
             Self::Unknown(raw) => raw,
         }
     }
@@ -72,6 +74,7 @@ impl Kind {
             16 => Self::Data,
             17 => Self::Fragment,
             18 => Self::Credit,
+            19 => Self::Room,
             other => Self::Unknown(other),
         }
     }

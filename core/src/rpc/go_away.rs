@@ -6,9 +6,7 @@ use core::fmt;
 use super::config::Config;
 use super::connection::{Connection, Phase};
 use super::event::{CloseReason, Event};
-use super::flows::Flows;
 use super::frame::{FrameHeader, Kind};
-use super::outbox::Outbox;
 use super::status::Code;
 use crate::time::{Instant, Now};
 
@@ -63,6 +61,14 @@ impl GoAway {
         self.drains_since.map(|at| at + config.drain_timeout)
     }
 
+    /// A one-way message was settled. The time of a drain counts from now, so that a slow receiver
+    /// loses none (§5.9.3).
+    pub(super) fn prolong(&mut self, now: Instant) {
+        if let Some(since) = self.drains_since.as_mut().filter(|_| !self.is_shut_out) {
+            *since = now;
+        }
+    }
+
     /// Names the loss of trust, if that is why the time is over here or at the peer (§5.9.6).
     pub(super) fn explain(&self, reason: CloseReason) -> CloseReason {
         if !matches!(reason, CloseReason::DrainTimeout | CloseReason::Lost) {
@@ -70,24 +76,6 @@ impl GoAway {
         }
         let of_peer = self.of_peer.map(CloseReason::PeerUntrusted);
         of_peer.or(self.of_local.map(CloseReason::LocalUntrusted)).unwrap_or(reason)
-    }
-
-    /// Sends the frame, unless requests or one-way messages wait: small frames overtake them, and
-    /// none may come after it (§5.9.1).
-    pub(super) fn send(&mut self, flows: &Flows, outbox: &mut Outbox) {
-        self.is_owed = flows.has_new_calls();
-        if !self.is_owed {
-            let flags = if self.drains_since.is_none() { FLAG_REPLACED } else { 0 };
-            let code = self.of_peer.map_or(0, Distrust::code);
-            outbox.plain(FrameHeader { flags, code, ..FrameHeader::new(Kind::GoAway, 0) }, &[]);
-        }
-    }
-
-    /// Something waits no more: sends the frame if it was that which kept it.
-    pub(super) fn send_owed(&mut self, flows: &Flows, outbox: &mut Outbox) {
-        if self.is_owed {
-            self.send(flows, outbox);
-        }
     }
 }
 
@@ -108,13 +96,10 @@ impl Connection {
         }
         self.away.since = Some(now.mono);
         // None may begin any more: they are safe to be made elsewhere.
-        while let Some(call) = self.room.pop_overdue(Instant::FAR_FUTURE, &self.calls) {
+        while let Some(call) = self.room.pop(&self.calls) {
             self.end_call(call, Code::Unavailable, "the connection is going away");
         }
-        let (gossip, one_ways) = self.room.take_early();
-        self.stats.gossip_dropped += gossip.len() as u64;
-        self.stats.one_way_dropped += one_ways.len() as u64;
-        one_ways.into_iter().for_each(|waited| waited.discard(&mut self.outbox.trash));
+        self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
         self.send_go_away();
     }
 
@@ -139,9 +124,26 @@ impl Connection {
         }
     }
 
-    fn send_go_away(&mut self) {
-        if matches!(self.phase, Phase::Open(_)) {
-            self.away.send(&self.flows, &mut self.outbox);
+    /// Sends the frame, unless requests or one-way messages wait: small frames overtake them, and
+    /// none may come after it (§5.9.1).
+    pub(super) fn send_go_away(&mut self) {
+        if !matches!(self.phase, Phase::Open(_)) {
+            return;
+        }
+        self.away.is_owed = self.mailbox.has_waiting() || self.flows.has_new_calls();
+        if !self.away.is_owed {
+            let flags = if self.away.drains_since.is_none() { FLAG_REPLACED } else { 0 };
+            let code = self.away.of_peer.map_or(0, Distrust::code);
+            let header = FrameHeader { flags, code, ..FrameHeader::new(Kind::GoAway, 0) };
+            self.outbox.plain(header, &[]);
+        }
+    }
+
+    /// Something waits no more: sends the frame if it was that which kept it.
+    #[inline]
+    pub(super) fn send_owed_go_away(&mut self) {
+        if self.away.is_owed {
+            self.send_go_away();
         }
     }
 
@@ -150,6 +152,7 @@ impl Connection {
         if !core::mem::replace(&mut self.away.has_peer, true) {
             self.events.push_back(Event::GoAway);
         }
+        self.reports.has_peer_gone = true;
         self.away.of_local = self.away.of_local.or(Distrust::from_code(header.code));
         if header.flags & FLAG_REPLACED == 0 { self.go_away(now) } else { self.give_way(now) }
     }

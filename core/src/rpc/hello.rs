@@ -86,10 +86,32 @@ const PREFIX_LEN: usize = ALIGN;
 const FIXED_LEN: usize = 80;
 /// The flag of a guest's hello.
 const IS_GUEST: u32 = 1;
+/// The flag of a side that offers reports of its room (§5.12.11).
+const REPORTS_ROOM: u32 = 2;
+
+/// What a hello says that offers reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Offer {
+    /// Its `stream_reserve_max`.
+    pub(super) reserve_max: u32,
+}
+
+/// A hello that was accepted.
+pub(super) struct Accepted {
+    pub(super) peer: PeerHello,
+    pub(super) offer: Option<Offer>,
+    /// Bytes that it took.
+    pub(super) len: usize,
+}
 
 impl Hello {
     /// The hello as it travels, with what `config` adds to it.
     pub(super) fn encode(&self, config: &Config) -> Vec<u8> {
+        self.encode_with(config, None)
+    }
+
+    /// The same, with an offer of reports if there is one.
+    pub(super) fn encode_with(&self, config: &Config, offer: Option<Offer>) -> Vec<u8> {
         let name = clip(&self.cluster, NAME_LEN_MAX);
         let ip = match self.addr.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -117,7 +139,9 @@ impl Hello {
         out.extend_from_slice(&ip.octets());
         let limits = [config.in_flight_max, config.message_len_max, config.headers_len_max];
         let flags = if self.is_guest { IS_GUEST } else { 0 };
-        let windows = [config.response_window, config.request_budget, flags, 0, 0];
+        let (flags, reserve_max) =
+            offer.map_or((flags, 0), |it| (flags | REPORTS_ROOM, it.reserve_max));
+        let windows = [config.response_window, config.request_budget, flags, 0, reserve_max];
         for limit in limits.into_iter().chain(windows) {
             out.extend_from_slice(&limit.to_le_bytes());
         }
@@ -127,8 +151,7 @@ impl Hello {
         out
     }
 
-    /// Reads the peer's hello at the front of `bytes`: `None` while more is needed, then how many
-    /// bytes it took.
+    /// Reads the peer's hello at the front of `bytes`: `None` while more is needed.
     ///
     /// # Errors
     /// Why the connection must end (§5.1.3, §5.1.4).
@@ -136,7 +159,7 @@ impl Hello {
         &self,
         config: &Config,
         bytes: &[u8],
-    ) -> Result<Option<(PeerHello, usize)>, CloseReason> {
+    ) -> Result<Option<Accepted>, CloseReason> {
         let seen = bytes.len().min(MAGIC.len());
         if bytes[..seen] != MAGIC[..seen] {
             return Err(CloseReason::NotChinwag);
@@ -155,11 +178,10 @@ impl Hello {
         let Some(padded_payload) = rest.take(padded(payload_len)) else {
             return Ok(None);
         };
-        let peer = self.judge(config, &padded_payload[..payload_len])?;
-        Ok(Some((peer, PREFIX_LEN + padded(payload_len))))
+        self.judge(config, &padded_payload[..payload_len]).map(Some)
     }
 
-    fn judge(&self, config: &Config, payload: &[u8]) -> Result<PeerHello, CloseReason> {
+    fn judge(&self, config: &Config, payload: &[u8]) -> Result<Accepted, CloseReason> {
         let theirs = Payload::decode(payload)
             .ok_or(CloseReason::Protocol("a hello holds its fixed part"))?;
         if theirs.fence != Fence::of(&self.cluster) {
@@ -184,7 +206,9 @@ impl Hello {
         if theirs.epoch > Epoch::MAX.get() {
             return Err(CloseReason::Protocol("an epoch has 47 bits"));
         }
-        Ok(PeerHello { version, ..theirs.peer })
+        let (peer, len) =
+            (PeerHello { version, ..theirs.peer }, PREFIX_LEN + padded(payload.len()));
+        Ok(Accepted { peer, offer: theirs.offer, len })
     }
 }
 
@@ -198,6 +222,7 @@ struct Payload {
     cluster: String,
     /// Whether release f4f2c7d wrote it, which also calls its format version 1.
     is_too_old: bool,
+    offer: Option<Offer>,
     /// What it says of the peer. No version is agreed on yet.
     peer: PeerHello,
 }
@@ -211,6 +236,7 @@ impl Payload {
         let (id, epoch) = (NodeId::new(r.u64()?), r.u64()?);
         let ip = Ipv6Addr::from(r.array::<16>()?).to_canonical();
         // In the order of the wire.
+        let flags;
         let peer = PeerHello {
             id,
             epoch: Epoch::new(epoch),
@@ -223,12 +249,25 @@ impl Payload {
             headers_len_max: r.u32()?,
             response_window: r.u32()?,
             request_budget: r.u32()?,
-            is_guest: r.u32()? & IS_GUEST != 0,
+            is_guest: {
+                flags = r.u32()?;
+                flags & IS_GUEST != 0
+            },
         };
         // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
         let is_too_old = r.u32()? != 0;
-        r.take(4)?;
+        let offer = Some(Offer { reserve_max: r.u32()? }).filter(|_| flags & REPORTS_ROOM != 0);
         let cluster = String::from_utf8_lossy(r.take(usize::from(name_len))?).into_owned();
-        Some(Self { version_min, version_max, format, fence, epoch, cluster, is_too_old, peer })
+        Some(Self {
+            version_min,
+            version_max,
+            format,
+            fence,
+            epoch,
+            cluster,
+            is_too_old,
+            offer,
+            peer,
+        })
     }
 }

@@ -73,7 +73,11 @@ impl Limits {
     /// The status that the caller gets in place of an answer of so many bytes.
     pub(super) fn refused(self, why: RespondError, len: usize, headers: &Headers) -> Status {
         match why {
-            RespondError::Full => Status::new(Code::Overloaded, "too many answers wait to be sent"),
+            RespondError::Full => Status::new(
+                Code::Overloaded,
+                "the answer was dropped: answers that wait to be sent fill the called node \
+                 (`answers_out_max`, `held_max`)",
+            ),
             _ => Status::new(
                 Code::TooLarge,
                 format!(

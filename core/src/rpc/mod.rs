@@ -16,12 +16,15 @@
 //!
 //! | part | what it has, and decides |
 //! |---|---|
-//! | `calls`, `inbound` | the open calls of either side, and whether one more may begin |
+//! | `calls`, `inbound` | the open calls of either side |
+//! | `shares` | what each depth may hold at the peer, and whether one more call may begin |
 //! | `room`, `wait_queue` | calls that wait until they may begin, and whose turn it is |
+//! | `mailbox` | one-way messages until the peer has begun them, and their window |
+//! | `reports` | what each side has released, as the other is told |
 //! | `deadlines` | which call runs out next |
 //! | `methods`, `limits` | the names that both sides have given, and what a message may be |
 //! | `stream` | the halves of streams, their windows and budgets, and which wait for room |
-//! | `answers`, `charges` | the window of large answers, the budget of large requests |
+//! | `answers`, `charges` | the memory of large answers, the budget of large requests |
 //! | `outbox`, `flows` | what is written next, and what lets small messages go before it |
 //! | `pings`, `go_away`, `stamps` | whether the peer is there, who takes no new calls, the clock |
 //!
@@ -60,6 +63,7 @@ mod hello;
 mod inbound;
 mod lanes;
 mod limits;
+mod mailbox;
 mod methods;
 mod mutant;
 mod outbound;
@@ -67,7 +71,9 @@ mod outbox;
 mod pings;
 mod pool;
 mod receive;
+mod reports;
 mod room;
+mod shares;
 mod slots;
 mod stamps;
 mod stats;
@@ -77,6 +83,7 @@ mod transmit;
 mod trash;
 mod verbs;
 mod wait_queue;
+mod waiting_call;
 
 pub use app_error::AppError;
 pub use body::Body;
@@ -91,6 +98,7 @@ pub use fingerprint::{CallPart, LayoutHashes};
 pub use go_away::Distrust;
 pub use headers::{Headers, HeadersError};
 pub use hello::{Hello, MAGIC, PeerHello, STREAM_VERSION_MAX, STREAM_VERSION_MIN, archive_format};
+pub use mailbox::{Loss, MailboxProgress};
 pub use methods::MethodName;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]

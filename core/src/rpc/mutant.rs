@@ -14,7 +14,7 @@ pub enum Defect {
     BudgetIsWaitedFor,
     /// A call waits for room for ever.
     RoomWaitHasNoEnd,
-    /// An answer that nobody takes stays.
+    /// The window of answers is not opened, so that earlier answers keep later ones out.
     UntakenStays,
     /// A chunk may be longer than what its stream is promised.
     ChunkExceedsReserve,
@@ -22,21 +22,27 @@ pub enum Defect {
     NoReserve,
     /// What waits for room counts against what waits for the socket.
     OneLimitForAll,
-    /// An answer that has begun waits for credit again before each of its fragments.
-    CreditByFragment,
+    /// One-way messages that have begun stay in their window.
+    WindowStaysShut,
+    /// A sender that waits for request budget does not ask for a report.
+    NobodyAsks,
+    /// The first request of a depth may not go beyond the request budget.
+    NoRoomForDeeper,
 }
 
 #[cfg(any(test, feature = "fuzzing"))]
 impl Defect {
     /// The list of all defects.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::BudgetIsWaitedFor,
         Self::RoomWaitHasNoEnd,
         Self::UntakenStays,
         Self::ChunkExceedsReserve,
         Self::NoReserve,
         Self::OneLimitForAll,
-        Self::CreditByFragment,
+        Self::WindowStaysShut,
+        Self::NobodyAsks,
+        Self::NoRoomForDeeper,
     ];
 }
 
@@ -64,7 +70,7 @@ impl Connection {
     #[doc(hidden)]
     pub fn make_mutant(&mut self, defect: Defect) {
         self.defects = Defects(Some(defect));
-        (self.streams.defects, self.flows.defects) = (self.defects, self.defects);
+        self.streams.defects = self.defects;
     }
 
     /// All that it sends from now on has the same stamp: else whatever is sent in another order
@@ -83,11 +89,11 @@ impl Connection {
         #[rustfmt::skip]
         let Self {
             side: _, config: _, stamps: _, stats: _, defects: _,
-            phase, outbox, flows, streams, answers, charges,
+            phase, outbox, flows, streams, answers, charges, mailbox, reports,
             events, room, calls, inbound, deadlines, methods, pings, away,
         } = self;
         (
-            (phase, outbox, flows, streams, answers, charges),
+            (phase, outbox, flows, streams, answers, charges, mailbox, reports),
             (events, room, calls, inbound, deadlines, methods, pings, away),
         )
     }

@@ -7,19 +7,22 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::body::Body;
-use super::calls::{CallLimits, Class};
+use super::charges::charge_of_request;
 use super::connection::{Connection, Phase};
+use super::content::content_len;
+use super::credit::charge_of;
 use super::event::{CallId, Event, Request, RequestError};
 use super::flows::{Outgoing, Owner};
 use super::frame::{FLAG_NEVER_RAN, FrameHeader, Kind};
 use super::headers::Headers;
 use super::limits::Limits;
 use super::mutant::Defect;
-use super::room::WaitingCall;
+use super::shares::{CallLimits, Reported};
 use super::status::{Code, Status};
 use super::stream::StreamRef;
+use super::waiting_call::WaitingCall;
 use crate::clock::Timestamp;
-use crate::time::Now;
+use crate::time::{Instant, Now};
 
 impl Connection {
     // ---- whether there is room ----
@@ -47,21 +50,36 @@ impl Connection {
         Some(CallLimits {
             in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
             request_budget: peer.request_budget,
+            reported: self.reports.agreed.map(|offer| Reported {
+                held: self.reports.held(),
+                charge_max: match self.defects.has(Defect::NoRoomForDeeper) {
+                    true => 0,
+                    false => charge_of(peer.message_len_max as usize),
+                },
+                reserve_max: offer.reserve_max,
+            }),
             holds_small: is_behind && (is_strict || is_outbox_full),
             holds_large: is_behind && (is_strict || self.flows.are_lanes_wanted()),
         })
     }
 
-    /// Begins the calls that wait and have room now, those that handlers make first.
+    /// Begins the calls and one-way messages that wait and have room now, the deepest first.
     #[inline]
     pub(super) fn begin_waiting(&mut self, now: Now) {
-        if self.room.has_calls() {
+        if self.room.has_calls() || self.mailbox.has_waiting() {
             self.begin_by_level(now);
+            self.send_letters(now);
         }
     }
 
+    /// Has the peer asked for reports for as long as something waits for its request budget.
+    pub(super) fn want_report(&mut self, now: Instant) {
+        let is_wanted = self.mailbox.lacks_budget || self.room.lacks_budget();
+        self.reports.want(now, is_wanted && !self.defects.has(Defect::NobodyAsks));
+    }
+
     fn begin_by_level(&mut self, now: Now) {
-        for level in 0..Class::LEVELS {
+        for level in (0..self.room.levels()).rev() {
             while let Some(limits) = self.call_limits()
                 && let Some((call, number, waited)) =
                     self.room.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
@@ -138,9 +156,11 @@ impl Connection {
         let Request { ref headers, body, attachments, shape, depth, deadline, .. } = request;
         let (owner, header) = match call {
             Some((call, number)) => (Owner::Call(call), FrameHeader::new(Kind::Request, number)),
-            None => (Owner::Nobody, FrameHeader::new(Kind::OneWay, 0)),
+            None => (Owner::Mailbox, FrameHeader::new(Kind::OneWay, 0)),
         };
         let flags = if call.is_some() { shape.flags() } else { 0 };
+        let is_next = call.is_some() || !self.flows.has(owner);
+        self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
         let message = Outgoing {
             owner,
             header: FrameHeader { flags, method, code: depth.into(), ..header },
@@ -151,7 +171,7 @@ impl Connection {
             attachments,
             chunk_len_max: if flags == 0 { 0 } else { request.chunk_len_max },
         };
-        let position = self.flows.send(now.mono, &mut self.outbox, message, true);
+        let position = self.flows.send(now.mono, &mut self.outbox, message, is_next);
         if let Some(position) = position {
             if let Some((call, _)) = call {
                 self.calls.set_position(call, position);
@@ -176,7 +196,10 @@ impl Connection {
             Some(Err(error)) => Err((Code::TooLarge, error.to_string())),
             _ => match self.method_id(&request) {
                 Ok(Some(method)) => Ok(method),
-                _ => Err((Code::Overloaded, "the peer's table of methods is full".into())),
+                _ => Err((
+                    Code::Overloaded,
+                    "the peer's table of methods is full (`methods_max`)".into(),
+                )),
             },
         };
         let sent = match method {
@@ -292,7 +315,7 @@ impl Connection {
             self.calls.set_position(call, position);
             self.open_sender(now, call);
         }
-        self.away.send_owed(&self.flows, &mut self.outbox);
+        self.send_owed_go_away();
         true
     }
 }

@@ -129,12 +129,12 @@ impl Status {
         Self::reaching(Reach::NeverSent, code, message.into())
     }
 
-    /// How a call ends whose answer was dropped because nobody took it (`docs/protocol.md`
-    /// §5.12.7).
+    /// How a call ends whose answer was dropped because earlier ones that nobody has taken fill the
+    /// memory of its node (`docs/protocol.md` §5.12.7).
     pub fn untaken() -> Self {
         Self::new(
             Code::Overloaded,
-            "nobody took the answer, and others needed its room (`response_window_max`)",
+            "the answer was dropped: answers that nobody has taken fill this node (`held_max`)",
         )
     }
 

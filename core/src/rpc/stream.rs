@@ -5,7 +5,7 @@ mod halves;
 mod table;
 mod types;
 
-pub(super) use halves::chunk_len_max;
+pub(super) use halves::{chunk_len_max, reserve_of};
 pub(super) use table::{ORDER, Streams};
 pub(super) use types::HeldKind;
 pub use types::{Held, Shape, StreamError, StreamRef};

@@ -7,18 +7,21 @@ use bytes::Bytes;
 use super::answers::Answers;
 use super::body::Body;
 use super::budget::Budget;
-use super::calls::Class;
 use super::charges::{Charges, charge_of_request};
 use super::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, GOSSIP_OUT_LEN_MAX};
 use super::connection::{Connection, Phase};
 use super::content::content_len;
 use super::event::{CallId, GossipError, InboundId, Request, RequestError, RespondError};
 use super::headers::Headers;
+use super::hello::Offer;
 use super::limits::Limits;
 use super::mutant::Defect;
 use super::outbound::is_expired;
+use super::outbox::Outbox;
+use super::room::Room;
+use super::shares::Class;
 use super::status::{Code, Status};
-use super::stream::{Held, HeldKind, Shape, StreamError, StreamRef, Streams};
+use super::stream::{Held, HeldKind, StreamError, StreamRef, Streams, chunk_len_max, reserve_of};
 use super::trash::Trash;
 use crate::time::Now;
 
@@ -45,12 +48,14 @@ impl Connection {
             }
         };
         let len = content_len(request.body.len(), request.attachments);
+        let (deadline, shape, declared) = (request.deadline, request.shape, request.chunk_len_max);
         let class = Class {
-            is_streaming: request.shape.is_streaming(),
+            is_streaming: shape.is_streaming(),
+            is_endless: shape.is_streaming() && deadline.is_none(),
             depth: request.depth,
             charge: charge_of_request(len),
+            reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },
         };
-        let (deadline, shape, declared) = (request.deadline, request.shape, request.chunk_len_max);
         // A stream has its reserve first, and those of its class that wait go before it.
         let method = method.filter(|_| !class.is_streaming && !self.room.has_calls_of(class));
         let begun = method.and_then(|method| {
@@ -79,8 +84,39 @@ impl Connection {
             self.end_call(call, Code::DeadlineExceeded, why);
         } else if begun.is_none() {
             self.begin_waiting(now);
+            if class.depth > 0
+                && self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_nested(it))
+            {
+                let why = "calls of handlers that wait for room fill this node (`held_max`)";
+                self.end_waiting(now, call, why);
+            }
         }
         Ok(call)
+    }
+
+    /// Nobody waits for this call any more, and it is to go on. Nothing holds back whoever makes
+    /// such calls, so it ends as `Overloaded` if it waits for room beside 16,384 others, or
+    /// 128 MiB (`docs/protocol.md` §5.12.2).
+    pub fn detach(&mut self, now: Now, call: CallId) {
+        if self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_detached(it)) {
+            let why = "too many detached calls wait for the peer (16,384 calls, or 128 MiB)";
+            self.end_waiting(now, call, why);
+        }
+    }
+
+    /// Ends a call as `Overloaded`, never sent, if it still waits for room, so that it can be made
+    /// elsewhere. Returns whether it did.
+    pub fn withdraw(&mut self, now: Now, call: CallId) -> bool {
+        let is_waiting = self.calls.is_waiting(call);
+        if is_waiting {
+            self.end_waiting(now, call, "the call waited for room, and goes to another member");
+        }
+        is_waiting
+    }
+
+    fn end_waiting(&mut self, now: Now, call: CallId, why: &str) {
+        self.end_call(call, Code::Overloaded, why);
+        self.begin_waiting(now);
     }
 
     /// Answers a call of the peer.
@@ -123,9 +159,8 @@ impl Connection {
         };
         let taken = if !limits.accept(len, beside, headers) {
             Err(RespondError::TooLarge)
-        } else if len > COPY_LEN_MAX && self.flows.answers_len() + len > self.config.answers_out_max
-        {
-            // `docs/protocol.md` §5.7.4
+        } else if len > COPY_LEN_MAX && !self.answers.queue(self.flows.answers_len() + len) {
+            // `docs/protocol.md` §5.12.7
             Err(RespondError::Full)
         } else {
             Ok(())
@@ -213,11 +248,7 @@ impl Connection {
         }
         let round_trip = self.pings.round_trip;
         match held.0 {
-            HeldKind::Nothing => {}
-            HeldKind::Answer { serial, .. } => {
-                let charge = self.answers.take(serial);
-                self.answers.release(now.mono, charge, round_trip);
-            }
+            HeldKind::Nothing | HeldKind::Answer { .. } => {}
             HeldKind::Chunk { stream, charge, .. } => {
                 self.streams.release(stream, charge, now.mono, round_trip);
                 // With the last chunk of a stream that has ended goes what the stream was promised,
@@ -228,38 +259,7 @@ impl Connection {
         }
     }
 
-    // ---- messages without an answer ----
-
-    /// Sends a message that wants no answer. Whether it arrives cannot be known.
-    ///
-    /// # Errors
-    /// See [`RequestError`]; nothing changed. A deadline that has passed is no error: the message
-    /// is dropped and counted.
-    /// It is a request without an answer or a cancel (`docs/protocol.md` §5.6.1).
-    pub fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
-        let request = Request { shape: Shape::UNARY, ..request };
-        let checked = match self.check(&request) {
-            Ok(()) if is_expired(&request) => {
-                self.stats.one_way_dropped += 1;
-                self.outbox.trash.put_body(request.body);
-                return Ok(());
-            }
-            Ok(()) if self.is_socket_behind() => Err(RequestError::Full),
-            Ok(()) => self.method_id(&request),
-            Err(error) => Err(error),
-        };
-        match checked {
-            Ok(Some(method)) => {
-                self.send_request(now, None, method, request);
-                Ok(())
-            }
-            Ok(None) => self.room.keep_one_way(now, request, &mut self.outbox.trash),
-            Err(error) => {
-                self.outbox.trash.put_body(request.body);
-                Err(error)
-            }
-        }
-    }
+    // ---- gossip ----
 
     /// Sends a gossip frame.
     ///
@@ -297,8 +297,27 @@ impl Connection {
     pub fn draw_on(&mut self, node: &Arc<Budget>) {
         let (config, node) = (&self.config, Some(node));
         self.charges = Charges::new(config, node);
-        self.answers = Answers::new(config, node, self.pings.last_received);
+        self.answers = Answers::new(config, node);
         self.streams = Streams::new(config, node);
+        self.room = Room::new(config, node);
+    }
+
+    /// Offers the peer reports of this side's room (`docs/protocol.md` §5.12.11). If it offers them
+    /// too, each side waits until the other has room for its large requests and one-way messages.
+    /// The driver must then [settle](Self::settle_one_ways) every one-way message that it gets.
+    ///
+    /// It has no effect once a byte has been transmitted or received.
+    pub fn report_room(&mut self) {
+        if let Phase::Greeting { hello, .. } = &self.phase
+            && self.outbox.bytes_left() == 0
+        {
+            let offer = Offer { reserve_max: self.config.stream_reserve_max };
+            let trash = core::mem::take(&mut self.outbox.trash);
+            self.outbox = Outbox::default();
+            self.outbox.trash = trash;
+            self.outbox.raw(&hello.encode_with(&self.config, Some(offer)));
+            self.reports.is_offered = true;
+        }
     }
 
     /// Takes out what users gave and this machine has done with. It is to be dropped where no lock

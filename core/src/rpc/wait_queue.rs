@@ -2,7 +2,6 @@
 //! (`docs/protocol.md` §5.12.2).
 
 use alloc::collections::{BTreeMap, VecDeque};
-use core::time::Duration;
 
 use super::event::CallId;
 use crate::time::Instant;
@@ -29,8 +28,6 @@ pub(super) struct WaitQueue {
     /// The callers by the number of their next turn.
     turns: BTreeMap<u64, u64>,
     next_turn: u64,
-    /// The oldest has been looked at because of what its request is charged.
-    has_asked: bool,
 }
 
 #[derive(Debug)]
@@ -51,9 +48,6 @@ impl WaitQueue {
 
     /// The last of its caller's calls begins to wait.
     pub(super) fn push(&mut self, waiter: Waiter) {
-        if self.by_age.is_empty() {
-            self.has_asked = false;
-        }
         self.by_age.push_back(waiter);
         let (turns, next_turn) = (&mut self.turns, &mut self.next_turn);
         let queue = self.callers.entry(waiter.caller).or_insert_with(|| {
@@ -100,7 +94,6 @@ impl WaitQueue {
     /// Takes out the oldest of all.
     pub(super) fn pop_oldest(&mut self) -> Option<Waiter> {
         let oldest = self.by_age.pop_front()?;
-        self.has_asked = false;
         let first = self.callers.get(&oldest.caller).and_then(|queue| queue.calls.front());
         if first.is_some_and(|first| first.call == oldest.call) {
             self.pop_of(oldest.caller);
@@ -129,35 +122,11 @@ impl WaitQueue {
             }
             !queue.calls.is_empty()
         });
-        self.has_asked = false;
     }
 
-    /// Those that wait have waited since `now`.
-    pub(super) fn restart(&mut self, now: Instant) {
-        let queues = self.callers.values_mut().flat_map(|queue| &mut queue.calls);
-        self.by_age.iter_mut().chain(queues).for_each(|waiter| waiter.since = now);
-        self.has_asked = false;
-    }
-
-    /// When the oldest is looked at: after `asks_after`, if that is given, and after `wait_max`. It
-    /// may be over: then this is too early, and nothing happens at that time.
-    pub(super) fn next_at(
-        &self,
-        asks_after: Option<Duration>,
-        wait_max: Duration,
-    ) -> Option<Instant> {
-        let asks_after = asks_after.filter(|_| !self.has_asked);
-        Some(self.by_age.front()?.since + asks_after.unwrap_or(wait_max))
-    }
-
-    /// The oldest is looked at now, because of what its request is charged.
-    pub(super) fn has_asked(&mut self) {
-        self.has_asked = true;
-    }
-
-    /// Takes out all of them, in the order in which they were made.
-    pub(super) fn take(&mut self) -> impl Iterator<Item = Waiter> + use<> {
-        core::mem::take(self).by_age.into_iter()
+    /// Since when the oldest waits. It may be over.
+    pub(super) fn oldest_since(&self) -> Option<Instant> {
+        Some(self.by_age.front()?.since)
     }
 }
 

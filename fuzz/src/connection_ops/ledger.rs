@@ -66,8 +66,17 @@ pub(super) struct Ledger {
     sent: BTreeMap<StreamRef, Half>,
     heard: BTreeMap<StreamRef, Half>,
     held: Vec<Held>,
-    /// Calls that ended with a large answer, until the connection may have dropped it.
-    untaken: BTreeSet<CallId>,
+    /// One-way messages for which no sender waits, by their places in the mailbox.
+    told: BTreeMap<u64, u32>,
+    /// Those that were taken back.
+    withdrawn: BTreeSet<u32>,
+    /// All of them, by their places.
+    places: BTreeMap<u64, u32>,
+    /// The numbers of the peer's one-way messages, and how many of them are not settled.
+    letters: Vec<u32>,
+    unsettled: u64,
+    /// Whether a call was refused because the peer's request budget had no room.
+    was_over_budget: bool,
     /// Bytes of requests and one-way messages that the application keeps (§5.12.4).
     kept: Vec<(Bytes, Vec<Bytes>)>,
     is_closed: bool,
@@ -98,6 +107,31 @@ impl Ledger {
             self.heard.remove(&StreamRef::Call(id));
             self.begun += 1;
         }
+    }
+
+    /// `result` has the place of a one-way message, and whether its sender waits.
+    pub(super) fn told(
+        &mut self,
+        number: u32,
+        result: Result<(u64, bool), RequestError>,
+        withdrawn: Option<u64>,
+    ) {
+        self.note(format!("one-way {number} {result:?} {withdrawn:?}"));
+        if let Some(place) = withdrawn {
+            self.told.remove(&place);
+            self.withdrawn.insert(self.places[&place]);
+        }
+        if let Ok((place, is_awaited)) = result {
+            self.places.insert(place, number);
+            self.told.extend((!is_awaited).then_some((place, number)));
+        }
+    }
+
+    /// At most `count` one-way messages of the peer begin: how many do.
+    pub(super) fn take_unsettled(&mut self, count: usize) -> u64 {
+        let begun = self.unsettled.min(count as u64);
+        self.unsettled -= begun;
+        begun
     }
 
     pub(super) fn cancelled(&mut self, id: CallId, was_open: bool) {
@@ -198,6 +232,12 @@ impl Ledger {
             Event::OneWay { body, attachments, .. } => {
                 let (number, beside) = (number_of(&body), attachments.len());
                 self.note(format!("heard one-way {number} {} {beside}", body.len()));
+                assert!(
+                    self.letters.last() < Some(&number),
+                    "§5.6.1: one-way messages keep their order"
+                );
+                self.letters.push(number);
+                self.unsettled += 1;
                 self.keep(body, attachments);
             }
             Event::Cancelled(id) => {
@@ -208,12 +248,7 @@ impl Ledger {
                 );
             }
             Event::Response { call, result, held, attachments, headers } => {
-                self.hear_response(
-                    call,
-                    &result,
-                    (headers.encoded_len(), attachments.len()),
-                    &held,
-                );
+                self.hear_response(call, &result, (headers.encoded_len(), attachments.len()));
                 self.hold(held);
             }
             Event::Chunk { stream, body, attachments, held } => {
@@ -236,10 +271,8 @@ impl Ledger {
                 self.inbound.clear();
                 assert!(self.open.is_empty(), "§5.9.4: every call ends with the connection");
             }
-            Event::AnswerDropped(call) => {
-                self.note(format!("heard answer dropped {call:?}"));
-                assert!(self.untaken.remove(&call), "§5.12.7: only what is not taken is dropped");
-            }
+            #[expect(deprecated, reason = "it is never emitted")]
+            Event::AnswerDropped(_) => panic!("§5.12.7: an answer is kept until it is taken"),
             Event::Sendable(stream) => self.note(format!("heard sendable {stream:?}")),
             Event::Connected(peer) => self.note(format!("heard hello {peer:?}")),
             Event::GoAway => self.note("heard go-away".into()),
@@ -261,10 +294,8 @@ impl Ledger {
         call: CallId,
         result: &Result<Bytes, Status>,
         beside: (usize, usize),
-        held: &Held,
     ) {
         let heard = self.heard.get(&StreamRef::Call(call)).copied().unwrap_or_default();
-        let id = call;
         let call = self.open.remove(&call).unwrap_or_else(|| panic!("§5.4.2: {call:?} ends once"));
         let summary =
             result.as_ref().map(Bytes::len).map_err(|status| (status.code, status.may_have_run()));
@@ -278,9 +309,8 @@ impl Ledger {
         }
         let is_new = self.ended.insert(call.number, Some(result.is_ok())).is_none();
         assert!(is_new, "§5.4.2: a call ends once");
-        if !held.is_nothing() {
-            self.untaken.insert(id);
-        }
+        let is_over_budget = |status: &Status| status.message.contains("no more requests");
+        self.was_over_budget |= result.as_ref().is_err_and(is_over_budget);
     }
 
     fn hear_chunk(&mut self, stream: StreamRef, body: &Bytes, attachments: usize) {
@@ -307,6 +337,15 @@ impl Ledger {
     pub(super) fn end(&self) {
         assert!(self.is_closed && self.open.is_empty(), "§5.9.4: the end is reported");
         assert_eq!(self.begun as usize, self.ended.len(), "§5.4.2: every call has ended once");
+    }
+
+    /// What the other side heard of this side's one-way messages, of which `lost` count as lost.
+    pub(super) fn mail_agrees(&self, receiver: &Self, lost: u64, has_reports: bool) {
+        let is_heard = |number: &u32| receiver.letters.binary_search(number).is_ok();
+        let missing = self.told.values().filter(|number| !is_heard(number)).count() as u64;
+        assert!(missing <= lost, "§5.6.6: {missing} one-way messages are missing, {lost} are lost");
+        assert!(!self.withdrawn.iter().any(is_heard), "§5.6.2: what is taken back does not arrive");
+        assert!(!(has_reports && self.was_over_budget), "§5.12.11: a sender waits for room");
     }
 
     /// What this side's calls came to is what the other side did with them.

@@ -11,7 +11,8 @@
 //! the applications hold, and the time. The stamps of the causal clock stand still.
 //!
 //! A state is stuck if no way leads from it to the end, in which every call has ended over
-//! connections that are still there; giving calls up is no way.
+//! connections that are still there; giving calls up is no way. Where both ends report their room,
+//! a refusal, or a one-way message that is lost or out of order, leaves no way either.
 
 mod pair;
 mod steps;

@@ -9,6 +9,8 @@ use super::ExhaustiveArgs;
 
 /// A rule by its name.
 pub(super) fn rule(text: &str) -> Result<Defect, String> {
+    // Both names are of credit for answers, which one rule opens for good.
+    let text = if text == "CreditByFragment" { "UntakenStays" } else { text };
     let name = |defect: &Defect| format!("{defect:?}");
     let found = Defect::ALL.into_iter().find(|defect| name(defect) == text);
     found.ok_or_else(|| format!("the rules are {:?}", Defect::ALL))

@@ -336,29 +336,6 @@ fn leave_untaken(story: &Story, count: usize) {
 }
 
 #[test]
-fn answers_that_nobody_takes_cost_a_round_trip_while_their_window_can_grow() {
-    beside(
-        secs(3),
-        |story| leave_untaken(story, 10),
-        |alone, beside| {
-            same(alone, Times { large_answer: alone.large_answer, ..beside });
-            assert!(beside.large_answer <= alone.large_answer + millis(15), "{alone:?} {beside:?}");
-        },
-    );
-}
-
-#[test]
-fn answers_that_nobody_takes_slow_large_answers_alone() {
-    beside(
-        secs(3),
-        |story| leave_untaken(story, 20),
-        |alone, beside| {
-            // Each of the twenty that go before it is given so long to be taken.
-            let answer_wait_max = secs(10);
-            let rest = Times { large_answer: alone.large_answer, ..beside };
-            same(alone, rest);
-            assert!(beside.large_answer > secs(1), "it waits: {beside:?}");
-            assert!(beside.large_answer <= 20 * answer_wait_max, "{beside:?}");
-        },
-    );
+fn answers_that_nobody_takes_slow_nothing() {
+    beside(secs(3), |story| leave_untaken(story, 20), same);
 }

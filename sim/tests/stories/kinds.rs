@@ -218,7 +218,7 @@ fn one_way_messages_of_a_node_to_itself_are_bounded() {
         let refused = (0..100).find_map(|at| Some((at, client.one_way(&message).err()?.code)));
         assert_eq!(refused, Some((63, Code::Overloaded)), "the budget is 64 MiB");
         world.run_for(secs(6)).await;
-        assert_eq!(client.one_way(&message), Ok(()), "their deadline has made room");
+        assert_eq!(client.one_way(&message), Ok(()), "the first ones have begun");
     });
 }
 

@@ -18,6 +18,7 @@ mod mistakes;
 mod mutants;
 mod node;
 mod pace;
+mod pressure;
 mod progress;
 mod protocol;
 mod refusal;

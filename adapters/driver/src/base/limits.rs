@@ -29,12 +29,35 @@ pub const INBOX_FAILURES_MAX: usize = 1_024;
 /// to at once, and below the usual limit on descriptors of a service (65,536).
 pub const CONNECTIONS_MAX: usize = 4_096;
 
-/// One-way messages of one connection that are being handled at once; further ones are dropped. As
-/// many as calls may be open at once by default.
+/// One-way messages of one sender that are being handled at once; further ones wait in its mailbox.
+/// As many as calls may be open at once by default.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
-/// Bytes that a one-way message of a node to itself counts beside its own: about its task.
+/// Has no effect.
+#[deprecated(note = "see `LETTER_HELD`")]
 pub const LOCAL_ONE_WAY_HELD: usize = 1_024;
+
+/// Bytes that a one-way message counts in its mailbox beside its own: about its entry.
+pub const LETTER_HELD: usize = 256;
+
+/// Bytes that a mailbox counts for each connection from which it has messages: about its task, and
+/// what is left of the connection once that has ended.
+pub const MAILBOX_HELD: usize = 8 * 1024;
+
+/// Bytes of small one-way messages of one peer that wait for their handlers; further ones are
+/// dropped. A peer that keeps to its window stays far below. It is for those that have none.
+pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
+
+/// How long a mailbox stands still before the log warns, and before a handler that finds no room
+/// in it gives up. It is as long as open calls are waited for at a leave.
+pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
+
+/// Members of which a node remembers that one-way messages to them were lost.
+pub const LOSSES_MAX: usize = 8_192;
+
+/// Bytes of answers that the handlers of one batch make before the connection is given them, and
+/// so finds out whether too many wait.
+pub const BATCH_ANSWERS_LEN_MAX: usize = 1024 * 1024;
 
 /// Cancelled handlers of one connection whose tasks have not dropped them yet; while there are so
 /// many, further calls are refused as overloaded. As many as calls may be open at once by default,

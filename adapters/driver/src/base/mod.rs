@@ -6,6 +6,8 @@ pub(crate) mod life;
 pub mod limits;
 #[cfg(test)]
 pub(crate) mod logged;
+pub(crate) mod losses;
+pub(crate) mod milestone;
 pub mod node_runtime;
 pub(crate) mod owned_task;
 pub(crate) mod pipe;

@@ -12,12 +12,13 @@ use chinwag_core::rpc;
 use crate::base::inbox::Inbox;
 use crate::base::life::Life;
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
+use crate::base::losses::Losses;
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 use crate::base::scope::Scope;
 use crate::base::secure::Security;
 use crate::base::seeds::SeedList;
 use crate::base::streak::Streak;
-use crate::base::sync::lock;
+use crate::base::sync::{WaitList, lock};
 
 /// Who a node is, what it runs on, and how far it is in its life.
 pub(crate) struct NodeState {
@@ -40,10 +41,11 @@ pub(crate) struct NodeState {
     pub(crate) rpc: Arc<rpc::Config>,
     /// What all connections may hold together for their peers.
     pub(crate) budget: Arc<rpc::Budget>,
-    /// Handlers of peers' calls that wait, over all connections.
-    pub(crate) handlers: AtomicUsize,
-    /// Bytes of the one-way messages of this node to itself whose handlers have not ended.
-    pub(crate) local_one_ways_len: AtomicUsize,
+    /// Handlers that wait: those of peers' calls over all connections, and of one-way messages.
+    handlers: AtomicUsize,
+    /// The mailboxes that wait until there are fewer of them.
+    pub(crate) handler_room: WaitList,
+    pub(crate) losses: Losses,
     /// Calls that may have ended without a wait: those that failed, and those to this node.
     pub(crate) quick_calls: Streak,
     pub(crate) clock: Arc<SharedHlc>,
@@ -102,7 +104,8 @@ impl NodeState {
             security,
             rpc,
             budget: rpc::Budget::new(held_max),
-            local_one_ways_len: AtomicUsize::new(0),
+            handler_room: WaitList::default(),
+            losses: Losses::default(),
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
             clock,
@@ -124,13 +127,26 @@ impl NodeState {
     /// Whether no further call of a peer may begin that has so many calls around it, because as
     /// many handlers wait as may (docs/protocol.md §5.12.9).
     pub(crate) fn are_handlers_full(&self, depth: u8, is_call: bool) -> bool {
+        self.handlers.load(Ordering::SeqCst) >= self.handlers_max(depth, is_call)
+    }
+
+    pub(crate) fn begin_handler(&self) {
+        self.handlers.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn end_handler(&self) {
+        if self.handlers.fetch_sub(1, Ordering::SeqCst) == self.handlers_max(0, false) {
+            self.handler_room.wake_all();
+        }
+    }
+
+    fn handlers_max(&self, depth: u8, is_call: bool) -> usize {
         let max = (self.budget.max() / HANDLER_HELD).max(HANDLERS_MIN);
-        let most = match (is_call, depth) {
+        match (is_call, depth) {
             (false, _) => max / 2,
             (true, 0) => max - max / 4,
             (true, _) => max,
-        };
-        self.handlers.load(Ordering::Relaxed) >= most
+        }
     }
 
     /// Whether the member `id` is this node. A guest may have the id of one, and is none.

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
@@ -21,7 +22,8 @@ use crate::base::runtime::Alarm;
 use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
-use crate::call::target::Target;
+use crate::call::target::{OutboundRequest, ReplyParts, Target};
+use crate::link::handle::Call;
 use crate::link::reach::Reach;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
@@ -39,6 +41,9 @@ const DIALS_AHEAD_MAX: usize = 64;
 /// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
 /// dial succeeds. That costs no attempt, and the dial is repeated in the background. Such a member
 /// is called only if no other one is left.
+///
+/// A call waits for room at its member until its deadline. After each `room_wait_max` of that, it
+/// moves to a member for which no call waits, if there is one. That costs no attempt either.
 ///
 /// A call that failed is tried on another member
 ///
@@ -155,10 +160,7 @@ impl<S: Service> Balanced<S> {
                 shared.links.counters.retries.add(1);
             }
             attempts += 1;
-            tried.push(member);
-            let mut target = self.target.at(member);
-            target.end_all_at(deadline);
-            last = match target.send(outbound.clone()).await {
+            last = match self.attempt(member, &mut tried, &outbound, deadline).await {
                 Ok(arrived) => return receive::<M>(arrived.body),
                 Err(status) => status,
             };
@@ -173,6 +175,51 @@ impl<S: Service> Balanced<S> {
         }
         shared.node.quick_calls.extend().await;
         Err(if may_have_run { last.having_run() } else { last })
+    }
+
+    /// Calls `member`, and adds to `tried` whom it has called in the end. A call that has waited
+    /// for `room_wait_max` without being sent moves to a member for which no call waits.
+    async fn attempt(
+        &self,
+        mut member: NodeId,
+        tried: &mut Picks,
+        outbound: &OutboundRequest,
+        deadline: Option<Instant>,
+    ) -> Result<ReplyParts, Status> {
+        let node = &self.target.shared.node;
+        let later = || node.runtime.now().mono + node.rpc.room_wait_max;
+        loop {
+            let mut target = self.target.at(member);
+            target.end_all_at(deadline);
+            let (mut timer, mut next) = (None, None);
+            let mut waiting = |call: &Call, cx: &mut Context<'_>| {
+                let (alarm, at) =
+                    timer.get_or_insert_with(|| (Alarm::new(&*node.runtime), Some(later())));
+                while at.is_some() && alarm.poll(cx, *at).is_ready() {
+                    let is_waiting = call.is_waiting();
+                    let roomy = is_waiting.then(|| self.choose_roomy(member, tried)).flatten();
+                    next = roomy.filter(|_| call.withdraw());
+                    *at = (is_waiting && next.is_none()).then(later);
+                }
+            };
+            let result = target.send_with(outbound.clone(), Some(&mut waiting)).await;
+            let Some(next) = next else {
+                tried.push(member);
+                return result;
+            };
+            member = next;
+        }
+    }
+
+    /// Returns another member than `full` that can be reached, and for which no call waits.
+    fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
+        let Shared { links, node, .. } = &*self.target.shared;
+        self.choose(tried, |member| {
+            let reach = self.destination(member).map(|to| links.reach(node.runtime.now(), to));
+            member != full
+                && matches!(reach, Some(Reach::Connected | Reach::Untried))
+                && links.find(member).is_none_or(|link| !link.has_waiting_calls())
+        })
     }
 
     /// Waits until members that were overloaded may have room again. `false` if the deadline would

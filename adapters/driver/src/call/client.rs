@@ -119,17 +119,76 @@ impl<S: Service> Client<S> {
         }
     }
 
-    /// Sends a message that is not answered. `Ok` says that it was queued: it is handled at most
-    /// once, or never if the connection ends first. It does not wait: when too much is queued
-    /// it is an `Overloaded` error. Its handler is dropped when the client's timeout has passed.
+    /// Sends a message that is not answered, and waits while its receiver has no room. The
+    /// messages of this node to one member begin in the order in which they were accepted, each at
+    /// most once. [`Client::flush`] says whether they did.
+    ///
+    /// ```
+    /// # use chinwag::{Client, Handler, Message, Status};
+    /// # #[derive(rkyv::Archive, rkyv::Serialize)]
+    /// # struct Line(u64);
+    /// # impl Message for Line { type Reply = (); const NAME: &'static str = "line"; }
+    /// # async fn example<Log: Handler<Line>>(log: Client<Log>) -> Result<(), Status> {
+    /// for number in 0..1_000_000 {
+    ///     log.send(&Line(number)).await?;
+    /// }
+    /// log.flush().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The client's timeout and deadline bound the wait alone: the message has none. The node's
+    /// default timeout counts from when the receiver last began a message. Dropping the future
+    /// takes back a message that still waits.
+    ///
+    /// Two full mailboxes can wait for each other's handlers. So in a handler, once the receiver
+    /// has begun nothing for `room_wait_max`, the message is queued as by [`Client::one_way`].
+    ///
+    /// To a member of a release without mailboxes, the message goes as a call.
     ///
     /// # Errors
-    /// A [`Status`] that says why it was not queued.
+    /// A [`Status`] that says why it was not accepted: `DeadlineExceeded` if no room came in time.
+    pub async fn send<M: Message>(&self, message: &M) -> Result<(), Status>
+    where
+        S: Handler<M>,
+    {
+        self.send_method::<M>(message).await
+    }
+
+    /// [`Client::send`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn send_method<M: Method>(&self, request: &M::Request) -> Result<(), Status>
+    where
+        S: Handler<M>,
+    {
+        self.target.send_one_way(self.outbound::<M>(request)?).await
+    }
+
+    /// [`Client::send`] without waiting: the message is queued until its receiver has room. A
+    /// timeout or deadline that was set on the client, or that a handler's client has inherited,
+    /// travels with the message and drops it, or its handler. The node's default timeout does not.
+    ///
+    /// # Errors
+    /// A [`Status`] that says why it was not accepted: `Overloaded` while `request_budget` bytes of
+    /// messages wait for the member.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
     {
         self.target.one_way(self.outbound::<M>(message)?)
+    }
+
+    /// Waits until the handlers of all one-way messages have begun that this node has accepted for
+    /// the member, through whichever client. Timeouts are as for [`Client::send`].
+    ///
+    /// # Errors
+    /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages
+    /// may not have begun, and why. A loss is reported once to each client that sent before it. A
+    /// member of a release without mailboxes confirms nothing that [`Client::one_way`] sent.
+    pub async fn flush(&self) -> Result<(), Status> {
+        self.target.flush().await
     }
 
     /// Opens a call whose ends send chunks. It is open at once, before the handler has seen it;

@@ -5,6 +5,8 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use chinwag_core::id::NodeId;
@@ -15,6 +17,7 @@ use crate::base::runtime::BoxFuture;
 use crate::call::client::{outbound, receive};
 use crate::call::options::call_options;
 use crate::call::target::{OutboundRequest, ReplyParts, Target};
+use crate::link::handle::Call;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 
@@ -155,7 +158,8 @@ impl<S: Service> FanOut<S> {
             target.end_all_at(Some(deadline));
         }
         let outbound = outbound::<S, M>(request, target.options.headers.clone())?;
-        let mut calls = Calls { target, outbound, open: Vec::new(), method: PhantomData };
+        let (open, is_detached) = (Vec::new(), Arc::default());
+        let mut calls = Calls { target, outbound, open, is_detached, method: PhantomData };
         self.members.iter().for_each(|&member| calls.add(member));
         Ok(calls)
     }
@@ -174,6 +178,8 @@ pub struct Calls<M> {
     target: Target,
     outbound: OutboundRequest,
     open: Vec<Open>,
+    /// Whether nobody waits for the open ones any more.
+    is_detached: Arc<AtomicBool>,
     method: PhantomData<fn(M)>,
 }
 
@@ -183,7 +189,14 @@ impl<M: Method> Calls<M> {
     pub fn add(&mut self, member: impl Into<NodeId>) {
         let member = member.into();
         let (target, outbound) = (self.target.at(member), self.outbound.clone());
-        self.open.push((member, Box::pin(async move { target.send(outbound).await })));
+        let is_detached = self.is_detached.clone();
+        let mut waiting = move |call: &Call, _: &mut Context<'_>| {
+            if is_detached.load(Ordering::Relaxed) {
+                call.detach();
+            }
+        };
+        let call = async move { target.send_with(outbound, Some(&mut waiting)).await };
+        self.open.push((member, Box::pin(call)));
     }
 
     /// Returns the number of calls that have not ended.
@@ -215,8 +228,10 @@ impl<M: Method> Calls<M> {
     }
 
     /// Lets the open calls go on to their end without anybody who waits for it, also those that
-    /// have not begun.
+    /// have not begun. Up to 16,384 such calls, or 128 MiB, may wait for room at one member; a
+    /// further one is not sent, and counts as `Overloaded` in the statistics of its method.
     pub fn detach(self) {
+        self.is_detached.store(true, Ordering::Relaxed);
         for (_, call) in self.open {
             let done = async {
                 let _nobody_waits = call.await;

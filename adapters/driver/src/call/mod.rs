@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub(crate) mod fan_out;
 pub(crate) mod group;
 pub(crate) mod nested;
+mod one_way;
 pub(crate) mod options;
 mod refusal;
 pub(crate) mod stream_call;

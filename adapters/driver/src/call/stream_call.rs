@@ -235,13 +235,8 @@ fn open_locally<M: Streaming>(
     let call = LocalCall::new(&shared.node, M::CHUNK_LEN_MAX);
     let theirs = LocalEnd { call: call.clone(), is_caller: false };
     let now = shared.node.runtime.now();
-    let handler = target.begin_locally(
-        now,
-        request,
-        deadline,
-        false,
-        (M::SHAPE, Some(End::Local(theirs))),
-    )?;
+    let handler =
+        target.begin_locally(now, request, deadline, (M::SHAPE, Some(End::Local(theirs))))?;
     call.spawn(handler.future, handler.meter, deadline);
     let ours = LocalEnd { call: call.clone(), is_caller: true };
     Ok((Peer::Local(call), End::Local(ours), None))

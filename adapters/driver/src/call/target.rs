@@ -17,16 +17,17 @@ use chinwag_core::time::{Instant, Now};
 use tracing::Instrument;
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
-use crate::base::owned_task::OwnedTask;
+use crate::base::losses::Since;
 use crate::call::options::{CallOptions, Timeout};
 use crate::link::handle::{Call, Ended, Link};
-use crate::link::local::{InPlace, LocalCall, LocalCharge, Waiting};
+use crate::link::local::{InPlace, LocalCall, Waiting};
 use crate::link::stream_halves::End;
 use crate::link::streams::Port;
 use crate::link::table::NoLink;
-use crate::message::answer::HandlerFuture;
+use crate::message::answer::{HandlerFuture, depth_here};
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
+use crate::serve::mailbox::Letter;
 use crate::serve::registry::shaped;
 use crate::serve::shared::Shared;
 use crate::stats::counters::Role;
@@ -43,9 +44,14 @@ pub(crate) struct Target {
     pub(crate) depth: u8,
     /// Who calls, among the callers of this node: those whose calls wait take turns.
     pub(crate) caller: u64,
+    /// Since when it has sent one-way messages.
+    pub(super) since: Since,
     /// Of the service that is called; looked up once, by the first call.
     meters: OnceLock<Arc<ServiceMeters>>,
 }
+
+/// What a caller does each time that it polls a call which may wait for room, and is not answered.
+pub(crate) type WhileWaiting<'a> = Option<&'a mut (dyn FnMut(&Call, &mut Context<'_>) + Send)>;
 
 /// One request, ready to go.
 #[derive(Clone)]
@@ -103,6 +109,7 @@ impl Target {
             options: CallOptions::new(),
             depth: 0,
             caller,
+            since: Since::default(),
             meters: OnceLock::new(),
         }
     }
@@ -115,6 +122,12 @@ impl Target {
     /// Makes all calls end at `deadline`, whenever they begin: they are parts of one call.
     pub(crate) fn end_all_at(&mut self, deadline: Option<Instant>) {
         (self.options.timeout, self.options.deadline) = (Timeout::Never, deadline);
+    }
+
+    /// The depth of a call made now: within a handler, also if the client was made outside.
+    #[inline]
+    pub(super) fn depth_now(&self) -> u8 {
+        self.depth.max(depth_here())
     }
 
     /// When a call made now ends.
@@ -163,7 +176,19 @@ impl Target {
     // ---- calls ----
 
     /// Calls, and counts it.
-    pub(crate) async fn send(&self, request: OutboundRequest) -> Result<ReplyParts, Status> {
+    pub(crate) fn send(
+        &self,
+        request: OutboundRequest,
+    ) -> impl Future<Output = Result<ReplyParts, Status>> {
+        self.send_with(request, None)
+    }
+
+    /// The same for a caller that has a say in how long the call waits for room.
+    pub(crate) async fn send_with(
+        &self,
+        request: OutboundRequest,
+        waiting: WhileWaiting<'_>,
+    ) -> Result<ReplyParts, Status> {
         let shared = &*self.shared;
         let begun = shared.node.runtime.now();
         let deadline = self.deadline(begun.mono);
@@ -172,11 +197,11 @@ impl Target {
         meter.sent(request.len());
         let (at, response) = if self.is_watched() {
             // Boxed, so that calls which nobody watches do not carry the room for it.
-            Box::pin(self.transfer_watched(begun, deadline, request)).await
+            Box::pin(self.transfer_watched(begun, deadline, request, waiting)).await
         } else if shared.node.is_at(self.peer) {
             self.call_locally(begun, &request, deadline).await
         } else {
-            self.call_remotely(begun, &request, deadline).await
+            self.call_remotely(begun, &request, deadline, waiting).await
         };
         measured.end(response.error(), at);
         meter.received(response.len());
@@ -193,6 +218,7 @@ impl Target {
         begun: Now,
         deadline: Option<Instant>,
         mut request: OutboundRequest,
+        waiting: WhileWaiting<'_>,
     ) -> Ended {
         let (entered, deadline) = match self.enter(begun.mono, &mut request, deadline, false) {
             Ok(entered) => entered,
@@ -201,7 +227,7 @@ impl Target {
         let transfer = async {
             match self.shared.node.is_at(self.peer) {
                 true => self.call_locally(begun, &request, deadline).await,
-                false => self.call_remotely(begun, &request, deadline).await,
+                false => self.call_remotely(begun, &request, deadline, waiting).await,
             }
         };
         let Some(mut entered) = entered else { return transfer.await };
@@ -219,11 +245,12 @@ impl Target {
 
     /// One call, over as many connections as it takes while it is certain that no handler has seen
     /// it.
-    async fn call_remotely(
+    pub(super) async fn call_remotely(
         &self,
         mut now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
+        mut waiting: WhileWaiting<'_>,
     ) -> Ended {
         let _outstanding = self.shared.board.outstanding(self.peer);
         let mut turned_away = 0;
@@ -235,7 +262,16 @@ impl Target {
                 Ok(call) => call,
                 Err(status) => return self.failed(status),
             };
-            let (at, response) = (&mut call).await;
+            let answer = |cx: &mut Context<'_>| {
+                let polled = Pin::new(&mut call).poll(cx);
+                if let Some(waiting) = waiting.as_mut().filter(|_| call.may_wait)
+                    && polled.is_pending()
+                {
+                    waiting(&call, cx);
+                }
+                polled
+            };
+            let (at, response) = poll_fn(answer).await;
             // Whether another connection would take a call that has certainly not run.
             let is_turned_away = |status: &Status| match status.code {
                 // The peer refused it because this connection is going away.
@@ -284,7 +320,7 @@ impl Target {
         Err(self.no_connection())
     }
 
-    fn wire_request<'a>(
+    pub(super) fn wire_request<'a>(
         &self,
         now: Now,
         request: &'a OutboundRequest,
@@ -304,13 +340,13 @@ impl Target {
             attachments: &request.attachments,
             shape: Shape::UNARY,
             chunk_len_max: 0,
-            depth: self.depth,
+            depth: self.depth_now(),
             caller: self.caller,
         }
     }
 
     /// The connection to the peer: the one there is, or a new one to where membership says it is.
-    fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
+    pub(super) fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
         if self.shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
         }
@@ -338,56 +374,6 @@ impl Target {
         })
     }
 
-    // ---- one-way messages ----
-
-    pub(crate) fn one_way(&self, mut request: OutboundRequest) -> Result<(), Status> {
-        let now = self.shared.node.runtime.now();
-        let deadline = self.deadline(now.mono);
-        let (entered, deadline) = self.enter(now.mono, &mut request, deadline, true)?;
-        let Some(mut entered) = entered else {
-            return self.queue_one_way(now, deadline, &request);
-        };
-        let result = entered.span().in_scope(|| self.queue_one_way(now, deadline, &request));
-        entered.finish(result.as_ref().map(drop), self.shared.node.runtime.now().mono);
-        result
-    }
-
-    fn queue_one_way(
-        &self,
-        now: Now,
-        deadline: Option<Instant>,
-        request: &OutboundRequest,
-    ) -> Result<(), Status> {
-        let meter = self.meter(request);
-        let result = match self.shared.node.is_at(self.peer) {
-            true => self.one_way_locally(now, request, deadline),
-            false => self.one_way_remotely(now, request, deadline),
-        };
-        meter.one_way();
-        match &result {
-            Ok(()) => meter.sent(request.len()),
-            Err(status) => meter.failed(status.code),
-        }
-        result
-    }
-
-    fn one_way_remotely(
-        &self,
-        now: Now,
-        request: &OutboundRequest,
-        deadline: Option<Instant>,
-    ) -> Result<(), Status> {
-        for _ in 0..CALL_ATTEMPTS_MAX {
-            let link = self.link(now)?;
-            match link.one_way(now, self.wire_request(now, request, deadline)) {
-                Ok(()) => return Ok(()),
-                Err(RequestError::GoingAway | RequestError::Closed) => link.retire(),
-                Err(error) => return Err(self.refused(Some(&link), request, error)),
-            }
-        }
-        Err(self.no_connection())
-    }
-
     // ---- calls of the node to itself ----
 
     /// No socket, the same handler. One that does not wait is done here; any other one goes on as a
@@ -399,7 +385,7 @@ impl Target {
         deadline: Option<Instant>,
     ) -> Ended {
         let LocalHandler { mut future, meter, is_long } =
-            match self.begin_locally(now, request, deadline, false, (Shape::UNARY, None)) {
+            match self.begin_locally(now, request, deadline, (Shape::UNARY, None)) {
                 Ok(handler) => handler,
                 Err(status) => return self.failed(status),
             };
@@ -426,40 +412,29 @@ impl Target {
         Waiting(call).await
     }
 
-    fn one_way_locally(
-        &self,
-        now: Now,
-        request: &OutboundRequest,
-        deadline: Option<Instant>,
-    ) -> Result<(), Status> {
-        let begun = self.begin_locally(now, request, deadline, true, (Shape::UNARY, None));
-        let LocalHandler { future, meter, .. } = match begun {
-            // No error, as over a connection: the message is dropped.
-            Err(status) if status.code == Code::DeadlineExceeded => return Ok(()),
-            begun => begun?,
-        };
-        let charge =
-            LocalCharge::new(&self.shared.node, request.len() + request.headers.encoded_len())?;
-        meter.one_way();
-        let handled = async move {
-            let _charge = charge;
-            if let Err(status) = future.await.result {
-                meter.failed(status.code);
-                tracing::debug!(target: "chinwag::call", %status, "a one-way message failed");
-            }
-        };
-        OwnedTask::spawn(&self.shared.node, Box::pin(handled));
-        Ok(())
-    }
-
     pub(crate) fn begin_locally(
         &self,
         now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
-        is_one_way: bool,
         (shape, end): (Shape, Option<End>),
     ) -> Result<LocalHandler, Status> {
+        let Letter { endpoint, caller, request, body } =
+            self.arrive_locally(now, request, deadline, shape)?;
+        let (meter, is_long) =
+            (endpoint.about().meter.clone(), endpoint.about().is_long(body.len()));
+        let future = begin::begin(&self.shared, endpoint, caller, request, body, end);
+        Ok(LocalHandler { future, meter, is_long })
+    }
+
+    /// Checks a request to this node, and finds its method.
+    pub(super) fn arrive_locally(
+        &self,
+        now: Now,
+        request: &OutboundRequest,
+        deadline: Option<Instant>,
+        shape: Shape,
+    ) -> Result<Letter, Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
@@ -473,26 +448,23 @@ impl Target {
         let &OutboundRequest { service, method, fingerprint, .. } = request;
         let endpoint =
             shaped(shared.registry.find(MethodName { service, method, fingerprint })?, shape)?;
-        let meter = endpoint.about().meter.clone();
-        meter.received(request.len());
+        endpoint.about().meter.received(request.len());
         let node = &shared.node;
         let (epoch, addr) = (node.epoch(), node.addr());
         let caller = Caller { id: node.id, epoch, addr, is_guest: node.is_guest };
         let stamp = shared.node.clock.tick(now.wall);
         let headers = request.headers.clone();
         let attachments = request.attachments.clone();
-        let depth = self.depth;
+        let depth = self.depth_now();
         let inbound = InboundRequest {
             deadline,
             headers,
             attachments,
             stamp,
-            is_one_way,
+            is_one_way: false,
             depth,
             trace: None,
         };
-        let is_long = endpoint.about().is_long(request.body.len());
-        let future = begin::begin(shared, endpoint, caller, inbound, request.body.clone(), end);
-        Ok(LocalHandler { future, meter, is_long })
+        Ok(Letter { endpoint, caller, request: inbound, body: request.body.clone() })
     }
 }

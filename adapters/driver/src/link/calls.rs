@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::{replace, swap};
 use std::task::Waker;
 
-use chinwag_core::rpc::{CallId, Held, Status};
+use chinwag_core::rpc::{CallId, Held};
 
 use super::handle::Ended;
 
@@ -21,8 +21,6 @@ pub(super) struct Calls {
     /// Entries of calls whose end is in the machine's queue while another call has their slot.
     /// Those are few: each has an event.
     displaced: BTreeMap<CallId, u32>,
-    /// Entries of calls that have ended with a large answer which nobody has taken.
-    untaken: BTreeMap<CallId, u32>,
 }
 
 pub(super) enum Entry {
@@ -104,9 +102,6 @@ impl Calls {
         };
         match entry.and_then(|entry| self.entries.get_mut(entry as usize)) {
             Some(waiting) if waiting.is_waiting_for(of) => {
-                if !held.is_nothing() {
-                    self.untaken.extend(entry.map(|entry| (of, entry)));
-                }
                 match replace(waiting, Entry::Ended(ended, held)) {
                     Entry::Waiting { waker, .. } => Ok(waker),
                     _ => Ok(None),
@@ -117,32 +112,11 @@ impl Calls {
         }
     }
 
-    /// The answer of this call is dropped, because nobody took it and others need its room.
-    pub(super) fn drop_answer(&mut self, of: CallId) {
-        if let Some(entry) = self.untaken.remove(&of)
-            && let Entry::Ended((_, answered), held) = &mut self.entries[entry as usize]
-        {
-            *answered = Status::untaken().into();
-            *held = Held::NOTHING;
-        }
-    }
-
-    /// Answers that hold something and that nobody has taken.
-    #[cfg(test)]
-    pub(super) fn untaken_len(&self) -> usize {
-        self.untaken.len()
-    }
-
     /// What the entry was, to be dropped where nothing is locked: its waker is user code.
     #[must_use]
     #[inline]
     pub(super) fn release(&mut self, entry: u32) -> Entry {
         self.free.push(entry);
-        let released = replace(&mut self.entries[entry as usize], Entry::Free);
-        // Others pay nothing for large answers that nobody takes.
-        if matches!(&released, Entry::Ended(_, held) if !held.is_nothing()) {
-            self.untaken.retain(|_, untaken| *untaken != entry);
-        }
-        released
+        replace(&mut self.entries[entry as usize], Entry::Free)
     }
 }

@@ -22,6 +22,7 @@ use chinwag_core::rpc::{
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
+use crate::base::milestone::Milestone;
 use crate::base::pipe::Arrival;
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
@@ -29,6 +30,8 @@ use crate::base::sync::Bell;
 use crate::message::answer::Response;
 
 use super::calls::{Calls, Entry, Polled};
+use super::gate::Gate;
+use super::mail::Mail;
 use super::serve::PeerMethod;
 use super::state::Guarded;
 use super::strangers::Host;
@@ -51,6 +54,11 @@ pub(crate) struct Link {
     /// Cleared once no new call may be put on it: replaced by another link, going away, or over.
     pub(super) is_usable: AtomicBool,
     pub(super) state: Guarded,
+    pub(crate) gate: Gate,
+    /// How far its one-way messages have got: as in
+    /// [`MailboxProgress`](chinwag_core::rpc::MailboxProgress).
+    pub(crate) sent: Milestone,
+    pub(crate) settled: Milestone,
 }
 
 pub(super) struct State {
@@ -73,8 +81,10 @@ pub(super) struct State {
     pub(super) has_unwritten: bool,
     /// Gossip was queued after everything queued had last been written.
     pub(super) is_gossip_unflushed: bool,
-    /// A one-way message was accepted for this link at some time.
-    pub(super) has_accepted_one_way: bool,
+    /// `None` until it is given a one-way message.
+    pub(super) mail: Option<Mail>,
+    /// The peer's hello has come, and offers no flow control for one-way messages.
+    pub(super) lacks_mailbox: bool,
     /// The peer is another run than the one that was dialled for, so only gossip goes to it.
     pub(super) refuses_calls: bool,
 }
@@ -120,7 +130,6 @@ impl State {
                         self.machine.release(now, held);
                     }
                 }
-                Event::AnswerDropped(call) => self.calls.drop_answer(*call),
                 Event::Connected(_) => self.connected(now),
                 Event::Finished(stream) => self.ports.finished(*stream, wakers),
                 Event::Sendable(stream) => self.ports.sendable(*stream, wakers),
@@ -168,6 +177,7 @@ impl Link {
         let (mut machine, receiver) =
             Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now);
         machine.draw_on(&node.budget);
+        machine.report_room();
         let state = State {
             machine,
             target,
@@ -181,7 +191,8 @@ impl Link {
             has_stream: target.is_none(),
             has_unwritten: false,
             is_gossip_unflushed: false,
-            has_accepted_one_way: false,
+            mail: None,
+            lacks_mailbox: false,
             refuses_calls: false,
         };
         let link = Arc::new(Self {
@@ -193,6 +204,9 @@ impl Link {
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             state: Guarded::new(state),
+            gate: Gate::default(),
+            sent: Milestone::default(),
+            settled: Milestone::default(),
         });
         (link, receiver)
     }
@@ -235,7 +249,7 @@ impl Link {
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
         let (waker, has_waker) = (waker.cloned(), waker.is_some());
-        let (id, entry) = {
+        let (id, entry, may_wait) = {
             let mut state = self.state.lock();
             state.admit_call()?;
             let call = state.machine.request(now, request)?;
@@ -243,16 +257,15 @@ impl Link {
             if let Some(port) = port {
                 state.ports.open(StreamRef::Call(call), port.clone());
             }
-            (call, state.calls.begin(call, waker))
+            (call, state.calls.begin(call, waker), state.machine.has_waiting_calls())
         };
         self.bell.ring_after_unlock();
-        Ok(Begun { id, entry, has_waker })
+        Ok(Begun { id, entry, has_waker, may_wait })
     }
 
-    pub(crate) fn one_way(&self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
-        self.state.lock().one_way(now, request)?;
-        self.bell.ring();
-        Ok(())
+    /// Whether calls wait for room on it, or for the peer's hello.
+    pub(crate) fn has_waiting_calls(&self) -> bool {
+        self.state.lock().machine.has_waiting_calls()
     }
 
     pub(crate) fn gossip(&self, now: Now, frame: &[u8]) -> Result<(), GossipError> {
@@ -313,6 +326,7 @@ impl Link {
         awaits_peer && (is_greeting || is_open && state.machine.awaits_go_away())
             || state.machine.calls_open() + state.machine.inbound_open() > 0
             || state.has_unwritten
+            || is_open && state.machine.has_one_ways()
             || (is_open && state.machine.queued_len() > 0)
     }
 
@@ -323,7 +337,9 @@ impl Link {
         let refused = {
             let mut state = self.state.lock();
             state.used_at = now.mono;
-            state.respond(now, id, &answered, &mut wakers)
+            let refused = state.respond(now, id, &answered, &mut wakers);
+            self.gate.set(state.machine.are_answers_behind());
+            refused
         };
         wakers.into_iter().for_each(Waker::wake);
         refused.into_iter().for_each(log_unsent);
@@ -342,6 +358,7 @@ impl Link {
             for (id, answered) in answers {
                 refused.extend(state.respond(now, id, answered, &mut wakers));
             }
+            self.gate.set(state.machine.are_answers_behind());
         }
         wakers.into_iter().for_each(Waker::wake);
         refused.into_iter().for_each(log_unsent);
@@ -385,6 +402,7 @@ impl Link {
     /// When it has been quiet for long enough, if that is for this side to say.
     pub(super) fn idle_at(&self, state: &State) -> Option<Instant> {
         let is_quiet = state.machine.calls_open() + state.machine.inbound_open() == 0
+            && !state.machine.has_one_ways()
             && !state.machine.is_going_away();
         let is_ours = self.target.is_some() && self.peer().is_some();
         let limit = if self.is_usable() { IDLE_MAX } else { IDLE_RETIRED_MAX };
@@ -413,6 +431,8 @@ pub(crate) struct Call {
     entry: Option<u32>,
     /// It has not been polled, and whoever does so first left its waker when the call was begun.
     is_fresh: bool,
+    /// Whether it may have had to wait for room when it was begun.
+    pub(crate) may_wait: bool,
 }
 
 /// What [`Link::begin`] began: to be made a [`Call`] at once.
@@ -420,6 +440,7 @@ pub(crate) struct Begun {
     id: CallId,
     entry: u32,
     has_waker: bool,
+    may_wait: bool,
 }
 
 impl Future for Call {
@@ -435,9 +456,9 @@ impl Future for Call {
             match self.link.state.with_calls(|calls| calls.poll(entry, cx.waker(), &mut spare)) {
                 Polled::Waiting => return Poll::Pending,
                 Polled::NeedsWaker => spare = Some(cx.waker().clone()),
-                Polled::Ended(ended, held) => {
+                // What an answer holds is given back by its drop.
+                Polled::Ended(ended, _held) => {
                     self.entry = None;
-                    self.link.release(held);
                     return Poll::Ready(ended);
                 }
             }
@@ -447,13 +468,33 @@ impl Future for Call {
 
 impl Call {
     /// The call that [`Link::begin`] began.
-    pub(crate) fn new(link: Arc<Link>, Begun { id, entry, has_waker }: Begun) -> Self {
-        Self { link, id, entry: Some(entry), is_fresh: has_waker }
+    pub(crate) fn new(link: Arc<Link>, Begun { id, entry, has_waker, may_wait }: Begun) -> Self {
+        Self { link, id, entry: Some(entry), is_fresh: has_waker, may_wait }
     }
 
     /// The connection it was made on.
     pub(crate) fn link(&self) -> &Link {
         &self.link
+    }
+
+    /// Nobody waits for it any more: it ends if too many such calls wait for room.
+    pub(crate) fn detach(&self) {
+        let now = self.link.runtime.now();
+        self.link.state.lock().machine.detach(now, self.id);
+        self.link.bell.ring();
+    }
+
+    /// Ends it as never sent if it still waits for room. Returns whether it did.
+    pub(crate) fn withdraw(&self) -> bool {
+        let now = self.link.runtime.now();
+        let is_withdrawn = { self.link.state.lock().machine.withdraw(now, self.id) };
+        self.link.bell.ring();
+        is_withdrawn
+    }
+
+    /// Whether it still waits for room.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.link.state.lock().machine.number_of(self.id).is_none()
     }
 
     /// Whether the connection it was made on takes no more calls.

@@ -4,7 +4,6 @@
 use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
@@ -13,7 +12,7 @@ use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, Held, Status};
 use chinwag_core::time::Instant;
 
-use crate::base::limits::{LOCAL_ONE_WAY_HELD, NESTED_IN_PLACE_MAX};
+use crate::base::limits::NESTED_IN_PLACE_MAX;
 use crate::base::owned_task::OwnedTask;
 use crate::base::pipe::{Arrival, Pipe, too_large};
 use crate::base::runtime::Alarm;
@@ -137,31 +136,6 @@ impl Future for Waiting {
 impl Drop for Waiting {
     fn drop(&mut self) {
         self.0.give_up();
-    }
-}
-
-/// The share of `request_budget` that a one-way message of the node to itself has until its handler
-/// ends. Its sender does not wait, so nothing else bounds these messages.
-pub(crate) struct LocalCharge {
-    node: Arc<NodeState>,
-    len: usize,
-}
-
-impl LocalCharge {
-    pub(crate) fn new(node: &Arc<NodeState>, message_len: usize) -> Result<Self, Status> {
-        let charge = Self { node: node.clone(), len: message_len + LOCAL_ONE_WAY_HELD };
-        let before = node.local_one_ways_len.fetch_add(charge.len, Ordering::Relaxed);
-        if before > 0 && before + charge.len > node.rpc.request_budget as usize {
-            let why = "this node has too many one-way messages to itself (`request_budget`)";
-            return Err(Status::unsent(Code::Overloaded, why));
-        }
-        Ok(charge)
-    }
-}
-
-impl Drop for LocalCharge {
-    fn drop(&mut self) {
-        self.node.local_one_ways_len.fetch_sub(self.len, Ordering::Relaxed);
     }
 }
 

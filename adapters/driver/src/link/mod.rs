@@ -3,9 +3,11 @@
 mod backoffs;
 pub(crate) mod calls;
 mod ending;
+pub(crate) mod gate;
 pub(crate) mod handle;
 pub(crate) mod lifelines;
 pub(crate) mod local;
+pub(crate) mod mail;
 pub(crate) mod reach;
 mod rivals;
 pub(crate) mod serve;

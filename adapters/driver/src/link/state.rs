@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard};
 
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::{Request, RequestError};
+use chinwag_core::rpc::RequestError;
 use chinwag_core::time::{Instant, Now};
 
 use super::calls::Calls;
@@ -69,7 +69,7 @@ impl Link {
     pub(super) fn refuse_calls(&self) -> bool {
         let mut state = self.state.lock();
         state.refuses_calls = true;
-        state.machine.calls_open() > 0 || state.has_accepted_one_way
+        state.machine.calls_open() > 0 || state.machine.mailbox().accepted > 0
     }
 
     /// Accepts calls again: membership holds the peer's run now.
@@ -87,6 +87,7 @@ impl State {
     /// The peer's hello has come, and the machine has queued what waited for it.
     pub(super) fn connected(&mut self, now: Now) {
         self.trouble = None;
+        self.lacks_mailbox = !self.machine.has_reports();
         self.has_worked_at = now.mono + WORKED_AFTER;
         if self.is_to_go_away {
             self.machine.go_away(now);
@@ -96,14 +97,5 @@ impl State {
     /// Fails if the caller has to look for another link (docs/protocol.md §4.9.5).
     pub(super) fn admit_call(&self) -> Result<(), RequestError> {
         if self.refuses_calls { Err(RequestError::GoingAway) } else { Ok(()) }
-    }
-
-    /// Queues a one-way message.
-    pub(super) fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
-        self.admit_call()?;
-        self.machine.one_way(now, request)?;
-        self.used_at = now.mono;
-        self.has_accepted_one_way = true;
-        Ok(())
     }
 }

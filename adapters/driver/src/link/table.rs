@@ -22,6 +22,7 @@ use crate::base::warned::Warned;
 use crate::link::backoffs::Backoffs;
 use crate::link::handle::Link;
 use crate::link::lifelines::Lifelines;
+use crate::link::mail::MailOrder;
 use crate::link::reach::Reach;
 use crate::link::rivals::supersedes;
 use crate::link::serve::Serve;
@@ -35,6 +36,7 @@ pub(crate) struct Links {
     pub(super) lifelines: Lifelines,
     /// Balanced calls that wait for a dial. Woken when a connection is established or ends.
     pub(super) dials: WaitList,
+    pub(crate) mail: MailOrder,
     /// Peers with another protocol version or archive format, of which the log has warned.
     pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
@@ -114,6 +116,7 @@ impl Links {
             counters: Counters::default(),
             lifelines: Lifelines::default(),
             dials: WaitList::default(),
+            mail: MailOrder::default(),
             warned: Mutex::default(),
             serve,
             table: Mutex::new(table),

@@ -218,7 +218,7 @@ impl LinkTask {
         if !take(&mut self.is_due) && received == 0 {
             return false;
         }
-        {
+        let news = {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
@@ -227,7 +227,13 @@ impl LinkTask {
             if !self.events.is_empty() || !self.wakers.is_empty() {
                 state.used_at = now.mono;
             }
+            self.link.gate.set(state.machine.are_answers_behind());
+            state.mail_news(now, &self.node.losses)
+        };
+        if let Some(news) = news {
+            self.links.mail.publish(&self.link, now, &news);
         }
+        self.link.gate.admit(&self.link.bell);
         let has_any = received > 0 || !self.events.is_empty() || !self.wakers.is_empty();
         self.wake_group();
         let mut events = take(&mut self.events);
@@ -244,14 +250,6 @@ impl LinkTask {
     fn handle_event(&mut self, now: Now, event: &mut Event) {
         match event {
             Event::Connected(hello) => self.connected(now, hello.clone()),
-            // Acted on by `self.inbound`.
-            Event::Request { .. } | Event::OneWay { .. } | Event::Cancelled(_) => {}
-            // Taken where the machine is locked.
-            Event::Response { .. }
-            | Event::Chunk { .. }
-            | Event::Finished(_)
-            | Event::Sendable(_)
-            | Event::AnswerDropped(_) => {}
             Event::Gossip(frame) => {
                 // docs/protocol.md §5.15.2
                 if let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
@@ -263,6 +261,8 @@ impl LinkTask {
             // The machine goes away too, by itself.
             Event::GoAway => self.link.retire(),
             Event::Closed(reason) => self.ended = Some(reason.clone()),
+            // Taken where the machine is locked, or acted on by `self.inbound`.
+            _ => {}
         }
     }
 
@@ -406,7 +406,7 @@ impl LinkTask {
         }
         let now = self.node.runtime.now();
         self.link.is_usable.store(false, Ordering::SeqCst);
-        let is_gossip_lost = {
+        let (is_gossip_lost, news) = {
             let mut state = self.link.state.lock();
             state.machine.handle_closed(now);
             self.events.clear();
@@ -415,9 +415,12 @@ impl LinkTask {
                 self.ended = Some(reason);
             }
             state.has_unwritten = false;
-            state.is_gossip_unflushed
+            (state.is_gossip_unflushed, state.mail_news(now, &self.node.losses))
         };
         self.links.remove(&self.link, now);
+        if let Some(news) = news {
+            self.links.mail.publish(&self.link, now, &news);
+        }
         if self.node.life.is_closed() {
             // The node task waits for the last one.
             self.node.inbox.bell.ring();

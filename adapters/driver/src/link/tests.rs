@@ -111,6 +111,11 @@ const CONNECTIONS_MAX: usize = 2;
 
 impl Pair {
     fn new(configs: [rpc::Config; 2]) -> Self {
+        Self::holding(configs, usize::MAX)
+    }
+
+    /// The first side holds at most `held_max` bytes for its peers.
+    fn holding(configs: [rpc::Config; 2], held_max: usize) -> Self {
         let runtime = Arc::<FakeRuntime>::default();
         let mut id = 0;
         let sides = configs.map(|config| {
@@ -127,7 +132,7 @@ impl Pair {
                 rpc: Arc::new(config),
                 clock: Arc::new(SharedHlc::new(Duration::from_millis(500))),
                 seeds: crate::base::seeds::SeedList::default(),
-                held_max: usize::MAX,
+                held_max: if id == 1 { held_max } else { usize::MAX },
             };
             let answerer = Arc::new(Answerer { runtime: runtime.clone(), ..Answerer::default() });
             let serve: Arc<dyn Serve> = answerer.clone();
@@ -605,7 +610,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         let to = Destination::new(addr(2), Some(NodeId::new(2)));
         let link = links.find_or_dial(now, to).expect("a link");
         let waiting = if is_one_way {
-            link.one_way(now, request(b"note", Shape::UNARY)).expect("it waits");
+            one_way(links, &link, now, b"note").expect("it waits");
             None
         } else {
             Some(pair.begin(&link, b"echo").expect("it waits"))
@@ -629,7 +634,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         assert!(links.find(NodeId::new(2)).is_none(), "calls are not routed to it");
         // Another thread has found the link before the hello came, and uses it only now.
         assert_eq!(pair.begin(&link, b"echo").err(), Some(RequestError::GoingAway));
-        assert!(link.one_way(now, request(b"note", Shape::UNARY)).is_err());
+        assert!(one_way(links, &link, now, b"note").is_err());
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch), addr(2)), now);
         assert!(pair.call(&link, b"echo").result.is_ok(), "that run is held now");
     }
@@ -690,4 +695,14 @@ fn the_clock_is_read_again_after_handlers_have_run() {
     pair.runtime.run();
     let late: Vec<_> = pair.seen().into_iter().filter(|seen| seen.ends_with("late")).collect();
     assert_eq!(late, ["0ns late"; 2]);
+}
+
+/// Gives `link` a one-way message for node 2.
+fn one_way(
+    links: &Links,
+    link: &Arc<Link>,
+    now: Now,
+    body: &'static [u8],
+) -> Result<(), RequestError> {
+    links.mail.post(NodeId::new(2), link, now, request(body, Shape::UNARY), false).map(drop)
 }

@@ -1,5 +1,6 @@
 //! [`Response`]: how a call ended; and [`HandlerFuture`], which produces one.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -69,14 +70,29 @@ impl Response {
     }
 }
 
+thread_local! {
+    /// The depth of the calls that are made on this thread now.
+    static DEPTH: Cell<u8> = const { Cell::new(0) };
+}
+
+/// Returns the depth of a call that is made now, through whichever client: 0 unless a handler is
+/// being polled (docs/protocol.md §5.12.2).
+#[inline]
+pub(crate) fn depth_here() -> u8 {
+    DEPTH.get()
+}
+
 /// A handler's future. A panic in it becomes a status.
 pub(crate) struct HandlerFuture {
     future: Option<BoxFuture<Response>>,
+    /// The depth of the calls that it makes.
+    depth: u8,
 }
 
 impl HandlerFuture {
-    pub(crate) fn new(future: BoxFuture<Response>) -> Self {
-        Self { future: Some(future) }
+    /// `depth` is that of the call which it answers.
+    pub(crate) fn new(future: BoxFuture<Response>, depth: u8) -> Self {
+        Self { future: Some(future), depth: depth.saturating_add(1) }
     }
 }
 
@@ -84,13 +100,16 @@ impl Future for HandlerFuture {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
+        let depth = self.depth;
         let Some(future) = &mut self.future else {
             return Poll::Ready(Status::new(Code::Internal, "the handler has ended").into());
         };
         // The future is not touched again after a panic, only dropped: nobody sees a broken
         // invariant of its own. What it shares with others is the service's to keep whole,
         // as it is with any task that panics.
+        let around = DEPTH.replace(depth);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx)));
+        DEPTH.set(around);
         let response = match polled {
             Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(response)) => response,

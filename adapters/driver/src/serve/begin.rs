@@ -29,15 +29,17 @@ pub(crate) fn begin(
 ) -> HandlerFuture {
     // A call's deadline is kept by whoever waits for its answer. Nobody waits for this one.
     let own_deadline = request.deadline.filter(|_| request.is_one_way);
+    let depth = request.depth;
     let handling = if shared.inbound.is_watched(None) {
         Box::pin(begin_watched(shared.clone(), endpoint, caller, request, body, end))
     } else {
         endpoint.begin(Context::new(shared.clone(), caller, request), body, end)
     };
-    HandlerFuture::new(match own_deadline {
+    let handling = match own_deadline {
         Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
         None => handling,
-    })
+    };
+    HandlerFuture::new(handling, depth)
 }
 
 /// Drops the handler of a one-way message at its deadline (docs/protocol.md §5.6.1).

@@ -2,7 +2,8 @@
 //!
 //! A handler that is known to be short is polled once in place. Most are done then, and the answers
 //! of a batch ride on one write; one that waits becomes a task. Others are tasks from the start
-//! ([`Pace`](super::pace::Pace)), and so are those whose request takes long to validate.
+//! ([`Pace`](super::pace::Pace)), and so are those whose request takes long to validate. A
+//! one-way message begins in place only if none waits before it in its sender's mailbox.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -13,11 +14,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
 
+use super::mailbox::{Letter, Mailbox};
+use super::one_way::{self, MailboxTask, Settled};
 use super::tasks::{Begun, Dying, HandlerTask, Running};
-use crate::base::limits::{LONG_BATCH, ONE_WAYS_MAX, UNTIMED_MAX};
+use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
@@ -28,12 +32,16 @@ use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::{Endpoint, MethodCache, shaped};
 use crate::serve::shared::Shared;
 
+const LEAVING: &str = "the called node is leaving";
+
 struct InboundCalls {
     shared: Arc<Shared>,
     link: Arc<Link>,
     /// Methods of this node that the peer has named.
     known: MethodCache,
     replies: Vec<Reply>,
+    /// Bytes of them.
+    replies_len: usize,
     /// Methods whose handlers ran in place in this batch, by the peer's numbers. Few are in it
     /// twice.
     in_place: Vec<u16>,
@@ -45,8 +53,10 @@ struct InboundCalls {
     running: Vec<Option<(InboundId, Arc<Running>)>>,
     /// Cancelled handlers whose tasks may not have come round to drop them.
     dying: Dying,
-    /// Handlers of one-way messages that wait. They outlive the connection, but not the node.
-    one_ways: Vec<Arc<Running>>,
+    /// That of the peer, once it has sent a one-way message. It outlives the connection.
+    mailbox: Option<Arc<Mailbox>>,
+    /// One-way messages of this batch that began in place, or were dropped.
+    settled: Settled,
 }
 
 /// The answer of a handler that did not wait.
@@ -74,7 +84,6 @@ impl Inbound for InboundCalls {
 
     fn finish(&mut self) {
         self.running.drain(..).flatten().for_each(|(_, running)| running.cancel());
-        self.shared.orphans.adopt(take(&mut self.one_ways));
     }
 }
 
@@ -86,12 +95,14 @@ impl InboundCalls {
             link,
             known,
             replies,
+            replies_len: 0,
             in_place: Vec::new(),
             ran_in_place: 0,
             calls_in: 0,
             running: Vec::new(),
             dying: Dying::default(),
-            one_ways: Vec::new(),
+            mailbox: None,
+            settled: Settled::default(),
         }
     }
 
@@ -122,7 +133,7 @@ impl InboundCalls {
                     depth: *depth,
                     trace: None,
                 };
-                self.dispatch(now, Some((*id, *shape)), *method_id, request, take(body));
+                self.dispatch(now, (*id, *shape), *method_id, request, take(body));
             }
             Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth } => {
                 let request = InboundRequest {
@@ -134,7 +145,7 @@ impl InboundCalls {
                     depth: *depth,
                     trace: None,
                 };
-                self.dispatch(now, None, *method_id, request, take(body));
+                self.deliver(now, *method_id, request, take(body));
             }
             Event::Cancelled(id) => self.cancel(*id),
             _ => {}
@@ -156,6 +167,7 @@ impl InboundCalls {
         if self.calls_in > 0 {
             self.shared.links.counters.calls_in.add(take(&mut self.calls_in));
         }
+        self.settled.tell(&self.link, now);
         if self.in_place.is_empty() {
             self.respond(now, Duration::ZERO);
             return;
@@ -190,89 +202,153 @@ impl InboundCalls {
         let replies = self.replies.iter();
         self.link.respond_all(now, replies.map(|reply| (reply.id, &reply.response)));
         self.replies.clear();
+        self.replies_len = 0;
     }
 
-    /// Why a call or a one-way message is turned away before anybody looks at it.
-    fn refusal(&mut self, is_call: bool, depth: u8) -> Option<Status> {
-        let (code, why) = if is_call && self.dying.are_too_many() {
-            (Code::Overloaded, "too many cancelled handlers have not ended")
+    /// Why a call is turned away before anybody looks at it.
+    fn refusal(&mut self, depth: u8) -> Option<Status> {
+        let (code, why) = if self.dying.are_too_many() {
+            (Code::Overloaded, "too many cancelled handlers have not ended (`CANCELLED_MAX`)")
         } else if self.shared.node.life.is_leaving() {
-            (Code::Unavailable, "the called node is leaving")
-        } else if self.shared.node.are_handlers_full(depth, is_call) {
+            (Code::Unavailable, LEAVING)
+        } else if self.shared.node.are_handlers_full(depth, true) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
             (Code::Overloaded, why)
-        } else if !is_call && !self.has_room_for_one_way() {
-            // Before it begins: a handler that waits and cannot be kept would be left half done.
-            (Code::Overloaded, "too many one-way messages are being handled")
         } else {
             return None;
         };
         Some(Status::never_ran(code, why))
     }
 
-    fn dispatch(
-        &mut self,
-        now: Now,
-        // Of a call; a one-way message has none.
-        id: Option<(InboundId, Shape)>,
-        method_id: u16,
-        request: InboundRequest,
-        body: Bytes,
-    ) {
-        let Some(peer) = self.link.peer() else { return };
-        let &PeerHello { id: caller, epoch, addr, is_guest, .. } = peer;
-        let caller = Caller { id: caller, epoch, addr, is_guest };
-        self.calls_in += 1;
-        let (id, shape) = id.map_or((None, Shape::UNARY), |(id, shape)| (Some(id), shape));
-        if let Some(refusal) = self.refusal(id.is_some(), request.depth) {
-            if id.is_none() && self.known.get(method_id).is_none() {
-                // So that it is counted among the method's, if there is one.
-                let _found = self.look_up(method_id);
-            }
-            return self.reply(id, id.is_none().then_some(method_id), refusal.into());
-        }
+    fn caller(&self) -> Option<Caller> {
+        let &PeerHello { id, epoch, addr, is_guest, .. } = self.link.peer()?;
+        Some(Caller { id, epoch, addr, is_guest })
+    }
+
+    #[inline]
+    fn endpoint(&mut self, method_id: u16, shape: Shape) -> Result<Arc<dyn Endpoint>, Status> {
         let found = self.known.get(method_id).map_or_else(|| self.look_up(method_id), Ok);
-        let endpoint = match found.and_then(|endpoint| shaped(endpoint, shape)) {
-            Ok(endpoint) => endpoint,
-            Err(status) => {
-                return self.reply(id, None, status.into());
-            }
-        };
-        let meter = &endpoint.about().meter;
-        meter.received(body.len() + request.attachments.iter().map(Bytes::len).sum::<usize>());
-        if id.is_some() {
-            meter.begin();
-        } else {
-            meter.one_way();
-        }
-        let end = id.filter(|_| shape.is_streaming());
-        let end = end.and_then(|id| RemoteEnd::of_inbound(&self.link, id)).map(End::Remote);
+        shaped(found?, shape)
+    }
+
+    /// Whether the handler is short enough to run in place, with a request of `len` bytes.
+    #[inline]
+    fn is_short(&self, now: Now, endpoint: &dyn Endpoint, len: usize) -> bool {
         if self.ran_in_place % UNTIMED_MAX == 1 {
             self.time_batch(now);
         }
-        if !endpoint.about().pace.is_short() || endpoint.about().is_long(body.len()) {
-            let unpolled = Some(endpoint.clone());
-            let future = begin::begin(&self.shared, endpoint, caller, request, body, end);
-            let meter = self.known.shared_meter(method_id).expect("the method was found above");
-            return self.keep_running(Begun { future, id, meter, at: now.mono, unpolled });
-        }
+        endpoint.about().pace.is_short() && !endpoint.about().is_long(len)
+    }
+
+    #[inline]
+    fn note_in_place(&mut self, method_id: u16) {
         self.ran_in_place += 1;
         if self.in_place.last() != Some(&method_id) {
             self.in_place.push(method_id);
         }
+    }
+
+    fn dispatch(
+        &mut self,
+        now: Now,
+        (id, shape): (InboundId, Shape),
+        method_id: u16,
+        request: InboundRequest,
+        body: Bytes,
+    ) {
+        let Some(caller) = self.caller() else { return };
+        self.calls_in += 1;
+        let refused = self.refusal(request.depth);
+        let endpoint = match refused.map_or_else(|| self.endpoint(method_id, shape), Err) {
+            Ok(endpoint) => endpoint,
+            Err(status) => {
+                return self.replies.push(Reply { id, method_id: None, response: status.into() });
+            }
+        };
+        let about = endpoint.about();
+        about
+            .meter
+            .received(body.len() + request.attachments.iter().map(Bytes::len).sum::<usize>());
+        about.meter.begin();
+        let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
+        let end = end.flatten().map(End::Remote);
+        let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
+        if !self.is_short(now, &*endpoint, body.len()) || is_gated {
+            let future = begin::begin(&self.shared, endpoint.clone(), caller, request, body, end);
+            return self.keep_running(Begun {
+                future,
+                id,
+                endpoint,
+                at: now.mono,
+                is_polled: false,
+            });
+        }
+        self.note_in_place(method_id);
         let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end);
         // A handler that waits is polled again as soon as it is a task, and registers that task's
         // waker then: this poll's waker is never needed, and waking the connection with it
         // would be for nothing.
-        match Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(response) => {
-                self.reply(id, Some(method_id), response);
-            }
-            Poll::Pending => {
-                let meter = self.known.shared_meter(method_id).expect("the method was found above");
-                self.keep_running(Begun { future, id, meter, at: now.mono, unpolled: None });
-            }
+        let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
+        let Poll::Ready(response) = polled else {
+            let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
+            return self.keep_running(Begun {
+                future,
+                id,
+                endpoint,
+                at: now.mono,
+                is_polled: true,
+            });
+        };
+        let len = response.len();
+        if len > COPY_LEN_MAX
+            && let Some(endpoint) = self.known.get(method_id)
+        {
+            endpoint.about().pace.answered(len);
         }
+        self.replies_len += len;
+        self.replies.push(Reply { id, method_id: Some(method_id), response });
+        if self.replies_len >= BATCH_ANSWERS_LEN_MAX {
+            self.respond(now, self.time_batch(now));
+        }
+    }
+
+    /// Begins a one-way message, or puts it into its sender's mailbox.
+    fn deliver(&mut self, now: Now, method_id: u16, request: InboundRequest, body: Bytes) {
+        let Some(caller) = self.caller() else { return };
+        self.calls_in += 1;
+        let posted = self.endpoint(method_id, Shape::UNARY).and_then(|endpoint| {
+            self.post(now, method_id, Letter { endpoint, caller, request, body })
+        });
+        if let Err(status) = posted {
+            one_way::failed(self.known.meter(method_id), &status);
+            self.settled.add(false);
+        }
+    }
+
+    fn post(&mut self, now: Now, method_id: u16, letter: Letter) -> Result<(), Status> {
+        if self.shared.node.life.is_leaving() {
+            return Err(Status::never_ran(Code::Unavailable, LEAVING));
+        }
+        let about = letter.endpoint.about();
+        about.meter.received(letter.len());
+        about.meter.one_way();
+        let is_short = !about.is_serial && self.is_short(now, &*letter.endpoint, letter.body.len());
+        let (shared, node) = (&self.shared, &self.shared.node);
+        let mailbox = self.mailbox.get_or_insert_with(|| shared.mailboxes.of(letter.caller));
+        if is_short && mailbox.is_idle() && mailbox.handlers.have_room(node, false) {
+            self.settled.add(one_way::start(shared, &mailbox.handlers, letter, None));
+            self.note_in_place(method_id);
+            return Ok(());
+        }
+        let Some(place) = mailbox.push_remote(now.mono, letter, &self.link, node.budget.max())
+        else {
+            let why = "too many one-way messages wait (`MAILBOX_LEN_MAX`, `held_max`)";
+            return Err(Status::never_ran(Code::Overloaded, why));
+        };
+        if place.needs_task {
+            MailboxTask::spawn(shared, mailbox);
+        }
+        Ok(())
     }
 
     /// A method whose number is new, or that was not there the last time.
@@ -283,34 +359,8 @@ impl InboundCalls {
         }
     }
 
-    fn reply(&mut self, id: Option<InboundId>, method_id: Option<u16>, response: Response) {
-        match (id, &response.result) {
-            (Some(id), _) => self.replies.push(Reply { id, method_id, response }),
-            (None, Ok(_)) => {}
-            (None, Err(status)) => {
-                if let Some(meter) = method_id.and_then(|id| self.known.meter(id)) {
-                    meter.failed(status.code);
-                }
-                tracing::debug!(
-                    target: "chinwag::call",
-                    link = self.link.key, %status, "a one-way message failed"
-                );
-            }
-        }
-    }
-
-    fn has_room_for_one_way(&mut self) -> bool {
-        if self.one_ways.len() >= ONE_WAYS_MAX / 2 {
-            // The only holder of a handler that has ended is this list.
-            self.one_ways.retain(|running| Arc::strong_count(running) > 1);
-        }
-        self.one_ways.len() < ONE_WAYS_MAX
-    }
-
     fn keep_running(&mut self, begun: Begun) {
-        let Some(id) = begun.id else {
-            return self.one_ways.push(HandlerTask::spawn(&self.shared, &self.link, begun));
-        };
+        let id = begun.id;
         let running = HandlerTask::spawn(&self.shared, &self.link, begun);
         if self.running.len() <= id.slot() {
             self.running.resize_with(id.slot() + 1, || None);

@@ -5,6 +5,8 @@ pub(crate) mod context;
 pub(crate) mod guests;
 pub(crate) mod inbound;
 pub(crate) mod layout_file;
+pub(crate) mod mailbox;
+pub(crate) mod one_way;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod service;

@@ -7,8 +7,10 @@
 //! [`SHORT_POLLS`] of them in a row were short, the method runs in place, where only the batch is
 //! timed: once that is long, every method in it runs beside its connection again.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
+
+use chinwag_core::rpc::config::COPY_LEN_MAX;
 
 use crate::base::limits::{LONG_POLL, SHORT_POLLS};
 
@@ -19,11 +21,25 @@ pub(crate) struct Pace {
     pub(super) is_long: bool,
     /// First polls in a row that were short.
     short: AtomicU32,
+    /// It has given a large answer at some time.
+    answers_large: AtomicBool,
 }
 
 impl Pace {
     pub(crate) fn new(is_long: bool) -> Self {
-        Self { is_long, short: AtomicU32::new(0) }
+        Self { is_long, short: AtomicU32::new(0), answers_large: AtomicBool::new(false) }
+    }
+
+    /// Whether the handler waits to begin while too many answers wait for the socket.
+    pub(crate) fn answers_large(&self) -> bool {
+        self.answers_large.load(Ordering::Relaxed)
+    }
+
+    /// The handler has given an answer of `len` bytes.
+    pub(crate) fn answered(&self, len: usize) {
+        if len > COPY_LEN_MAX && !self.answers_large() {
+            self.answers_large.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Whether the handler may run in place.

@@ -46,6 +46,8 @@ pub(crate) struct About {
     pub(crate) meter: Arc<Meter>,
     /// Whether the handler may run in the task of its connection.
     pub(crate) pace: Pace,
+    /// As [`Handler::IS_SERIAL`].
+    pub(crate) is_serial: bool,
     /// Whether the request is validated before it is handled, which takes time by its length.
     pub(crate) is_validated: bool,
 }
@@ -81,6 +83,7 @@ impl<S: Service> Enrolment<S> {
                     is_strict: S::IS_STRICT,
                     meter,
                     pace: Pace::new(<S as Handler<M>>::IS_LONG),
+                    is_serial: <S as Handler<M>>::IS_SERIAL,
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Offered::<S, M> { service, about, method: PhantomData })
@@ -104,6 +107,7 @@ impl<S: Service> Enrolment<S> {
                     is_strict: S::IS_STRICT,
                     meter,
                     pace: Pace::new(<S as StreamHandler<M>>::IS_LONG),
+                    is_serial: false,
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Streamed::<S, M> { service, about, method: PhantomData })
@@ -338,10 +342,5 @@ impl MethodCache {
     /// The meter of a method that was found in this batch.
     pub(crate) fn meter(&self, id: u16) -> Option<&Meter> {
         self.methods.get(usize::from(id))?.as_ref().map(|(_, meter)| &**meter)
-    }
-
-    /// The same, to be kept.
-    pub(crate) fn shared_meter(&self, id: u16) -> Option<Arc<Meter>> {
-        self.methods.get(usize::from(id))?.as_ref().map(|(_, meter)| meter.clone())
     }
 }

@@ -90,6 +90,13 @@ pub trait Handler<M: Method>: Service {
     /// has been seen to be long (`docs/rpc.md`, "Handlers that compute").
     const IS_LONG: bool = false;
 
+    /// Whether one-way messages are handled one at a time, as by an actor: each begins when the one
+    /// before it has ended. All serial methods of the service take turns, whoever sends. Calls do
+    /// not wait for a turn. Default `false`: the messages of one sender begin in order, and their
+    /// handlers overlap when they wait. Those of a method that is [long](Self::IS_LONG) and not
+    /// serial run in parallel from the start, in no certain order.
+    const IS_SERIAL: bool = false;
+
     /// Answers `request`.
     fn handle(
         &self,

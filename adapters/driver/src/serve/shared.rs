@@ -20,8 +20,8 @@ use crate::base::sync::{Registration, lock};
 use crate::base::watch::Board;
 use crate::link::table::{Gone, Links};
 use crate::serve::guests::Guests;
+use crate::serve::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
-use crate::serve::tasks::Orphans;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::Meters;
@@ -30,7 +30,8 @@ use crate::stats::trace::TraceIds;
 /// One node's common state. The node task and the user's verbs lock `machine`; connection tasks
 /// never do, so that calls do not wait for membership. Each lock in here and below is held for the
 /// length of a few statements, and never across an `await`. No two are held at once, except that
-/// the table of links is locked before a link's state, and that before a pipe of its streams.
+/// the table of links, or their order for one-way messages, is locked before a link's state, and
+/// that before a pipe of its streams or the node's losses.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,
@@ -38,8 +39,8 @@ pub(crate) struct Shared {
     pub(crate) board: Board,
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     pub(crate) registry: Registry,
-    /// Handlers of one-way messages that outlived their connections.
-    pub(crate) orphans: Orphans,
+    /// One-way messages that wait for their handlers.
+    pub(crate) mailboxes: Mailboxes,
     /// Counters of the methods that are called from here.
     pub(crate) meters: Meters,
     /// Interceptors and spans of the calls made here.
@@ -108,7 +109,7 @@ impl Shared {
             machine: Mutex::new(machine),
             selector: ArcSwap::from_pointee(selector),
             registry,
-            orphans: Orphans::default(),
+            mailboxes: Mailboxes::default(),
             meters: Meters::default(),
             outbound,
             inbound,
@@ -188,7 +189,6 @@ impl Shared {
         }
         self.node.inbox.bell.ring();
         self.links.close();
-        self.orphans.close();
         self.board.close();
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();

@@ -1,22 +1,21 @@
-//! Handlers that had to wait: each is a task of its own, which its connection can cancel.
+//! Handlers of calls that had to wait: each is a task of its own, which its connection can cancel.
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use chinwag_core::rpc::{Code, InboundId, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::life::Alive;
 use crate::base::limits::CANCELLED_MAX;
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::Bell;
 use crate::link::handle::Link;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::Shared;
-use crate::stats::meter::Meter;
 
 /// A handler's task as its connection sees it.
 #[derive(Default)]
@@ -57,63 +56,22 @@ impl Dying {
     }
 }
 
-/// Handlers of one-way messages whose connection has ended. They end with the node.
-#[derive(Default)]
-pub(crate) struct Orphans {
-    state: Mutex<OrphanState>,
-}
-
-#[derive(Default)]
-struct OrphanState {
-    running: Vec<Arc<Running>>,
-    is_closed: bool,
-}
-
-impl Orphans {
-    /// Keeps `handlers`, so that they end with the node, or cancels them if it has ended.
-    pub(crate) fn adopt(&self, mut handlers: Vec<Arc<Running>>) {
-        // With each goes its task's waker, which is user code: nothing is locked then.
-        let _ended: Vec<_> = {
-            let mut state = lock(&self.state);
-            let mut ended = Vec::new();
-            if !state.is_closed {
-                // The only holder of a handler that has ended is this list.
-                let is_over = |running: &Arc<Running>| Arc::strong_count(running) == 1;
-                (ended, state.running) =
-                    std::mem::take(&mut state.running).into_iter().partition(is_over);
-                state.running.append(&mut handlers);
-            }
-            ended
-        };
-        handlers.iter().for_each(|running| running.cancel());
-    }
-
-    /// Cancels all of them, because the node ends, and those that are added from now on.
-    pub(crate) fn close(&self) {
-        let running = {
-            let mut state = lock(&self.state);
-            state.is_closed = true;
-            std::mem::take(&mut state.running)
-        };
-        running.iter().for_each(|running| running.cancel());
-    }
-}
-
-/// A handler that has begun.
+/// The handler of a call.
 pub(super) struct Begun {
     pub(super) future: HandlerFuture,
-    /// `None` for a one-way message.
-    pub(super) id: Option<InboundId>,
-    pub(super) meter: Arc<Meter>,
+    pub(super) id: InboundId,
+    pub(super) endpoint: Arc<dyn Endpoint>,
     pub(super) at: Instant,
-    /// The method, if nothing of the handler has run yet.
-    pub(super) unpolled: Option<Arc<dyn Endpoint>>,
+    /// Whether anything of it has run.
+    pub(super) is_polled: bool,
 }
 
 /// Runs a handler to its end, or until it is cancelled, and puts the result on the link.
 pub(super) struct HandlerTask {
     begun: Begun,
     has_ended: bool,
+    /// Its place before the gate of the link, once it has had to wait there.
+    place: Option<u64>,
     running: Arc<Running>,
     link: Arc<Link>,
     shared: Arc<Shared>,
@@ -124,10 +82,11 @@ impl HandlerTask {
     pub(super) fn spawn(shared: &Arc<Shared>, link: &Arc<Link>, begun: Begun) -> Arc<Running> {
         let running = Arc::new(Running::default());
         shared.links.counters.handlers_spawned.add(1);
-        shared.node.handlers.fetch_add(1, Ordering::Relaxed);
+        shared.node.begin_handler();
         let task = Self {
             begun,
             has_ended: false,
+            place: None,
             running: running.clone(),
             link: link.clone(),
             shared: shared.clone(),
@@ -140,7 +99,12 @@ impl HandlerTask {
 
 impl HandlerTask {
     /// The first poll of the handler, which shows how long the method's handlers take.
-    fn poll_first(&mut self, cx: &mut Context<'_>, endpoint: &dyn Endpoint) -> Poll<Response> {
+    fn poll_first(&mut self, cx: &mut Context<'_>) -> Poll<Response> {
+        let endpoint = &*self.begun.endpoint;
+        if endpoint.about().pace.answers_large() {
+            ready!(self.link.gate.poll(cx, &mut self.place, &self.link.bell));
+        }
+        self.begun.is_polled = true;
         let service = endpoint.about().service;
         if !self.shared.registry.has(service) {
             // It was removed meanwhile, so the call is refused like one that came after that.
@@ -167,30 +131,19 @@ impl Future for HandlerTask {
         if self.running.is_cancelled.load(Ordering::SeqCst) {
             return Poll::Ready(());
         }
-        let polled = match self.begun.unpolled.take() {
-            Some(endpoint) => self.poll_first(cx, &*endpoint),
-            None => Pin::new(&mut self.begun.future).poll(cx),
+        let polled = match self.begun.is_polled {
+            true => Pin::new(&mut self.begun.future).poll(cx),
+            false => self.poll_first(cx),
         };
         let Poll::Ready(response) = polled else { return Poll::Pending };
         let now = self.shared.node.runtime.now();
         self.has_ended = true;
-        let Begun { id, meter, at, .. } = &self.begun;
-        match id {
-            Some(id) => {
-                meter.end(response.error(), now.mono.since(*at));
-                meter.sent(response.len());
-                self.link.respond(now, *id, response);
-            }
-            None => {
-                if let Err(status) = &response.result {
-                    meter.failed(status.code);
-                    tracing::debug!(
-                        target: "chinwag::call",
-                        link = self.link.key, %status, "a one-way message failed"
-                    );
-                }
-            }
-        }
+        let Begun { id, endpoint, at, .. } = &self.begun;
+        let about = endpoint.about();
+        about.meter.end(response.error(), now.mono.since(*at));
+        about.meter.sent(response.len());
+        about.pace.answered(response.len());
+        self.link.respond(now, *id, response);
         Poll::Ready(())
     }
 }
@@ -198,10 +151,13 @@ impl Future for HandlerTask {
 /// Done, cancelled, or its runtime is gone.
 impl Drop for HandlerTask {
     fn drop(&mut self) {
-        self.shared.node.handlers.fetch_sub(1, Ordering::Relaxed);
-        if !self.has_ended && self.begun.id.is_some() {
+        self.shared.node.end_handler();
+        if let Some(place) = self.place {
+            self.link.gate.leave(place);
+        }
+        if !self.has_ended {
             let took = self.shared.node.runtime.now().mono.since(self.begun.at);
-            self.begun.meter.end(Some(Code::Cancelled), took);
+            self.begun.endpoint.about().meter.end(Some(Code::Cancelled), took);
         }
     }
 }
@@ -224,21 +180,5 @@ mod tests {
         assert!(!dying.are_too_many(), "one has ended");
         tasks.clear();
         assert!(!dying.are_too_many() && dying.handlers.len() < CANCELLED_MAX);
-    }
-
-    #[test]
-    fn orphans_end_with_the_node_also_those_that_come_late() {
-        let is_cancelled = |running: &Arc<Running>| running.is_cancelled.load(Ordering::SeqCst);
-        let orphans = Orphans::default();
-        let (running, ended, late) = (Arc::<Running>::default(), Arc::default(), Arc::default());
-        orphans.adopt(vec![running.clone(), ended]);
-        assert_eq!(lock(&orphans.state).running.len(), 2);
-        orphans.adopt(Vec::new());
-        assert_eq!(lock(&orphans.state).running.len(), 1, "one has ended, and is forgotten");
-        assert!(!is_cancelled(&running), "the node goes on");
-        orphans.close();
-        assert!(is_cancelled(&running));
-        orphans.adopt(vec![Arc::clone(&late)]);
-        assert!(is_cancelled(&late) && lock(&orphans.state).running.is_empty());
     }
 }

@@ -27,7 +27,7 @@ fn config() -> Config {
         request_budget: 8 << 20,
         stream_reserve_max: 4 << 20,
         stream_pool_max: 4 << 20,
-        response_window_max: 1 << 20,
+        answers_out_max: 1 << 20,
         methods_max: 16,
         events_max: 64,
         ..Config::default()

@@ -8,7 +8,7 @@ fn s5_12_9_what_is_drawn_counts_in_every_budget_above_until_it_is_dropped() {
     assert!(one.draw(200, ALL_OF_IT).is_none(), "the connection's own has no room");
     assert!(other.draw(400, ALL_OF_IT).is_none(), "the node's has no room");
     assert_eq!((one.held(), other.held(), node.held()), (700, 0, 700), "a refusal changes nothing");
-    assert!(first.add(100) && !first.add(1));
+    assert!(first.add(100, ALL_OF_IT) && !first.add(1, ALL_OF_IT));
     assert_eq!((one.held(), node.held()), (800, 800));
     drop(first);
     assert_eq!((one.held(), node.held()), (0, 0));

@@ -21,18 +21,12 @@ fn s5_12_1_a_charge_is_the_padded_body_and_an_event() {
 
 #[test]
 fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
-    let (mut out, mut into) = (Outflow::new(1_000), Inflow::new(1_000, at(0)));
+    let mut out = Outflow::new(1_000);
     assert!(out.is_open());
     out.begin(50_000);
-    into.begin(50_000).expect("there was credit");
     assert!(!out.is_open());
-    assert_eq!(into.begin(1), Err(Overdrawn), "§5.12.7");
-    assert!(!into.is_grant_due());
-    into.release(at(1), 50_000, None);
-    assert!(into.is_grant_due());
-    out.raise(into.grant()).expect("more");
+    out.raise(51_000).expect("more");
     assert!(out.is_open());
-    assert_eq!(into.grant(), 51_000, "totals, and nothing is granted twice");
 }
 
 #[test]
@@ -44,7 +38,6 @@ fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
     into.begin_within(900).expect("it fits");
     assert_eq!(into.begin_within(101), Err(Overdrawn));
     assert_eq!((into.begin_within(100), into.held()), (Ok(()), 1_000));
-    assert!(into.is_exhausted());
 }
 
 #[test]
@@ -64,7 +57,7 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
     let mut into = Inflow::new(1_000, at(0));
     let mut grants = 0;
     for _ in 0..100 {
-        into.begin(100).expect("what is released is granted in time");
+        into.begin_within(100).expect("what is released is granted in time");
         into.release(at(0), 100, None);
         if into.is_grant_due() {
             into.grant();
@@ -74,38 +67,11 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
     assert_eq!((grants, into.held()), (20, 0));
 }
 
-/// Others go on while slow ones hold most of a shared window, however little is left of it.
-#[test]
-fn s5_12_8_grants_of_a_shared_window_come_in_halves_of_what_slow_ones_leave() {
-    for held in [0, 400, 600, 900, 990] {
-        let mut into = Inflow::new(1_000, at(0));
-        into.begin(held).expect("credit");
-        let mut grants = 0;
-        for _ in 0..1_000 {
-            into.begin(1).expect("what is released is granted in time");
-            into.release(at(0), 1, None);
-            if into.is_shared_grant_due() {
-                into.grant();
-                grants += 1;
-            }
-        }
-        let expected = 1_000 / (1_000 - held).div_ceil(2);
-        assert!((expected..=expected + 1).contains(&grants), "{grants} with {held} held");
-    }
-    let mut into = Inflow::new(1_000, at(0));
-    into.begin(1_500).expect("credit");
-    assert!(!into.is_shared_grant_due());
-    into.release(at(0), 400, None);
-    assert!(!into.is_shared_grant_due(), "a grant would be of no use");
-    into.release(at(0), 200, None);
-    assert!(into.is_shared_grant_due());
-}
-
 #[test]
 fn s5_12_6_a_window_that_is_used_up_fast_would_double() {
     let fast = |ms: u32, round_trip: Option<Duration>| {
         let mut into = Inflow::new(1_000, at(0));
-        into.begin(1_000).expect("credit");
+        into.begin_within(1_000).expect("credit");
         assert!(!into.release(at(ms), 999, round_trip), "less than a window");
         into.release(at(ms), 1, round_trip)
     };

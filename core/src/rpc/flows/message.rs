@@ -18,8 +18,8 @@ pub(in crate::rpc) enum Owner {
     Call(CallId),
     /// A call of the peer.
     Inbound(u32),
-    /// A one-way message has no call.
-    Nobody,
+    /// The one-way messages, which keep their order among themselves.
+    Mailbox,
 }
 
 impl From<StreamRef> for Owner {
@@ -56,8 +56,6 @@ pub(super) struct Queue {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::rpc) struct Lens {
     pub(in crate::rpc) all: usize,
-    /// Of answers, and of chunks to the peer's calls.
-    pub(in crate::rpc) inbound: usize,
     /// Of answers.
     pub(in crate::rpc) answers: usize,
     /// Of answers that wait for credit, not for the socket.
@@ -95,16 +93,14 @@ impl Queue {
 
 impl Lens {
     /// A message waits, which is so long.
-    pub(in crate::rpc) fn add(&mut self, message: &Message, owner: Owner, len: usize) {
+    pub(in crate::rpc) fn add(&mut self, message: &Message, len: usize) {
         self.all += len;
-        self.inbound += if matches!(owner, Owner::Inbound(_)) { len } else { 0 };
         self.answers += if message.header.kind == Kind::Response { len } else { 0 };
     }
 
     /// So much of a message waits no more.
-    pub(in crate::rpc) fn sub(&mut self, message: &Message, owner: Owner, len: usize) {
+    pub(in crate::rpc) fn sub(&mut self, message: &Message, len: usize) {
         self.all -= len;
-        self.inbound -= if matches!(owner, Owner::Inbound(_)) { len } else { 0 };
         self.answers -= if message.header.kind == Kind::Response { len } else { 0 };
     }
 }
@@ -126,6 +122,6 @@ pub(in crate::rpc) fn hash(owner: Owner) -> u64 {
     crate::rng::mix(match owner {
         Owner::Call(call) => u64::from(call.serial) | 2 << 32,
         Owner::Inbound(call) => u64::from(call) | 1 << 32,
-        Owner::Nobody => u64::MAX,
+        Owner::Mailbox => u64::MAX,
     })
 }

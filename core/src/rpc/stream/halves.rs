@@ -4,7 +4,7 @@
 use alloc::sync::Arc;
 
 use super::types::{StreamError, StreamRef};
-use crate::rpc::budget::Charge;
+use crate::rpc::budget::{ALL_OF_IT, Charge, HALF_OF_IT};
 use crate::rpc::config::{ATTACHMENTS_MAX, CHUNK_LEN_DEFAULT, RESERVE_LEN_MIN};
 use crate::rpc::credit::{Inflow, Outflow, TakenBack, charge_of};
 use crate::rpc::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
@@ -33,8 +33,6 @@ pub(in crate::rpc) struct Reader {
     pub(in crate::rpc) inflow: Inflow,
     pub(super) state: Reading,
     pub(super) window: Arc<WindowCharge>,
-    /// A chunk has begun.
-    pub(super) has_begun: bool,
     /// It is in the list of those whose grant is due.
     pub(super) is_due: bool,
 }
@@ -57,14 +55,29 @@ pub(in crate::rpc) struct WindowCharge {
     pub(super) _reserve: Charge,
     /// What the window is beyond the reserve.
     pub(super) pool: Charge,
+    /// The part of that for which the pool had no room, if there is a node.
+    pub(super) overflow: Option<Charge>,
 }
 
 impl Reader {
-    /// Widens the window to so many bytes, if the pool has room for it.
+    /// Widens the window to so many bytes, if the first half of the pool has room for it. Streams
+    /// that fall idle keep what they have, and so leave the other half to those that are fast.
     pub(super) fn widen_to(&mut self, window: u64) {
+        self.widen(window, |charge, more| charge.pool.add(more, HALF_OF_IT));
+    }
+
+    /// The same for a stream that is read fast: it may use all of the pool, and after that half
+    /// of the node's overflow.
+    pub(super) fn speed_up_to(&mut self, window: u64) {
+        self.widen(window, |WindowCharge { pool, overflow, .. }, more| {
+            pool.add(more, ALL_OF_IT)
+                || overflow.as_ref().is_some_and(|it| it.add(more, HALF_OF_IT))
+        });
+    }
+
+    fn widen(&mut self, window: u64, draw: impl Fn(&WindowCharge, usize) -> bool) {
         let more = window.saturating_sub(self.inflow.window());
-        let has_room = |more| self.window.pool.add(more);
-        if more > 0 && usize::try_from(more).is_ok_and(has_room) {
+        if more > 0 && usize::try_from(more).is_ok_and(|more| draw(&self.window, more)) {
             self.inflow.widen(window);
         }
     }
@@ -218,7 +231,7 @@ pub(in crate::rpc) const fn chunk_len_max(declared: u32) -> u32 {
 }
 
 /// What a direction is promised whose chunks have at most this many bytes (§5.12.5).
-pub(super) fn reserve_of(chunk_len_max: u32) -> u32 {
+pub(in crate::rpc) fn reserve_of(chunk_len_max: u32) -> u32 {
     charge_of(chunk_len_max as usize).max(RESERVE_LEN_MIN)
 }
 

@@ -23,6 +23,10 @@ use crate::time::Instant;
 pub(in crate::rpc) const ORDER: &str =
     "chunks come one after the other, in a direction that the call has, before its end";
 
+/// The least that counts as a round trip for a window below `stream_window`. On a short path the
+/// reader takes longer than the path does.
+const FIRST_TRIP_MIN: Duration = Duration::from_millis(50);
+
 /// Streams by the slots of their calls.
 #[derive(Debug, Default)]
 struct Table {
@@ -43,10 +47,13 @@ pub(in crate::rpc) struct Streams {
     /// Whose chunk comes in on each lane: its call's id may name another call by the time it is
     /// whole.
     arriving: [Option<StreamRef>; LANES as usize],
-    /// What all directions are promised, and what their windows may have beyond that.
+    /// What the directions of the peer's calls are promised, and those of this side's calls.
     pub(in crate::rpc) reserves: Arc<Budget>,
+    pub(in crate::rpc) own_reserves: Arc<Budget>,
+    /// What their windows may have beyond that, and the overflow of the node.
     pub(in crate::rpc) pool: Arc<Budget>,
-    /// What a window grows to with the first chunk, and what it may grow to (§5.12.6).
+    overflow: Option<Arc<Budget>>,
+    /// What a window grows to once it is used, and what it may grow to (§5.12.6).
     window: u32,
     window_max: u32,
     pub(in crate::rpc) defects: Defects,
@@ -81,7 +88,9 @@ impl Streams {
             due: Vec::new(),
             arriving: [None; LANES as usize],
             reserves: budget(config.stream_reserve_max),
+            own_reserves: budget(config.stream_reserve_max),
             pool: budget(config.stream_pool_max),
+            overflow: node.and_then(|node| node.overflow().cloned()),
             window: config.stream_window.min(most),
             window_max: config.stream_window_max.min(most),
             defects: Defects::default(),
@@ -125,7 +134,9 @@ impl Streams {
         let Some(stream) = self.table.get(of).filter(|stream| stream.reads) else { return true };
         if stream.reserved.is_none() {
             let amount = reserve_of(stream.chunk_len_max) as usize;
-            stream.reserved = self.reserves.draw(amount, ALL_OF_IT);
+            let is_own = matches!(of, StreamRef::Call(_));
+            let reserves = if is_own { &self.own_reserves } else { &self.reserves };
+            stream.reserved = reserves.draw(amount, ALL_OF_IT);
         }
         stream.reserved.is_some()
     }
@@ -137,9 +148,9 @@ impl Streams {
         let Some(reserve) = stream.reserved.take() else { return };
         let Some(pool) = self.pool.draw(0, ALL_OF_IT) else { return };
         let inflow = Inflow::new(stream.first_window(self.defects), now);
-        let window = Arc::new(WindowCharge { _reserve: reserve, pool });
-        let (state, has_begun) = (Reading::Open, false);
-        let reader = Reader { inflow, state, window, has_begun, is_due: false };
+        let overflow = self.overflow.as_ref().and_then(|overflow| overflow.draw(0, ALL_OF_IT));
+        let window = Arc::new(WindowCharge { _reserve: reserve, pool, overflow });
+        let reader = Reader { inflow, state: Reading::Open, window, is_due: false };
         let reader = stream.reader.insert(reader);
         if self.defects.has(Defect::NoReserve) {
             // A mutant that promises nothing gives of the pool what that has.
@@ -227,8 +238,8 @@ impl Streams {
 
     // ---- chunks that come in ----
 
-    /// A chunk begins: all of it fits into what its sender was granted. With the first, the window
-    /// grows into the pool (§5.12.6).
+    /// A chunk begins: all of it fits into what its sender was granted. Once half of the reserve is
+    /// outstanding, the window grows into the pool (§5.12.6).
     pub(in crate::rpc) fn begin_chunk(
         &mut self,
         of: StreamRef,
@@ -248,7 +259,7 @@ impl Streams {
             reader.state = Reading::Arriving;
             self.arriving[header.lane()] = Some(of);
         }
-        if !core::mem::replace(&mut reader.has_begun, true) {
+        if 2 * reader.inflow.held() >= reader.inflow.window() {
             reader.widen_to(self.window.into());
             if reader.owes_grant() {
                 self.due.push(of);
@@ -298,8 +309,16 @@ impl Streams {
         let Some(reader) = self.table.get(of).and_then(|stream| stream.reader.as_mut()) else {
             return;
         };
-        if reader.inflow.release(now, charge, round_trip) {
-            reader.widen_to((2 * reader.inflow.window()).min(self.window_max.into()));
+        let window = reader.inflow.window();
+        // A window of one or two chunks is used up in two round trips at best.
+        let (wanted, trip) = match window < self.window.into() {
+            true => {
+                (self.window.into(), Some(FIRST_TRIP_MIN.max(2 * round_trip.unwrap_or_default())))
+            }
+            false => ((2 * window).min(self.window_max.into()), round_trip),
+        };
+        if reader.inflow.release(now, charge, trip) {
+            reader.speed_up_to(wanted);
         }
         if reader.owes_grant() {
             self.due.push(of);

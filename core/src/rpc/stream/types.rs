@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use core::fmt;
 
 use super::halves::WindowCharge;
+use crate::rpc::budget::Charge;
 use crate::rpc::calls::Calls;
 use crate::rpc::event::{CallId, InboundId};
 use crate::rpc::frame::{FLAG_STREAMS_IN, FLAG_STREAMS_OUT};
@@ -72,8 +73,8 @@ impl StreamRef {
 /// given back with [`Connection::release`](crate::rpc::Connection::release) when the application
 /// has taken it. It says nothing about who still reads the bytes.
 ///
-/// One that is dropped is never given back, and its sender stops in the end. It is not `Clone`, so
-/// nothing is given back twice.
+/// That of a chunk is never given back if it is dropped, and its sender stops in the end. It is not
+/// `Clone`, so nothing is given back twice.
 #[must_use = "what is held must be released, or the peer stops sending"]
 #[derive(Debug)]
 pub struct Held(pub(in crate::rpc) HeldKind);
@@ -91,8 +92,9 @@ pub(in crate::rpc) enum HeldKind {
     },
     /// A large answer.
     Answer {
-        serial: u64,
         charge: u32,
+        /// What it draws until it is taken.
+        _drawn: Charge,
     },
 }
 

@@ -2,10 +2,10 @@
 
 use super::halves::{Half, WINDOW, data, first, fragment, grant};
 use super::*;
-use crate::rpc::budget::ALL_OF_IT;
 use crate::rpc::connection::Phase;
 use crate::rpc::credit::charge_of;
 use crate::rpc::frame::{FLAG_ABORT, NO_TIMEOUT};
+use crate::rpc::mutant::Defect;
 
 fn tight() -> Config {
     Config {
@@ -16,7 +16,7 @@ fn tight() -> Config {
         stream_window: 64 * 1024,
         stream_window_max: 64 * 1024,
         response_window: 64 * 1024,
-        response_window_max: 256 * 1024,
+        answers_out_max: 256 * 1024,
         ..Config::default()
     }
 }
@@ -150,37 +150,13 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
         let call = pair.a.request(pair.now, request(&body)).expect("taken");
         assert_eq!(pair.a.number_of(call).is_some(), expected);
     }
-    // The other is sent in the end: only the peer knows what it holds.
-    let wait = Config::default().room_wait_max / 4;
-    assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + wait));
-    pair.pass(wait);
-    assert_eq!(pair.a.calls.begun_count(), 2);
-    // Also if it cannot begin when it may: no timer stands still.
-    let narrow = Config { in_flight_max: 1, request_budget: 2 << 20, ..tight() };
-    let mut pair = Pair::connected_with(tight(), narrow);
-    for _ in 0..2 {
-        pair.a.request(pair.now, request(&body)).expect("taken");
-    }
-    pair.pass(wait);
-    assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + 3 * wait));
-}
-
-/// One that is given up after it has waited leaves none behind it whose time is over.
-#[test]
-fn s5_12_3_a_late_timeout_looks_at_all_that_wait() {
-    let narrow = Config { in_flight_max: 1, request_budget: 2 << 20, ..tight() };
-    let mut pair = Pair::connected_with(tight(), narrow);
-    let (body, wait) = (vec![1; 120_000], Config::default().room_wait_max);
-    for _ in 0..2 {
-        pair.a.request(pair.now, request(&body)).expect("taken");
-    }
-    pair.pass(wait / 8);
-    let behind = pair.a.request(pair.now, request(&body)).expect("taken");
-    pair.now.mono = pair.now.mono + wait - wait / 8;
-    pair.a.handle_timeout(pair.now);
-    assert_eq!(status(&mut pair.a).code, Code::Overloaded);
-    assert!(pair.a.number_of(behind).is_none(), "there is no slot for it");
-    assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + wait / 8));
+    // The other waits for its end, however long that takes.
+    assert_eq!(pair.a.room.next_at(), None);
+    pair.pump();
+    let id = inbound_ids(&events(&mut pair.b))[0];
+    pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
+    pair.pump();
+    assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
 /// A handler that streams has had its request, and others need not wait for what that held.
@@ -323,14 +299,14 @@ fn s5_12_2_calls_without_room_wait_in_order_and_begin_when_there_is_some() {
 }
 
 #[test]
-fn s5_12_2_a_call_waits_no_longer_than_it_may_and_was_never_sent() {
+fn s5_12_2_a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_never_sent() {
     let narrow = Config { in_flight_max: 1, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
     let wait = Config::default().room_wait_max;
     let (holds, id) = pair.call(b"holds the slot");
-    let first = pair.a.request(pair.now, request(b"first")).expect("taken");
+    let first = pair.a.request(pair.now, deep(1, b"first")).expect("taken");
     pair.pass(wait / 2);
-    let second = pair.a.request(pair.now, request(b"second")).expect("taken");
+    let second = pair.a.request(pair.now, deep(1, b"second")).expect("taken");
     assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + wait / 2));
     pair.pass(wait / 2);
     let (call, result) = response(&mut pair.a);
@@ -348,8 +324,10 @@ fn s5_12_2_a_call_waits_no_longer_than_it_may_and_was_never_sent() {
 #[test]
 fn s5_12_2_the_wait_for_room_begins_with_the_peers_hello() {
     let mut pair = Pair::with(Config::default(), Config { in_flight_max: 1, ..Config::default() });
+    // The first has the slot, and may keep it for ever.
     for _ in 0..2 {
-        pair.a.request(pair.now, request(b"x")).expect("taken");
+        let endless = Request { shape: Shape::CLIENT_STREAMING, ..request(b"x") };
+        pair.a.request(pair.now, endless).expect("taken");
     }
     pair.pass(Duration::from_secs(4));
     assert!(events(&mut pair.a).is_empty(), "it may take that long to connect");
@@ -446,7 +424,7 @@ fn s5_12_5_chunks_that_nobody_takes_keep_their_reserve() {
 }
 
 #[test]
-fn s5_12_6_a_window_grows_into_the_pool_while_that_has_room() {
+fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
     // A quarter of 256 KiB at most each: 64 KiB, of which 47 KiB are beyond the reserve.
     let mut pair = Pair::connected_with(Config::default(), tight());
     let shape = Shape::CLIENT_STREAMING;
@@ -456,106 +434,60 @@ fn s5_12_6_a_window_grows_into_the_pool_while_that_has_room() {
         let call = pair.a.request(pair.now, request).expect("taken");
         pair.pump();
         let id = inbound_ids(&events(&mut pair.b))[0];
-        pair.a.send(pair.now, StreamRef::Call(call), b"x".into(), &[]).expect("room");
+        while pair.a.send(pair.now, StreamRef::Call(call), (&[1; 1_000]).into(), &[]).is_ok() {}
         pair.pump();
         let reader = pair.b.streams.reader(StreamRef::Inbound(id)).expect("open");
         windows.push(reader.inflow.window());
     }
     let (large, small) = (64 * 1024, 16 * 1024);
-    assert_eq!(windows, [large, large, large, large, large, small, small, small]);
+    assert_eq!(windows, [large, large, small, small, small, small, small, small]);
 }
 
 #[test]
-fn s5_12_7_answers_that_nobody_takes_make_the_window_grow() {
-    let mut pair = Pair::connected_with(tight(), Config::default());
-    let begun: Vec<CallId> =
-        (0..8).map(|_| pair.a.request(pair.now, request(b"x")).expect("taken")).collect();
+fn s5_12_7_answers_that_nobody_takes_are_kept_while_the_node_has_memory() {
+    // Four of the largest need no overflow, and the node's holds three more.
+    let node = Budget::new(700_000);
+    let mut pair = Pair::with(tight(), Config::default());
+    pair.a.draw_on(&node);
     pair.pump();
-    for id in inbound_ids(&events(&mut pair.b)) {
-        pair.b.respond(pair.now, id, Ok(vec![1; 40_000].into())).expect("open");
-    }
-    pair.pump();
-    let mut kept = events(&mut pair.a);
-    assert_eq!(kept.len(), 2, "64 KiB, and the end of the last one");
-    // From 64 KiB to 256 KiB, in two steps.
-    for count in [4, 7] {
-        pair.pass(MS * 100);
+    drop(events(&mut pair.a));
+    let fetch = |pair: &mut Pair| {
+        let (_, id) = pair.call(b"much, please");
+        pair.b.respond(pair.now, id, Ok(vec![1; 200_000].into())).expect("open");
         pair.pump();
-        kept.extend(events(&mut pair.a));
-        assert_eq!(kept.len(), count);
-    }
-    pair.pass(MS * 1_000);
-    pair.pump();
-    assert!(events(&mut pair.a).is_empty(), "it is as large as it may be");
-    assert_eq!((pair.a.stats().answers_dropped, begun.len()), (0, 8));
-}
-
-/// No answer is dropped if the node, whose budget was used up, has room for a larger window again.
-#[test]
-fn s5_12_7_the_window_is_tried_once_more_before_an_answer_is_dropped() {
-    for has_room in [true, false] {
-        let node = Budget::new(300_000);
-        let mut pair = Pair::with(tight(), Config::default());
-        pair.a.draw_on(&node);
-        pair.pump();
-        let of_others = node.draw(280_000, ALL_OF_IT).expect("nothing else is held");
-        for _ in 0..4 {
-            pair.a.request(pair.now, request(b"x")).expect("taken");
-        }
-        pair.pump();
-        for id in inbound_ids(&events(&mut pair.b)) {
-            pair.b.respond(pair.now, id, Ok(vec![1; 40_000].into())).expect("open");
-        }
-        pair.pump();
-        let _kept = events(&mut pair.a);
-        pair.pass(MS * 100);
-        let of_others = Some(of_others).filter(|_| !has_room);
-        pair.pass(Config::default().answer_wait_max);
-        assert_eq!(pair.a.stats().answers_dropped, u64::from(!has_room));
-        drop(of_others);
-    }
-}
-
-#[test]
-fn s5_12_7_answers_wait_for_who_takes_them_and_are_dropped_when_nobody_does() {
-    let narrow = Config { response_window_max: tight().response_window, ..tight() };
-    let mut pair = Pair::connected_with(narrow, Config::default());
-    let calls: Vec<CallId> =
-        (0..4).map(|_| pair.a.request(pair.now, request(b"x")).expect("taken")).collect();
-    pair.pump();
-    for id in inbound_ids(&events(&mut pair.b)) {
-        pair.b.respond(pair.now, id, Ok(vec![1; 40_000].into())).expect("open");
-    }
-    pair.pump();
-    let taken = |pair: &mut Pair| {
-        let helds = events(&mut pair.a).into_iter().map(|event| match event {
-            Event::Response { call, held, .. } => (call, held),
-            other => panic!("{other:?}"),
-        });
-        helds.collect::<Vec<_>>()
+        pair.pass(Duration::from_secs(4));
+        let Some(Event::Response { result, held, .. }) = events(&mut pair.a).pop() else {
+            panic!()
+        };
+        result.map(|_| held)
     };
-    let mut kept = taken(&mut pair);
-    assert_eq!(kept.iter().map(|(call, _)| *call).collect::<Vec<_>>(), calls[..2]);
-    // Nobody takes them for ten seconds, and two more wait.
-    pair.pass(Config::default().answer_wait_max - MS);
-    assert!(events(&mut pair.a).is_empty());
-    assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + MS));
-    pair.pass(MS);
-    let dropped = events(&mut pair.a);
-    assert!(matches!(dropped[..], [Event::AnswerDropped(call)] if call == calls[0]), "{dropped:?}");
-    assert_eq!(pair.a.stats().answers_dropped, 1);
+    let mut kept: Vec<Held> = (0..7).map(|_| fetch(&mut pair).expect("kept")).collect();
+    assert_eq!(fetch(&mut pair).err(), Some(Status::untaken()));
+    assert_eq!((pair.a.stats().answers_dropped, node.held()), (1, 0), "requests keep their budget");
+    pair.a.release(pair.now, kept.remove(0));
+    kept.push(fetch(&mut pair).expect("there is room again"));
+    drop(kept);
+    assert_eq!(node.overflow().map(|overflow| overflow.held()), Some(0));
+    nothing_is_held(&mut pair.a);
+}
+
+#[test]
+fn s5_12_7_answers_that_wait_draw_on_the_overflow_until_they_leave() {
+    let node = Budget::new(300_000);
+    let overflow = node.overflow().expect("a node has one");
+    let mut pair = Pair::with(Config::default(), tight());
+    pair.b.draw_on(&node);
     pair.pump();
-    kept.extend(taken(&mut pair));
-    assert_eq!(kept.len(), 3);
-    // What is dropped is not given back again, what is left is.
-    kept.drain(..).for_each(|(_, held)| pair.a.release(pair.now, held));
+    let calls = [(); 6].map(|()| pair.call(b"x"));
+    let answered = calls.map(|(_, id)| {
+        let answered = pair.b.respond(pair.now, id, Ok(vec![1; 100_000].into()));
+        (answered.is_ok(), pair.b.are_answers_behind())
+    });
+    let (kept, behind) = ((true, false), (true, true));
+    assert_eq!(answered, [kept, kept, behind, behind, behind, (false, true)]);
+    assert!(overflow.held() > 200_000);
     pair.pump();
-    kept = taken(&mut pair);
-    assert_eq!(kept.len(), 1);
-    pair.pass(10 * Config::default().answer_wait_max);
-    assert!(events(&mut pair.a).is_empty(), "nobody waits for its room");
-    kept.drain(..).for_each(|(_, held)| pair.a.release(pair.now, held));
-    assert_eq!(pair.a.answers.window.held(), 0);
+    assert_eq!((overflow.held(), pair.b.are_answers_behind()), (0, false));
 }
 
 #[test]
@@ -581,6 +513,8 @@ fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket()
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let narrow = Config { in_flight_max: 2, response_window: 16 * 1024, ..small.clone() };
     let mut pair = Pair::connected_with(narrow.clone(), narrow);
+    // As a caller that keeps a window for answers.
+    pair.a.make_mutant(Defect::UntakenStays);
     let (ours, theirs, _) = pair.open(Shape::BIDIRECTIONAL);
     for _ in 0..5 {
         pair.a.request(pair.now, request(&[1; 40_000])).expect("taken");
@@ -621,7 +555,7 @@ fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
     assert_eq!(pair.a.number_of(waits), None, "large calls wait until less waits for the socket");
     let small = pair.a.request(pair.now, request(b"x")).expect("taken");
     assert!(pair.a.number_of(small).is_some(), "small ones do not");
-    assert_eq!(pair.a.one_way(pair.now, request(b"x")), Err(RequestError::Full));
+    assert_eq!(pair.a.one_way(pair.now, request(b"x")), Ok(()));
     pair.pump();
     assert!(pair.a.number_of(waits).is_some());
     let emitted = events(&mut pair.a);
@@ -893,9 +827,10 @@ fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
 /// has ended.
 #[test]
 fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
-    let narrow =
-        Config { response_window: 16_384, response_window_max: 16_384, ..Config::default() };
+    let narrow = Config { response_window: 16_384, ..Config::default() };
     let mut pair = Pair::connected_with(narrow, Config::default());
+    // As a caller that keeps a window for answers.
+    pair.a.make_mutant(Defect::UntakenStays);
     let calls = [(); 3].map(|()| pair.call(b"much, please"));
     for (_, inbound) in calls {
         pair.b.respond(pair.now, inbound, Ok(vec![0; 12_000].into())).expect("open");

@@ -135,31 +135,6 @@ fn s5_12_2_a_caller_leaves_bytes_for_others() {
     pair.a.request(pair.now, of(3, &[3; 200_000])).expect("room");
 }
 
-/// A request that waits because of what others hold is sent in time, whoever else waits
-/// (§5.12.3).
-#[test]
-fn s5_12_2_a_large_call_of_a_caller_with_few_is_sent_after_a_quarter_of_the_wait() {
-    let config =
-        Config { message_len_max: 64 * 1024, request_budget: 256 * 1024, ..Config::default() };
-    let mut pair = Pair::connected_with(Config::default(), config);
-    for _ in 0..40 {
-        pair.a.request(pair.now, of(1, &[1; 40_000])).expect("taken");
-    }
-    pair.a.request(pair.now, of(2, &[2; 40_000])).expect("taken");
-    let held = arrived(&mut pair);
-    assert!(!held.is_empty() && held.iter().all(|(_, body)| body[0] == 1));
-    let quarter = Config::default().room_wait_max / 4;
-    pair.pass(quarter - MS);
-    pair.pump();
-    let sent_before = pair.a.stats().frames_out;
-    pair.pass(MS);
-    pair.pump();
-    assert!(pair.a.stats().frames_out > sent_before, "the server is asked");
-    let (fitting, refused) = (arrived(&mut pair), responses(events(&mut pair.a)));
-    let counts = (held.len(), fitting.len(), refused.len());
-    assert_eq!(counts, (2, 1, 38), "all of them were sent");
-}
-
 /// By chance: calls of several callers, given up, answered and late. Each ends once, the calls of a
 /// caller begin in order, and the queues stay as short as what waits.
 #[test]

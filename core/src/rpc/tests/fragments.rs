@@ -304,7 +304,7 @@ fn s5_10_4_fragments_of_what_is_refused_are_skipped() {
         .collect();
     assert_eq!(codes, [Code::TooLarge.get(), Code::Overloaded.get()]);
     assert_eq!((connection.stats().one_way_dropped, connection.stats().late_replies), (1, 1));
-    assert_eq!((connection.requests_held(), connection.answers.window.held()), (0, 0));
+    assert_eq!((connection.requests_held(), connection.charges.untaken.held()), (0, 0));
 }
 
 #[test]

@@ -182,11 +182,10 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
         let mut pair = Pair::with(small, Config::default());
         if is_connected {
             pair.pump();
-            pair.a.one_way(pair.now, request(&[0; 100_000])).expect("may overshoot by one");
-        } else {
-            pair.a.one_way(pair.now, request(&[0; 64_000])).expect("room");
+            pair.a.one_way(pair.now, request(&[0; 100_000])).expect("it waits for the socket");
         }
-        let body = vec![0; if is_connected { 0 } else { 2_000 }];
+        pair.a.one_way(pair.now, request(&[0; 64_000])).expect("room");
+        let body = vec![0; 2_000];
         let before = pair.a.queued_len();
         assert_eq!(pair.a.one_way(pair.now, request(&body)), Err(RequestError::Full));
         for _ in 0..2 {
@@ -201,26 +200,24 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
     }
 }
 
+/// Small answers fill the outbox. Large ones each keep a slot of a caller that waits for them.
 #[test]
 fn s5_7_4_responses_are_always_taken_and_then_new_requests_refused() {
-    let mut connection =
-        beside_a_hand_written_peer(Config { outbound_len_max: 64 * 1024, ..Config::default() });
-    for call in 0..3 {
-        deliver(&mut connection, start(), &raw_request(call, NO_TIMEOUT, b"x"), usize::MAX);
+    for (len, taken) in [(8_000, 33), (100_000, 5)] {
+        let config = Config { outbound_len_max: 64 * 1024, in_flight_max: 4, ..Config::default() };
+        let mut connection = beside_a_hand_written_peer(config);
+        for generation in 0..40 {
+            let request = raw_request(generation << 14, NO_TIMEOUT, b"x");
+            deliver(&mut connection, start(), &request, usize::MAX);
+            for id in inbound_ids(&events(&mut connection)) {
+                connection.respond(start(), id, Ok(vec![0; len].into())).expect("always taken");
+            }
+        }
+        let mut answers = parse(&drain(&mut connection, start()));
+        answers.retain(|(header, ..)| header.kind == Kind::Response);
+        let refused = answers.iter().filter(|(header, ..)| header.code == Code::Overloaded.get());
+        assert_eq!((answers.len(), refused.count()), (40, 40 - taken), "{len} bytes");
     }
-    for id in inbound_ids(&events(&mut connection)) {
-        connection.respond(start(), id, Ok(vec![0; 100_000].into())).expect("always taken");
-    }
-    deliver(&mut connection, start(), &raw_request(9, NO_TIMEOUT, b"x"), usize::MAX);
-    assert!(events(&mut connection).is_empty());
-    let mut answers = parse(&drain(&mut connection, start()));
-    answers.retain(|(header, ..)| header.kind == Kind::Response);
-    assert_eq!(answers.len(), 4);
-    assert_eq!(
-        (answers[0].0.call, answers[0].0.code),
-        (9, Code::Overloaded.get()),
-        "§5.10.5: small first"
-    );
 }
 
 /// A grant that is due when the connection ends is not sent: it would stand behind half a frame,

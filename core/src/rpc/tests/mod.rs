@@ -15,8 +15,10 @@ mod limits;
 mod node_budget;
 mod progress;
 mod races;
+mod reports;
 mod schedule;
 mod scripts;
+mod speed;
 mod splits;
 mod streams;
 
@@ -240,8 +242,9 @@ pub(super) fn events(connection: &mut Connection) -> Vec<Event> {
 pub(super) fn nothing_is_held(end: &mut End) {
     assert_eq!(end.requests_held(), 0, "requests");
     assert_eq!(end.streams.reserves.held(), 0, "reserves of streams");
+    assert_eq!(end.streams.own_reserves.held(), 0, "reserves of own streams");
     assert_eq!(end.streams.pool.held(), 0, "the pool of streams");
-    assert_eq!(end.answers.window.held(), 0, "answers");
+    assert_eq!(end.charges.untaken.held(), 0, "answers");
     assert_eq!((end.calls_open(), end.inbound_open(), end.queued_len()), (0, 0, 0));
 }
 

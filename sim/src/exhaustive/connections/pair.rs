@@ -15,7 +15,7 @@ use chinwag_core::time::Now;
 
 use super::super::digest::Digest;
 use super::Search;
-use super::stories::{Ask, Story};
+use super::stories::{Ask, Ends, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::clock::HostClock;
 
@@ -37,6 +37,17 @@ struct App {
     held: VecDeque<(CallId, Held)>,
     untaken: Vec<(CallId, Held)>,
     drops_left: u32,
+    /// One-way messages that have arrived and not begun, and those that handlers hold.
+    letters: VecDeque<Bytes>,
+    kept: VecDeque<Bytes>,
+    /// One-way messages that were sent, and that have arrived.
+    told: u8,
+    heard: u8,
+    /// A message was dropped, of which nothing tells the task of the connection.
+    is_asleep: bool,
+    /// Nothing may be refused, lost or reordered; and whether something was.
+    is_strict: bool,
+    has_failed: bool,
 }
 
 struct End {
@@ -86,7 +97,11 @@ impl End {
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
         machine.stop_stamps();
         search.defect.into_iter().for_each(|defect| machine.make_mutant(defect));
-        let app = App { drops_left: search.drops, ..App::default() };
+        let is_strict = story.ends == Ends::Both;
+        if is_strict || story.ends == Ends::Dialer && side == Side::Dialer {
+            machine.report_room();
+        }
+        let app = App { drops_left: search.drops, is_strict, ..App::default() };
         Self { machine, receiver, app, pipe: Vec::new() }
     }
 
@@ -115,6 +130,11 @@ impl End {
             // How long the answer is to be.
             Ask::Fetch { thousands, .. } => (vec![0, thousands].into(), Shape::UNARY, 0),
             Ask::Echo { declared, .. } => (body(0, 1), Shape::BIDIRECTIONAL, declared),
+            Ask::Tell { len } => {
+                let message = request(body(self.app.told, len));
+                self.app.has_failed |= self.machine.one_way(now, message).is_err();
+                return self.app.told += 1;
+            }
         };
         let request = Request { shape, chunk_len_max: declared, ..request(bytes) };
         let Ok(call) = self.machine.request(now, request) else { return };
@@ -134,9 +154,10 @@ impl End {
             Event::Response { call, result, held, .. } => {
                 self.answered(now, call, result.is_ok(), held);
             }
-            Event::AnswerDropped(call) => {
-                self.app.held.retain(|(of, _)| *of != call);
-                self.app.untaken.retain(|(of, _)| *of != call);
+            Event::OneWay { body, .. } => {
+                self.app.has_failed |= body[0] != self.app.heard;
+                self.app.heard += 1;
+                self.app.letters.push_back(body);
             }
             Event::Chunk { stream, body, held, .. } => {
                 self.machine.release(now, held);
@@ -179,6 +200,7 @@ impl End {
     }
 
     fn answered(&mut self, now: Now, call: CallId, is_ok: bool, held: Held) {
+        self.app.has_failed |= !is_ok && self.app.is_strict;
         self.app.sending.remove(&StreamRef::Call(call));
         if let Some((id, bytes)) = self.app.nested.remove(&call) {
             self.machine.release(now, held);
@@ -196,7 +218,23 @@ impl End {
         }
     }
 
+    fn take(&mut self, now: Now) {
+        if let Some((_, held)) = self.app.held.pop_front() {
+            return self.machine.release(now, held);
+        }
+        self.app.is_asleep = !self.can_write();
+        self.app.kept.pop_front();
+    }
+
+    fn can_write(&self) -> bool {
+        !self.app.is_asleep && self.machine.flush() != Flush::Nothing
+    }
+
     fn answer(&mut self, now: Now) {
+        if let Some(letter) = self.app.letters.pop_front() {
+            self.app.kept.push_back(letter);
+            return self.machine.settle_one_ways(now, 1, 0);
+        }
         let Some((id, _request, len)) = self.app.running.pop_front() else { return };
         let _ = self.machine.respond(now, id, Ok(Body::Owned(body(b'.', len))));
     }
@@ -234,8 +272,10 @@ impl End {
     }
 
     fn has_ended(&self) -> bool {
-        let App { own, nested, running, held, .. } = &self.app;
-        own.is_empty()
+        let App { own, nested, running, held, is_strict, has_failed, .. } = &self.app;
+        let has_lost = *is_strict && self.machine.mailbox().lost > 0;
+        !(*has_failed || has_lost || self.machine.has_one_ways())
+            && own.is_empty()
             && nested.is_empty()
             && running.is_empty()
             && held.is_empty()
@@ -266,6 +306,9 @@ impl Pair {
 
     pub(super) fn act(&mut self, act: Act) {
         let now = self.now;
+        if let Act::Read(at) | Act::Hear(at) | Act::Answer(at) | Act::Drop(at) = act {
+            self.ends[at].app.is_asleep = false;
+        }
         match act {
             Act::Write(at) => {
                 let [one, other] = &mut self.ends;
@@ -275,11 +318,7 @@ impl Pair {
             Act::Read(at) => self.ends[at].read(now),
             Act::Hear(at) => self.ends[at].hear(now),
             Act::Answer(at) => self.ends[at].answer(now),
-            Act::Take(at) => {
-                if let Some((_, held)) = self.ends[at].app.held.pop_front() {
-                    self.ends[at].machine.release(now, held);
-                }
-            }
+            Act::Take(at) => self.ends[at].take(now),
             Act::Drop(at) => self.ends[at].give_up(now),
             Act::Pass => {
                 let timers = self.ends.each_ref().map(|end| end.machine.poll_timeout());
@@ -287,7 +326,10 @@ impl Pair {
                     next_timer(timers, now.mono).map_or(Duration::ZERO, |at| at.since(now.mono));
                 self.now = Now { mono: now.mono + by, wall: now.wall + by };
                 let now = self.now;
-                self.ends.iter_mut().for_each(|end| end.machine.handle_timeout(now));
+                for end in &mut self.ends {
+                    end.app.is_asleep &= end.machine.poll_timeout().is_none_or(|at| at > now.mono);
+                    end.machine.handle_timeout(now);
+                }
             }
         }
         for end in &mut self.ends {
@@ -312,10 +354,10 @@ impl Pair {
         EndSummary {
             digest: digest.value(),
             timer: machine.poll_timeout(),
-            can_write: !matches!(machine.flush(), Flush::Nothing),
+            can_write: end.can_write(),
             can_hear: machine.has_events(),
-            can_answer: !app.running.is_empty(),
-            can_take: !app.held.is_empty(),
+            can_answer: !app.running.is_empty() || !app.letters.is_empty(),
+            can_take: !app.held.is_empty() || !app.kept.is_empty(),
             can_drop: app.drops_left > 0 && !app.own.is_empty(),
             has_ended: end.has_ended(),
         }

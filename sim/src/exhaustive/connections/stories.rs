@@ -15,6 +15,17 @@ pub(super) enum Ask {
     Fetch { thousands: u8, is_taken: bool },
     /// A bidirectional stream of so many chunks, all of which come back.
     Echo { chunks: u8, len: usize, declared: u32 },
+    /// A one-way message of so many bytes. Its handler drops it some time after it has begun.
+    Tell { len: usize },
+}
+
+/// Which ends report their room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ends {
+    Neither,
+    Dialer,
+    /// Then a story has ended only if nothing was refused, lost or reordered.
+    Both,
 }
 
 /// Two ends of one configuration, and what each asks.
@@ -25,6 +36,7 @@ pub struct Story {
     pub(super) config: Config,
     /// Of the dialler and of the acceptor.
     pub(super) asks: [&'static [Ask]; 2],
+    pub(super) ends: Ends,
     /// The rule without which it gets stuck.
     pub needs: Option<Defect>,
 }
@@ -42,7 +54,6 @@ fn tiny() -> Config {
         stream_pool_max: 0,
         stream_window: 0,
         response_window: 0,
-        response_window_max: 0,
         keepalive_calls: far,
         keepalive_idle: far,
         keepalive_timeout: far,
@@ -62,6 +73,7 @@ pub fn stories() -> Vec<Story> {
     let mut all = of_calls();
     all.extend(of_streams());
     all.push(one_sided_wait());
+    all.extend(with_reports());
     all
 }
 
@@ -72,12 +84,14 @@ fn of_calls() -> Vec<Story> {
             name: "nested calls from both ends, larger than the budget together",
             config: tiny(),
             asks: [&[Hops { count: 2, len: LARGE }], &[Hops { count: 2, len: LARGE }]],
+            ends: Ends::Neither,
             needs: Some(Defect::BudgetIsWaitedFor),
         },
         Story {
             name: "nested calls from both ends, more than there are slots",
             config: Config { in_flight_max: 1, ..tiny() },
             asks: [&[Hops { count: 2, len: 10 }], &[Hops { count: 2, len: 10 }]],
+            ends: Ends::Neither,
             needs: Some(Defect::RoomWaitHasNoEnd),
         },
         Story {
@@ -91,6 +105,7 @@ fn of_calls() -> Vec<Story> {
                 ],
                 &[],
             ],
+            ends: Ends::Neither,
             needs: Some(Defect::UntakenStays),
         },
         Story {
@@ -100,7 +115,8 @@ fn of_calls() -> Vec<Story> {
                 &[Fetch { thousands: 40, is_taken: true }, Fetch { thousands: 40, is_taken: true }],
                 &[],
             ],
-            needs: Some(Defect::CreditByFragment),
+            ends: Ends::Neither,
+            needs: None,
         },
     ]
 }
@@ -115,6 +131,7 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
             ],
+            ends: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
         Story {
@@ -124,12 +141,14 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 1, len: 18_000, declared: 9_000 }],
                 &[Echo { chunks: 1, len: 10, declared: 9_000 }],
             ],
+            ends: Ends::Neither,
             needs: Some(Defect::ChunkExceedsReserve),
         },
         Story {
             name: "calls that wait for the slot of a stream",
             config: one_slot(Duration::from_secs(1_000)),
             asks: [WAITS_FOR_A_STREAM, WAITS_FOR_A_STREAM],
+            ends: Ends::Neither,
             needs: Some(Defect::OneLimitForAll),
         },
         Story {
@@ -139,12 +158,14 @@ fn of_streams() -> Vec<Story> {
                 &[Hops { count: 1, len: LARGE }, Echo { chunks: 1, len: 100, declared: 100 }],
                 &[Fetch { thousands: 9, is_taken: true }],
             ],
+            ends: Ends::Neither,
             needs: None,
         },
         Story {
             name: "one chunk from each end, and no pool",
             config: tiny(),
             asks: [&[Echo { chunks: 1, len: LARGE, declared: 9_000 }]; 2],
+            ends: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
     ]
@@ -157,8 +178,75 @@ fn one_sided_wait() -> Story {
         name: "calls of one end that wait for the slot of a stream",
         config: one_slot(Duration::from_secs(10_000)),
         asks: [WAITS_FOR_A_STREAM, &[]],
+        ends: Ends::Neither,
         needs: Some(Defect::OneLimitForAll),
     }
+}
+
+fn with_reports() -> Vec<Story> {
+    use Ask::{Echo, Fetch, Hops, Tell};
+    const LONG: Ask = Tell { len: LARGE };
+    const SHORT: Ask = Tell { len: 10 };
+    const CALL: Ask = Hops { count: 0, len: LARGE };
+    const STREAM: Ask = Echo { chunks: 1, len: 100, declared: 40_000 };
+    let story = |name, config, asks, needs| Story { name, config, asks, ends: Ends::Both, needs };
+    vec![
+        story(
+            "a chain of calls that is larger than the budget",
+            tiny(),
+            [&[Hops { count: 4, len: LARGE }], &[]],
+            Some(Defect::NoRoomForDeeper),
+        ),
+        story(
+            "chains of calls from both ends, larger than the budget together",
+            tiny(),
+            [&[Hops { count: 2, len: LARGE }]; 2],
+            None,
+        ),
+        story(
+            "more chains than a depth has slots",
+            Config { in_flight_max: 4, ..tiny() },
+            [&[Hops { count: 1, len: 10 }; 4], &[]],
+            None,
+        ),
+        story(
+            "one-way messages that wait for the budget, with a small one between them",
+            tiny(),
+            [&[LONG, SHORT, LONG], &[]],
+            Some(Defect::NobodyAsks),
+        ),
+        story(
+            "one-way messages from both ends",
+            tiny(),
+            [&[SHORT, SHORT]; 2],
+            Some(Defect::WindowStaysShut),
+        ),
+        story(
+            "calls and one-way messages that share the budget, and a large answer",
+            tiny(),
+            [&[LONG, CALL, LONG, CALL], &[Fetch { thousands: 9, is_taken: false }]],
+            None,
+        ),
+        story(
+            "streams that wait for their reserves",
+            Config {
+                message_len_max: 40_000,
+                room_wait_max: Duration::from_secs(10_000),
+                ..tiny()
+            },
+            [&[STREAM, STREAM], &[]],
+            None,
+        ),
+        Story {
+            ends: Ends::Dialer,
+            ..story(
+                "a chain and one-way messages, between an end that reports and one that does not",
+                tiny(),
+                [&[Hops { count: 2, len: LARGE }, SHORT], &[SHORT]],
+                None,
+            )
+        },
+    ]
 }
 
 fn one_slot(room_wait_max: Duration) -> Config {

@@ -20,9 +20,10 @@ pub enum Act {
     Read(usize),
     /// The application of the given side takes one event.
     Hear(usize),
-    /// The handler that has run for longest answers.
+    /// The next one-way message begins. Without one, the handler that has run for longest answers.
     Answer(usize),
-    /// The oldest answer that waits for its caller is taken.
+    /// The oldest answer that waits for its caller is taken. Without one, the oldest one-way
+    /// message is dropped whose handler has begun.
     Take(usize),
     /// The oldest call is given up.
     Drop(usize),

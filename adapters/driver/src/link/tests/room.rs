@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
 use super::*;
+use crate::link::mail::MailOrder;
 
 #[derive(Default)]
 struct Woken(AtomicBool);
@@ -36,7 +37,7 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     pair.runtime.run();
     let woken = Arc::<Woken>::default();
     let waker = Waker::from(woken.clone());
-    let chunk = Bytes::from(vec![1; 30_000]);
+    let chunk = Bytes::from(vec![1; 40_000]);
     let send = || ours.poll_send(&mut Context::from_waker(&waker), &chunk, &[]).is_ready();
     assert!(send(), "the first one makes the window larger");
     pair.runtime.run();
@@ -52,23 +53,29 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
 /// A long connection carries many large answers.
 #[test]
 fn a_large_answer_that_is_taken_leaves_nothing_behind() {
-    let pair = Pair::default();
+    let tight = rpc::Config { message_len_max: 51_000, answers_out_max: 0, ..Default::default() };
+    let pair = Pair::holding([tight, rpc::Config::default()], 0);
     let link = pair.connect();
     let body = [b"echo ", &[b'.'; 50_000][..]].concat().leak();
-    let call = pair.begin(&link, body).expect("it has room");
+    for _ in 0..10 {
+        assert_eq!(pair.call(&link, body).result.expect("answered").len(), 50_005);
+    }
+    let untaken = [(); 5].map(|()| pair.begin(&link, body).expect("it has room"));
     pair.runtime.run();
-    assert_eq!(link.state.lock().calls.untaken_len(), 1);
-    assert_eq!(pair.runtime.block_on(call).1.result.expect("answered").len(), 50_005);
-    assert_eq!(link.state.lock().calls.untaken_len(), 0);
+    let ended = untaken.map(|call| pair.runtime.block_on(call).1.result.is_ok());
+    assert_eq!(ended, [true, true, true, true, false]);
 }
 
 /// The fake runtime polls tasks that nobody has woken, so other tests cannot see a missing wake.
 #[test]
 fn whatever_queues_bytes_wakes_the_task_of_the_link() {
-    type Verb = fn(&Link, &RemoteEnd, Now);
+    type Verb = fn(&Arc<Link>, &RemoteEnd, Now);
     let verbs: [(&str, Verb); 6] = [
         ("call", |link, _, now| _ = link.begin(now, request(b"", Shape::UNARY), None, None)),
-        ("one way", |link, _, now| _ = link.one_way(now, request(b"", Shape::UNARY))),
+        ("one way", |link, _, now| {
+            let message = request(b"", Shape::UNARY);
+            _ = MailOrder::default().post(NodeId::new(2), link, now, message, false);
+        }),
         ("gossip", |link, _, now| _ = link.gossip(now, b"news")),
         ("finish", |_, end, _| end.finish()),
         ("go away", |link, _, now| link.go_away(now)),

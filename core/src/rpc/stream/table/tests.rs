@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn s5_12_8_grants_that_cannot_be_written_go_with_their_streams() {
     let mut streams = Streams::new(&Config::default(), None);
-    let header = FrameHeader { body_len: 100, ..FrameHeader::new(Kind::Data, 1) };
+    let header = FrameHeader { body_len: 40_000, ..FrameHeader::new(Kind::Data, 1) };
     for serial in 0..1_000 {
         let id = InboundId { call: 1, serial };
         assert!(streams.accept(id, Shape::CLIENT_STREAMING, 0, Instant::ZERO));

@@ -7,6 +7,7 @@ use super::*;
 use crate::base::logged::logged;
 use crate::base::secure::Secret;
 use crate::base::secure::tests::certificates::Authority;
+use crate::link::mail::MailOrder;
 use crate::link::tests::request;
 use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
 use crate::{NodeId, SecurityMode};
@@ -105,7 +106,8 @@ impl Change {
             Self::RequireEncryption => security.require_anyway(),
             Self::RequireCertificates => security.require_certificates_anyway(),
         }
-        link.one_way(runtime.now(), request(b"", rpc::Shape::UNARY)).expect("queued");
+        let (message, to) = (request(b"", rpc::Shape::UNARY), far.id());
+        MailOrder::default().post(to, &link, runtime.now(), message, false).expect("queued");
         runtime.run();
         assert_eq!(far.shared().links.len(), usize::from(id != 1), "{self:?}, node {id}");
         far.stats().calls_in > 0

@@ -1,0 +1,101 @@
+//! [`Milestone`]: a number that only grows, and the futures that wait until it reaches theirs.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Mutex;
+use std::task::{Context, Poll, Waker};
+
+use crate::base::sync::lock;
+
+/// How far a queue has got. A step wakes only those whose number it reaches, and a future that
+/// nobody polls holds up no other one.
+///
+/// Wakers are user code: they are cloned, dropped and woken while nothing is locked.
+#[derive(Debug, Default)]
+pub(crate) struct Milestone(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    reached: u64,
+    /// By the number that each waits for, and then by age.
+    waiting: BTreeMap<(u64, u64), Waker>,
+    next_key: u64,
+}
+
+impl Milestone {
+    /// Moves on to `reached`, unless it is further already.
+    pub(crate) fn advance(&self, reached: u64) {
+        let mut woken = Vec::new();
+        {
+            let mut state = lock(&self.0);
+            state.reached = state.reached.max(reached);
+            while let Some(first) = state.waiting.first_entry().filter(|it| it.key().0 <= reached) {
+                woken.push(first.remove());
+            }
+        }
+        woken.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn has_reached(&self, target: u64) -> bool {
+        lock(&self.0).reached >= target
+    }
+
+    /// Returns a future that is ready once `target` is reached.
+    pub(crate) fn reach(&self, target: u64) -> Reach<'_> {
+        Reach { milestone: self, target, key: None }
+    }
+}
+
+/// The future of [`Milestone::reach`].
+pub(crate) struct Reach<'a> {
+    milestone: &'a Milestone,
+    target: u64,
+    key: Option<u64>,
+}
+
+impl Future for Reach<'_> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let (this, waker) = (self.get_mut(), cx.waker().clone());
+        let _replaced = {
+            let mut state = lock(&this.milestone.0);
+            if state.reached >= this.target {
+                this.key = None;
+                return Poll::Ready(());
+            }
+            state.next_key += 1;
+            let key = *this.key.get_or_insert(state.next_key);
+            state.waiting.insert((this.target, key), waker)
+        };
+        Poll::Pending
+    }
+}
+
+impl Drop for Reach<'_> {
+    fn drop(&mut self) {
+        if let Some(key) = self.key {
+            let _removed = { lock(&self.milestone.0).waiting.remove(&(self.target, key)) };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_ends_the_waits_that_it_reaches_and_a_dropped_one_leaves_nothing() {
+        let (milestone, cx) = (Milestone::default(), &mut Context::from_waker(Waker::noop()));
+        let mut waits = [1, 2, 2, 3].map(|target| milestone.reach(target));
+        assert_eq!(waits.each_mut().map(|wait| Pin::new(wait).poll(cx).is_ready()), [false; 4]);
+        milestone.advance(2);
+        milestone.advance(1);
+        assert_eq!(lock(&milestone.0).waiting.len(), 1);
+        let ready = waits.each_mut().map(|wait| Pin::new(wait).poll(cx).is_ready());
+        assert_eq!(ready, [true, true, true, false]);
+        drop(waits);
+        assert!(lock(&milestone.0).waiting.is_empty());
+    }
+}

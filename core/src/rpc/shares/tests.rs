@@ -1,0 +1,97 @@
+use alloc::vec::Vec;
+
+use super::*;
+use crate::rng::Rng;
+
+const MIB: u32 = 1 << 20;
+
+fn limits(shares: &Shares) -> CallLimits {
+    let held = shares.all.charged;
+    CallLimits {
+        in_flight_max: 1_024,
+        request_budget: 64 * MIB,
+        reported: Some(Reported { held, charge_max: 16 * MIB, reserve_max: 64 * MIB }),
+        holds_small: false,
+        holds_large: false,
+    }
+}
+
+/// Begins as many calls of this class as have room, and returns their number.
+fn fill(shares: &mut Shares, class: Class) -> u32 {
+    let before = shares.count();
+    while shares.lack(limits(shares), class).is_none() {
+        shares.add(class);
+    }
+    shares.count() - before
+}
+
+fn at(depth: u8) -> Class {
+    Class { depth, ..Class::default() }
+}
+
+#[test]
+fn s5_12_2_each_depth_leaves_slots_to_deeper_ones() {
+    let stream = Class { is_streaming: true, is_endless: true, ..at(0) };
+    for (has_streams, expected) in
+        [(false, [768, 128, 64, 32, 16, 8, 4, 4]), (true, [192, 32, 16, 8, 4, 2, 1, 1])]
+    {
+        let mut shares = Shares::default();
+        if has_streams {
+            assert_eq!(fill(&mut shares, stream), 768);
+        }
+        assert_eq!([0, 1, 2, 3, 4, 5, 6, 7].map(|depth| fill(&mut shares, at(depth))), expected);
+    }
+}
+
+#[test]
+fn s5_12_2_deep_calls_do_not_keep_a_shallower_depth_out() {
+    let mut shares = Shares::default();
+    assert_eq!(fill(&mut shares, at(1)), 896);
+    assert_eq!(fill(&mut shares, at(0)), 1);
+}
+
+#[test]
+fn s5_12_3_the_largest_request_of_each_depth_finds_room() {
+    let mut shares = Shares::default();
+    let large = |depth| Class { charge: 16 * MIB, ..at(depth) };
+    assert_eq!([0, 1, 2, 3, 4, 5].map(|depth| fill(&mut shares, large(depth))), [2, 1, 1, 1, 1, 1]);
+}
+
+/// In whatever order calls of whatever size begin and end.
+#[test]
+fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
+    for seed in 0..8 {
+        let (mut rng, mut shares, mut open) = (Rng::new(seed), Shares::default(), Vec::new());
+        let mut waited = 0;
+        for _ in 0..5_000 {
+            let charge = [0, 0, 0, 9_000, MIB, 16 * MIB][rng.index(6)];
+            let depth = u8::try_from(rng.below(7).min(rng.below(7))).expect("small");
+            let class = Class { charge, ..at(depth) };
+            match shares.lack(limits(&shares), class) {
+                None => {
+                    shares.add(class);
+                    open.push(class);
+                }
+                Some(lack) => {
+                    waited += 1;
+                    assert!(!shares.may_stall(limits(&shares), class, lack), "{seed}: {class:?}");
+                }
+            }
+            if rng.below(4) == 0 && !open.is_empty() {
+                shares.remove(open.swap_remove(rng.index(open.len())));
+            }
+        }
+        assert!(waited > 500, "seed {seed}: only {waited} had to wait");
+    }
+}
+
+#[test]
+fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
+    for is_endless in [false, true] {
+        let (mut shares, class) =
+            (Shares::default(), Class { is_streaming: true, is_endless, ..at(0) });
+        fill(&mut shares, class);
+        assert_eq!(shares.lack(limits(&shares), class), Some(Lack::StreamSlot));
+        assert_eq!(shares.may_stall(limits(&shares), class, Lack::StreamSlot), is_endless);
+    }
+}
