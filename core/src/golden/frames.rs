@@ -141,6 +141,7 @@ impl End {
             Event::Finished(_) => "finished".into(),
             Event::GoAway => "go-away".into(),
             Event::Closed(reason) => format!("closed: {reason:?}"),
+            #[expect(deprecated, reason = "it is never emitted")]
             Event::Sendable(_) | Event::AnswerDropped(_) => return None,
         })
     }

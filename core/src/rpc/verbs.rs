@@ -265,7 +265,7 @@ impl Connection {
     ///
     /// # Errors
     /// See [`GossipError`]; nothing changed.
-    /// Its body is opaque to the connection (`docs/protocol.md` §5.6.2).
+    /// Its body is opaque to the connection (`docs/protocol.md` §5.6.7).
     pub fn gossip(&mut self, now: Now, payload: &[u8]) -> Result<(), GossipError> {
         if payload.len() > GOSSIP_LEN_MAX {
             return Err(GossipError::TooLarge);

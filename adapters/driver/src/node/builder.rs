@@ -211,10 +211,10 @@ impl<R> Builder<R> {
         self
     }
 
-    /// Bytes that all peers together can make this node hold in large requests, in what streams
-    /// are promised and get beyond that, and in grown windows of answers. What does not fit is
-    /// refused as [`Overloaded`](crate::Code::Overloaded). Default [`HELD_MAX_DEFAULT`]. What a
-    /// single peer may make it hold is in [`Builder::rpc`].
+    /// Bytes that all peers together can make this node hold in large requests, and in what
+    /// streams are promised and get beyond that. As many bytes again are for answers and nested
+    /// calls that wait. What does not fit is refused as [`Overloaded`](crate::Code::Overloaded).
+    /// Default [`HELD_MAX_DEFAULT`]. What a single peer may make it hold is in [`Builder::rpc`].
     ///
     /// It also says how many handlers may wait at once for all peers: one for each 16 KiB, 65,536
     /// by default, because each may keep as much of a small request. docs/protocol.md §5.12.9 has

@@ -283,8 +283,9 @@ impl Node {
     /// ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that do not say goodbye in
     /// return, because they are dead, say, are waited for 5 s at most (`keepalive_calls`). Who does
     /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
-    /// case. Calls of the node to itself and one-way messages are not waited for. A handler that
-    /// waits for a leave is itself a call that the leave waits for: [spawn](Node::spawn) it there.
+    /// case. One-way messages to and from peers are waited for until they have begun; calls and
+    /// messages of the node to itself are not. A handler that waits for a leave is itself a call
+    /// that the leave waits for: [spawn](Node::spawn) it there.
     ///
     /// A second call is the same leave.
     ///

@@ -63,8 +63,10 @@ impl About {
 pub(crate) struct Enrolment<S> {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) layouts: Layouts,
-    offer: fn(Arc<Resident<S>>, Arc<Meter>) -> Arc<dyn Endpoint>,
+    offer: Offer<S>,
 }
+
+type Offer<S> = fn(Arc<Resident<S>>, Arc<Meter>) -> Arc<dyn Endpoint>;
 
 impl<S: Service> Enrolment<S> {
     pub(crate) fn of<M: Method>() -> Self

@@ -127,8 +127,9 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
         }
-        for _ in 0..12 {
-            ask(hold(LARGE_LEN));
+        // A caller holds back all but six, and the first one of each depth.
+        for depth in [2; 6].into_iter().chain(3..=7) {
+            ask(Request { depth, ..hold(LARGE_LEN) });
         }
         peers[0].turn(&dialing).await;
         for _ in 0..ONE_WAYS + 100 {

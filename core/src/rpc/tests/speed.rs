@@ -9,9 +9,11 @@ struct Path {
     pair: Pair,
     rate: u32,
     round_trip: Duration,
-    /// What each end has written, with the time of its arrival, and when it may write again.
-    wires: [(VecDeque<(Instant, Vec<u8>)>, Instant); 2],
+    wires: [Wire; 2],
 }
+
+/// What one end has written, with the time of its arrival, and when it may write again.
+type Wire = (VecDeque<(Instant, Vec<u8>)>, Instant);
 
 impl Path {
     fn new(rate: u32, round_trip: Duration) -> Self {
