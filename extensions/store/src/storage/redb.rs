@@ -14,6 +14,8 @@
 mod error;
 mod held;
 mod layout;
+#[cfg(feature = "sim")]
+mod simulated;
 mod writer;
 
 use std::convert::Infallible;
@@ -63,6 +65,7 @@ const JOBS_MAX: usize = 256;
 /// Dropping it waits, without a runtime, until the transaction that is open is done and the file is
 /// closed.
 pub struct RedbStorage {
+    /// `None` in the simulator, where every call does its work in place.
     jobs: Option<Sender<Job>>,
     lease: Option<Lease>,
     /// Closed when nobody has the file any more.
@@ -127,12 +130,16 @@ impl RedbStorage {
 
     /// Takes a database into use, if it has opened.
     fn start(opened: Result<Database, DatabaseError>, path: PathBuf) -> Result<Self, RedbError> {
-        let database = opened.map_err(RedbError::at_open)?;
+        let mut storage = Self::without_threads(opened.map_err(RedbError::at_open)?, path)?;
+        storage.jobs = storage.lease.clone().map(|it| writer::start(it, JOBS_MAX)).transpose()?;
+        Ok(storage)
+    }
+
+    fn without_threads(database: Database, path: PathBuf) -> Result<Self, RedbError> {
         layout::prepare(&database)?;
         let (open, closed) = async_channel::bounded(1);
         let lease = Lease { database: Arc::new(database), _open: open, has_failed: Arc::default() };
-        let jobs = writer::start(lease.clone(), JOBS_MAX)?;
-        Ok(Self { jobs: Some(jobs), lease: Some(lease), closed, path })
+        Ok(Self { jobs: None, lease: Some(lease), closed, path })
     }
 
     /// Returns the path of the database file.
@@ -142,7 +149,10 @@ impl RedbStorage {
 
     async fn write(&self, write: Write) -> Result<(), RedbError> {
         let (answers, answer) = async_channel::bounded(1);
-        let jobs = self.jobs.as_ref().expect("taken by `drop` alone");
+        let Some(jobs) = &self.jobs else {
+            let lease = self.lease.as_ref().expect("taken by `drop` alone");
+            return lease.run(|database| writer::commit(database, &[Job { write, answers }]));
+        };
         jobs.send(Job { write, answers }).await.map_err(|_| RedbError::Stopped)?;
         answer.recv().await.map_err(|_| RedbError::Stopped)?
     }
@@ -152,13 +162,13 @@ impl RedbStorage {
         read: impl FnOnce(&Reader) -> Result<T, RedbError> + Send + 'static,
     ) -> Result<T, RedbError> {
         let lease = self.lease.clone().expect("taken by `drop` alone");
-        unblock(move || {
+        let read = move || {
             // The transaction before the lease, which is to be the last of the file.
             let read = lease.run(|database| read(&Reader::new(database)?));
             drop(lease);
             read
-        })
-        .await
+        };
+        if self.jobs.is_some() { unblock(read).await } else { read() }
     }
 }
 

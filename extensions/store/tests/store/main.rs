@@ -14,6 +14,7 @@ mod leaks;
 mod levels;
 mod looking;
 mod mutants;
+mod on_disk;
 mod operations;
 mod oracle;
 mod removal;

@@ -87,7 +87,7 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 
 /// All of them or, when one fails, none: what makes one fail is the disk, which none of the others
 /// has fared better with.
-fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
+pub(super) fn commit(database: &Database, group: &[Job]) -> Result<(), RedbError> {
     if group.is_empty() {
         return Ok(());
     }

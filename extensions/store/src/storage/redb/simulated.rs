@@ -1,0 +1,82 @@
+//! [`RedbStorage`] on a disk of the simulator: the same file, and no thread.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use chinwag_sim::disk::{Disk, File};
+use redb::{Database, StorageBackend};
+
+use super::held::Held;
+use super::{CACHE_LEN_DEFAULT, RedbError, RedbStorage, builder, layout};
+
+impl RedbStorage {
+    /// [`RedbStorage::open`] on a disk of the simulator: feature `sim`.
+    ///
+    /// A simulation has one thread, so every call does its work in place. Each write is a
+    /// transaction of its own, and a slow disk blocks the whole process.
+    ///
+    /// # Errors
+    /// As [`RedbStorage::open`].
+    pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, RedbError> {
+        let path = path.into();
+        if !disk.exists(&path)? {
+            create(disk, &path)?;
+        }
+        let held = Held::new(Backend::new(disk.open(&path)?)?);
+        if held.len()? == 0 {
+            return Err(RedbError::NotAStore);
+        }
+        let storage = Self::without_threads(open(held.clone())?, path)?;
+        held.release()?;
+        Ok(storage)
+    }
+}
+
+/// Makes an empty store, and gives it its name when it is whole.
+fn create(disk: &Disk, path: &Path) -> Result<(), RedbError> {
+    let mut new = path.as_os_str().to_owned();
+    new.push(".new");
+    layout::prepare(&open(Backend::new(disk.create(&new)?)?)?)?;
+    disk.rename(&new, path)?;
+    Ok(disk.sync_dir(path.parent().unwrap_or(Path::new("")))?)
+}
+
+fn open(backend: impl StorageBackend) -> Result<Database, RedbError> {
+    builder(CACHE_LEN_DEFAULT).create_with_backend(backend).map_err(RedbError::at_open)
+}
+
+/// A file whose lock this process holds.
+#[derive(Debug)]
+struct Backend(File);
+
+impl Backend {
+    fn new(mut file: File) -> Result<Self, RedbError> {
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(RedbError::InUse),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl StorageBackend for Backend {
+    fn len(&self) -> io::Result<u64> {
+        self.0.size()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(data, offset)
+    }
+}
