@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use chinwag::runtime::{Listener, Stream, Timer as _, UdpSocket};
+use chinwag::runtime::{Listener, Stream, Timer as _, UdpSocket, bind_std_listener, bind_std_udp};
 use compio::driver::AsFd;
 use compio::runtime::fd::PollFd;
 use send_wrapper::SendWrapper;
@@ -54,15 +54,13 @@ impl Port {
 }
 
 pub(crate) async fn bind_udp(home: Home, addr: SocketAddr) -> io::Result<Box<dyn UdpSocket>> {
-    let udp = bind(&home, Port::Udp(addr.port()), || net::UdpSocket::bind(addr)).await?;
-    udp.set_nonblocking(true)?;
+    let udp = bind(&home, Port::Udp(addr.port()), || bind_std_udp(addr)).await?;
     let port = Port::Udp(udp.local_addr()?.port());
     Ok(Box::new(Socket::new(home, udp, Some(port))))
 }
 
 pub(crate) async fn listen(home: Home, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
-    let listener = bind(&home, Port::Tcp(addr.port()), || net::TcpListener::bind(addr)).await?;
-    listener.set_nonblocking(true)?;
+    let listener = bind(&home, Port::Tcp(addr.port()), || bind_std_listener(addr)).await?;
     let port = Port::Tcp(listener.local_addr()?.port());
     Ok(Box::new(Socket::new(home, listener, Some(port))))
 }
