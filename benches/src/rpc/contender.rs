@@ -65,6 +65,9 @@ pub enum Kind {
     Smol2,
     /// [`Kind::Typed`] on async-std.
     AsyncStd,
+    /// [`Kind::Typed`] on one thread of compio, with io_uring where the system has it.
+    #[cfg(feature = "compio")]
+    Compio,
     /// datacake-rpc: rkyv over HTTP/2.
     #[cfg(feature = "peers")]
     Datacake,
@@ -95,6 +98,8 @@ impl Kind {
         Self::Smol,
         Self::Smol2,
         Self::AsyncStd,
+        #[cfg(feature = "compio")]
+        Self::Compio,
         #[cfg(feature = "peers")]
         Self::Datacake,
         #[cfg(feature = "peers")]
@@ -121,6 +126,8 @@ impl Kind {
             Self::Smol => "smol",
             Self::Smol2 => "smol-2",
             Self::AsyncStd => "async-std",
+            #[cfg(feature = "compio")]
+            Self::Compio => "compio",
             #[cfg(feature = "peers")]
             Self::Datacake => "datacake",
             #[cfg(feature = "peers")]
@@ -165,6 +172,8 @@ impl Kind {
             Self::AsyncStd => {
                 on::<Typed>(Arc::new(chinwag_async_std::AsyncStd::new()), Box::new(()))
             }
+            #[cfg(feature = "compio")]
+            Self::Compio => on_compio::<Typed>(),
             #[cfg(feature = "peers")]
             Self::Datacake => on_tokio::<peers::Datacake>(),
             #[cfg(feature = "peers")]
@@ -250,4 +259,18 @@ fn on_two_of_smol<S: Setup>() -> Box<dyn Contender> {
         std::thread::spawn(move || smol::block_on(executor.run(std::future::pending::<()>())));
     }
     on::<S>(Arc::new(chinwag_smol::Smol::on(executor)), Box::new(()))
+}
+
+#[cfg(feature = "compio")]
+#[expect(clippy::disallowed_methods, reason = "a runtime of compio has the thread that runs it")]
+fn on_compio<S: Setup>() -> Box<dyn Contender> {
+    let (sends, started) = std::sync::mpsc::channel();
+    let (host, ends) = tokio::sync::oneshot::channel::<()>();
+    std::thread::spawn(move || {
+        compio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            sends.send(chinwag_compio::Compio::new().expect("on compio")).expect("it waits");
+            let _dropped = ends.await;
+        });
+    });
+    on::<S>(Arc::new(started.recv().expect("the thread runs")), Box::new(host))
 }

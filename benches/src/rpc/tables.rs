@@ -162,6 +162,8 @@ fn role(kind: Kind) -> Role {
         | Kind::Smol
         | Kind::Smol2
         | Kind::AsyncStd => Role::Chinwag,
+        #[cfg(feature = "compio")]
+        Kind::Compio => Role::Chinwag,
         #[cfg(feature = "peers")]
         Kind::Datacake | Kind::Tonic | Kind::TonicEncrypted | Kind::Tarpc => Role::Peer,
     }
@@ -183,6 +185,8 @@ fn name(kind: Kind) -> &'static str {
         Kind::Smol => "chinwag on smol",
         Kind::Smol2 => "chinwag on smol, 2 threads",
         Kind::AsyncStd => "chinwag on async-std",
+        #[cfg(feature = "compio")]
+        Kind::Compio => "chinwag on compio",
         #[cfg(feature = "peers")]
         Kind::Datacake => "datacake-rpc",
         #[cfg(feature = "peers")]
