@@ -1,11 +1,13 @@
 //! `#[derive(Layout)]`. Its input is the archived type, so the fields already have the types that
 //! `#[rkyv(with = ..)]` gives them.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
-use syn::{Data, DeriveInput, Error, Fields, Generics, Ident, LitStr, Path, Result, parse_quote};
+use syn::{
+    Data, DeriveInput, Error, Fields, Generics, Ident, LitStr, Path, Result, Type, parse_quote,
+};
 
 use crate::arguments::{has, key, mentions, named, set};
 
@@ -85,15 +87,7 @@ impl Steps {
                 self.calls.push(quote!(.opaque::<#ty>(#name, #tag)));
                 continue;
             }
-            // rkyv makes up the tokens of the type, and keeps those of the name.
-            let span = field.ident.as_ref().map_or_else(|| ty.span(), Ident::span);
-            let located: TokenStream = quote!(#ty)
-                .into_iter()
-                .map(|mut token| {
-                    token.set_span(token.span().located_at(span));
-                    token
-                })
-                .collect();
+            let (located, span) = located(ty);
             self.calls.push(quote_spanned!(span=> .field::<#located>(#name)));
             let is_generic =
                 self.generics.type_params().any(|it| mentions(ty, &it.ident.to_string()));
@@ -104,4 +98,17 @@ impl Steps {
         }
         Ok(())
     }
+}
+
+/// rkyv writes a field's type as `<Type as Archive>::Archived`. Returns that with both of its ends
+/// at the user's `Type`, so that errors point there.
+fn located(ty: &Type) -> (TokenStream, Span) {
+    let mut tokens: Vec<TokenTree> = quote!(#ty).into_iter().collect();
+    let mut span = ty.span();
+    if let [TokenTree::Punct(first), written, .., last] = &mut tokens[..] {
+        span = written.span();
+        first.set_span(span);
+        last.set_span(span);
+    }
+    (tokens.into_iter().collect(), span)
 }

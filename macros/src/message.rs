@@ -20,15 +20,12 @@ struct Arguments {
 
 /// After a mistake in the arguments the type is still declared, so that one error is reported.
 pub(crate) fn expand(root: Path, arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut input = match syn::parse2::<DeriveInput>(item.clone()) {
-        Ok(input) if !matches!(input.data, Data::Union(_)) => input,
-        _ => {
-            let error = Error::new_spanned(&item, "`#[message]` belongs on a struct or an enum");
-            return error.into_compile_error().into_iter().chain(item).collect();
-        }
+    let mut input = match parse_type(&item) {
+        Ok(input) => input,
+        Err(error) => return error.into_compile_error().into_iter().chain(item).collect(),
     };
     let mut parsed = Arguments::default();
-    let checked = parsed.parse(arguments).and_then(|()| refuse_borrows(&input));
+    let checked = parsed.parse(arguments);
     let root = parsed.root.clone().unwrap_or(root);
     let impls = checked.and(pass_layouts_on(&mut input)).map(|()| parsed.impls(&root, &input));
     let impls = impls.unwrap_or_else(Error::into_compile_error);
@@ -86,9 +83,16 @@ impl Arguments {
     }
 }
 
-fn refuse_borrows(input: &DeriveInput) -> Result<()> {
-    let why = "a message owns its data: use `String` for `&str`, and `Vec<T>` for `&[T]`";
-    input.generics.lifetimes().next().map_or(Ok(()), |it| Err(Error::new_spanned(it, why)))
+fn parse_type(item: &TokenStream) -> Result<DeriveInput> {
+    let input = syn::parse2::<DeriveInput>(item.clone()).ok();
+    let Some(input) = input.filter(|input| !matches!(input.data, Data::Union(_))) else {
+        return Err(Error::new_spanned(item, "`#[message]` belongs on a struct or an enum"));
+    };
+    if let Some(lifetime) = input.generics.lifetimes().next() {
+        let why = "a message owns its data: use `String` for `&str`, and `Vec<T>` for `&[T]`";
+        return Err(Error::new_spanned(lifetime, why));
+    }
+    Ok(input)
 }
 
 /// Rewrites `#[layout(..)]` so that rkyv puts it on the archived type.

@@ -1,5 +1,6 @@
 //! The replicas of `raft-kv`, its client, and a measurement of its failover (`docs/raft.md`).
 #![allow(clippy::print_stdout, reason = "it is a command")]
+#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};

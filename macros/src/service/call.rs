@@ -25,6 +25,7 @@ pub(super) struct Call {
     pub(super) wire: Wire,
     pub(super) is_one_way: bool,
     is_long: bool,
+    is_serial: bool,
     /// The handler's variables, in the order of the function's parameters.
     arguments: Vec<Ident>,
     returns_result: bool,
@@ -52,6 +53,7 @@ impl Call {
             wire: Wire::default(),
             is_one_way: false,
             is_long: false,
+            is_serial: false,
             arguments: Vec::new(),
             returns_result: false,
             output: signature.ident.span(),
@@ -76,6 +78,10 @@ impl Call {
         if call.is_one_way && (call.wire.is_streaming() || !call.wire.reply.iter().all(is_unit)) {
             return Err(Error::new(call.output, "a one-way message has no reply and no streams"));
         }
+        if call.is_serial && !call.is_one_way {
+            let why = "only one-way messages take turns: write `#[method(one_way, serial)]`";
+            return Err(Error::new_spanned(&call.ident, why));
+        }
         Ok(call)
     }
 
@@ -84,6 +90,7 @@ impl Call {
             match &*key(&meta) {
                 "one_way" => self.is_one_way = true,
                 "long" => self.is_long = true,
+                "serial" => self.is_serial = true,
                 "reply" | "incoming" | "outgoing" => {
                     return Err(meta.error("the function's signature gives this type"));
                 }
@@ -91,7 +98,7 @@ impl Call {
                 _ => {
                     return Err(meta.error(
                         "unknown argument: expected `name`, `idempotent`, `error`, \
-                         `chunk_len_max`, `one_way` or `long`",
+                         `chunk_len_max`, `one_way`, `serial` or `long`",
                     ));
                 }
             }
@@ -194,17 +201,21 @@ impl Call {
                 (quote!(StreamHandler), streams)
             }
         };
-        let call = quote_spanned!(self.output=> #owner::#ident(#this, #(#arguments),*).await);
-        let body = match self.returns_result {
-            true => quote_spanned!(self.output=> #call.map_err(::core::convert::Into::into)),
-            false => quote_spanned!(self.output=> ::core::result::Result::Ok(#call)),
+        // A reply of the wrong type is reported at the function's return type.
+        let reply = Ident::new("__reply", self.output);
+        let result = match self.returns_result {
+            true => quote_spanned!(self.output=> #reply.map_err(::core::convert::Into::into)),
+            false => quote_spanned!(self.output=> ::core::result::Result::Ok(#reply)),
         };
+        let body = quote!(let #reply = #owner::#ident(#this, #(#arguments),*).await; #result);
+        let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
         let handle = Ident::new("handle", ident.span());
         quote! {
             #conditions
-            #[allow(clippy::unit_arg, clippy::useless_conversion, clippy::used_underscore_binding)]
+            #[allow(clippy::let_unit_value, clippy::useless_conversion)]
             impl #parameters #root::#handler<#method> for #server #bounds {
                 const IS_LONG: bool = #is_long;
+                #serial
                 async fn #handle(
                     &self,
                     #cx: &#root::Context,

@@ -38,7 +38,7 @@ fn method(root: &Path, call: &Call) -> TokenStream {
         None => (quote!(), quote!(&())),
     };
     let (output, body) = if call.is_one_way {
-        (quote!(()), quote!(request::<#method>(#request).send_one_way()))
+        (quote!(()), quote!(send_method::<#method>(#request).await))
     } else if call.wire.is_streaming() {
         (quote!(#root::StreamCall<#method>), quote!(open_with::<#method>(#request, &[]).await))
     } else {

@@ -30,7 +30,7 @@ trait Counter {
     async fn add(&self, add: View<Add>) -> Result<u64, Status>;
 
     /// A name that `Client` has too.
-    #[method(one_way)]
+    #[method(one_way, serial)]
     async fn send(&self, note: View<Note>);
 
     async fn upload(&self, _: View<Upload>, chunks: Incoming<Raw>) -> Result<u64, Status>;
@@ -83,6 +83,7 @@ impl Counter for Tally {
 const _: () = {
     assert!(<Add as Method>::IDEMPOTENT && !<Note as Method>::IDEMPOTENT);
     assert!(<Upload as Streaming>::CHUNK_LEN_MAX == 1 << 17);
+    assert!(<CounterService as Handler<Note>>::IS_SERIAL);
     assert!(<CounterService as Handler<CounterEcho>>::IS_LONG);
     assert!(!<CounterService as Handler<CounterWhoCalls>>::IS_LONG);
 };
@@ -102,6 +103,7 @@ async fn a_trait_gives_a_service_and_its_client() {
         assert_eq!(*counter.who_calls().await.expect("answered"), 1);
 
         counter.send(&Note("hello".into())).await.expect("sent");
+        counter.0.flush().await.expect("begun");
         assert_eq!(noted.recv().await.as_deref(), Some("hello"));
 
         let mut upload = counter.upload(&Upload).await.expect("opened");

@@ -1,4 +1,5 @@
 //! The macros, the codecs and tower, as a program uses them that depends on one adapter.
+#![expect(clippy::disallowed_types, reason = "the messages of users hold a `HashMap`")]
 
 mod bodies;
 mod layers;

@@ -19,6 +19,8 @@ impl Greeter {
     async fn answers(&self, _: View<Hello>) -> u64 {
         0
     }
+    #[method(serial)]
+    async fn in_turns(&self, _: View<Hello>) {}
     async fn first(&self, _: View<Hello>) {}
     async fn second(&self, _: View<Hello>) {}
 }
