@@ -62,7 +62,11 @@ impl Arguments {
         }
         let (parameters, arguments, bounds) = generics.split_for_impl();
         let ident = &input.ident;
-        let implement = |of: TokenStream, items: TokenStream| quote!(impl #parameters #root::#of for #ident #arguments #bounds { #items });
+        let implement = |of: TokenStream, items: TokenStream| {
+            quote! {
+                impl #parameters #root::#of for #ident #arguments #bounds { #items }
+            }
+        };
         let mut impls = TokenStream::new();
         if self.wire.name.is_some() {
             impls.extend(implement(quote!(Message), self.wire.items(root)));
