@@ -19,6 +19,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The last release is built from the history.
+          fetch-depth: 0
       - name: Toolchains
         run: .github/toolchains stable oldest nightly
       - uses: actions/cache@v4

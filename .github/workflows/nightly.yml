@@ -69,3 +69,5 @@ jobs:
         run: .github/toolchains stable
       - name: All tests, twenty times, four at once
         run: .ci/repeat 20 4
+      - name: Each crate builds from its package alone
+        run: .ci/package
