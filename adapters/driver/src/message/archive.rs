@@ -6,18 +6,13 @@
 //! ```
 
 use std::cell::RefCell;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use rkyv::rancor::Error;
-use rkyv::util::AlignedVec;
 
-use crate::base::limits::ARCHIVES_LEN_MAX;
-use crate::base::sync::lock;
+use crate::message::buffers::{self, Buffer};
 use crate::message::method::Payload;
-use crate::message::view::ALIGN;
 
 /// Bytes of a chunk: what a short message keeps alive until it is sent.
 const CHUNK_LEN: usize = 16 * 1024;
@@ -28,70 +23,16 @@ const HINT_MAX: usize = 2 * 1024 * 1024;
 /// What a thread keeps at hand.
 #[derive(Default)]
 struct Scratch {
-    archive: AlignedVec<ALIGN>,
+    archive: Buffer,
     /// The rest of the chunk.
     chunk: BytesMut,
-    /// The length of the last long message: of the next one too, perhaps.
+    /// The length that the next long message is expected to have. It falls by half at most, so that
+    /// lengths that alternate do not grow a buffer each time.
     hint: usize,
 }
 
 thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
-}
-
-/// Buffers of long messages that have been sent. Fresh pages cost several times what writing a
-/// message into old ones does.
-static SENT: Mutex<Pool> = Mutex::new(Pool { buffers: Vec::new(), len: 0 });
-
-/// Bytes of the buffers of long messages that are being sent.
-static IN_USE_LEN: AtomicUsize = AtomicUsize::new(0);
-
-struct Pool {
-    buffers: Vec<AlignedVec<ALIGN>>,
-    /// Bytes of their capacities.
-    len: usize,
-}
-
-impl Pool {
-    fn take(&mut self) -> Option<AlignedVec<ALIGN>> {
-        let buffer = self.buffers.pop()?;
-        self.len -= buffer.capacity();
-        Some(buffer)
-    }
-
-    /// Keeps as much as is being sent, since as much is about to be encoded again; and a little in
-    /// any case.
-    fn give(&mut self, buffer: AlignedVec<ALIGN>, in_use_len: usize) {
-        let len_max = in_use_len.max(ARCHIVES_LEN_MAX);
-        self.len += buffer.capacity();
-        self.buffers.push(buffer);
-        while self.len > len_max && self.take().is_some() {}
-    }
-}
-
-/// A long message that is being sent.
-struct Pooled(AlignedVec<ALIGN>);
-
-impl Pooled {
-    fn new(buffer: AlignedVec<ALIGN>) -> Self {
-        IN_USE_LEN.fetch_add(buffer.capacity(), Ordering::Relaxed);
-        Self(buffer)
-    }
-}
-
-impl AsRef<[u8]> for Pooled {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Drop for Pooled {
-    fn drop(&mut self) {
-        let buffer = std::mem::take(&mut self.0);
-        let in_use_len =
-            IN_USE_LEN.fetch_sub(buffer.capacity(), Ordering::Relaxed) - buffer.capacity();
-        lock(&SENT).give(buffer, in_use_len);
-    }
 }
 
 /// `payload` as bytes.
@@ -107,19 +48,23 @@ impl Scratch {
     fn encode<T: Payload>(&mut self, payload: &T) -> Result<Bytes, Error> {
         let mut buffer = std::mem::take(&mut self.archive);
         if buffer.capacity() < self.hint {
-            buffer = lock(&SENT).take().unwrap_or_default();
-            buffer.reserve(self.hint);
+            buffer = buffers::take(self.hint);
         }
         buffer.clear();
-        let buffer = rkyv::api::high::to_bytes_in::<_, Error>(payload, buffer)?;
-        Ok(if buffer.len() <= COPY_LEN_MAX {
+        let mut buffer = rkyv::api::high::to_bytes_in::<_, Error>(payload, buffer)?;
+        if buffer.len() <= COPY_LEN_MAX {
             let bytes = self.copy(&buffer);
             self.archive = buffer;
-            bytes
-        } else {
-            self.hint = buffer.len().min(HINT_MAX);
-            Bytes::from_owner(Pooled::new(buffer))
-        })
+            return Ok(bytes);
+        }
+        self.hint = buffer.len().max(self.hint / 2).min(HINT_MAX);
+        // A message that waits must not hold many times its length.
+        if buffer.len() < buffer.capacity() / 4 {
+            let mut fitting = Buffer::with_capacity(buffer.len());
+            fitting.extend_from_slice(&buffer);
+            buffers::give(std::mem::replace(&mut buffer, fitting));
+        }
+        Ok(buffers::share(buffer))
     }
 
     fn copy(&mut self, bytes: &[u8]) -> Bytes {
@@ -140,8 +85,7 @@ mod tests {
         for len in (0..40_000).step_by(1_013).chain([300_000, 7, 300_000, 20]) {
             let message: Vec<u8> = (0..len).map(|at: usize| at.to_le_bytes()[0]).collect();
             let encoded = encode(&message).expect("bytes");
-            let expected =
-                rkyv::api::high::to_bytes_in::<_, Error>(&message, AlignedVec::<ALIGN>::new());
+            let expected = rkyv::api::high::to_bytes_in::<_, Error>(&message, Buffer::new());
             assert_eq!(encoded[..], expected.expect("bytes")[..], "{len}");
         }
     }
@@ -154,20 +98,5 @@ mod tests {
         let again: Vec<Bytes> =
             messages.iter().map(|message| encode(message).expect("bytes")).collect();
         assert_eq!(encoded, again);
-    }
-
-    #[test]
-    fn what_is_kept_is_bounded() {
-        let mut pool = Pool { buffers: Vec::new(), len: 0 };
-        for in_use in (0..100).rev() {
-            pool.give(AlignedVec::with_capacity(1 << 20), in_use << 20);
-            assert!(
-                pool.len <= ARCHIVES_LEN_MAX.max(in_use << 20),
-                "what is being sent, or a little"
-            );
-        }
-        assert_eq!(pool.buffers.len(), ARCHIVES_LEN_MAX >> 20);
-        while pool.take().is_some() {}
-        assert_eq!(pool.len, 0);
     }
 }

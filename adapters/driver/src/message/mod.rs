@@ -2,6 +2,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod archive;
+mod buffers;
 pub mod codec;
 pub(crate) mod layouts;
 pub(crate) mod malformed;
