@@ -8,8 +8,9 @@ use crate::source::Source;
 use crate::{read, root};
 
 /// A crate for users: its directory and its name.
-pub(crate) const FOR_USERS: [(&str, &str); 11] = [
+pub(crate) const FOR_USERS: [(&str, &str); 12] = [
     ("core", "chinwag-core"),
+    ("macros", "chinwag-macros"),
     ("adapters/driver", "chinwag"),
     ("adapters/tokio", "chinwag-tokio"),
     ("adapters/smol", "chinwag-smol"),
