@@ -10,6 +10,7 @@ const STORIES: u64 = 2_000;
 
 #[test]
 fn claims_and_model_agree_whatever_is_claimed() {
+    let _turn = crate::turn();
     let (mut applied, mut waiting, mut decided, mut refuted) = (0, 0, 0, 0);
     for seed in 0..STORIES {
         let mut rng = Rng::new(seed);

@@ -4,3 +4,11 @@ mod claims;
 mod own_service;
 mod replay;
 mod tls_stream;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Keeps the other tests from running: some targets measure the heap of the whole process.
+fn turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}

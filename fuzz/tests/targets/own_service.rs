@@ -19,6 +19,7 @@ fn story(bytes: &[u8]) {
 
 #[test]
 fn no_bytes_are_a_calm_world_and_others_choose() {
+    let _turn = crate::turn();
     story(&[]);
     let failed =
         catch_unwind(|| story(&[3; 20_000])).expect_err("something else than 0 was chosen");

@@ -26,6 +26,7 @@ fn alone() -> MutexGuard<'static, ()> {
 /// One test for all targets and not one for each, because each needs the process for itself.
 #[test]
 fn what_is_kept_is_survived() {
+    let _turn = crate::turn();
     let _alone = alone();
     for (target, run) in TARGETS {
         let seeds = files("seeds", target);
@@ -42,6 +43,7 @@ fn what_is_kept_is_survived() {
 /// The histories of `store_merge`, on files: a database keeps what memory keeps.
 #[test]
 fn a_file_keeps_what_memory_keeps() {
+    let _turn = crate::turn();
     let _alone = alone();
     for file in files("seeds", "store_merge").iter().step_by(8) {
         println!("{}", file.display());
@@ -59,6 +61,7 @@ fn a_file_keeps_what_memory_keeps() {
 /// A target that is not in the list is not replayed, and one without a program is not fuzzed.
 #[test]
 fn every_target_has_a_program() {
+    let _turn = crate::turn();
     let _alone = alone();
     let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz_targets");
     let named = |target: &str| programs.join(format!("{target}.rs")).is_file();

@@ -10,6 +10,7 @@ const STORIES: u64 = 300;
 
 #[test]
 fn s5_13_whatever_a_peer_sends_it_is_read_refused_or_an_end() {
+    let _turn = crate::turn();
     let (mut whole, mut changed, mut held) = (0, 0, 0);
     for seed in 0..STORIES {
         let mut rng = Rng::new(seed);

@@ -92,7 +92,7 @@ impl Replica {
     ) -> Result<(), Failure> {
         let noted = self.change_mark(|mark| match last {
             Some(last) if mark.phase != Phase::Voting => {
-                _ = mark.copied.insert(keyspace.into(), last)
+                _ = mark.copied.insert(keyspace.into(), last);
             }
             _ => _ = mark.copied.remove(keyspace),
         });

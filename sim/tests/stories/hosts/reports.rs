@@ -50,8 +50,6 @@ fn log_lines_reach_the_tests_subscriber_with_seed_host_and_time() {
 }
 
 /// It fails at once, and ends the process as soon as the seed is repeated.
-#[test]
-#[ignore = "`a_failure_is_printed_before_it_is_made_small` runs it in a process of its own"]
 fn a_story_that_is_never_made_small() {
     let runs = AtomicU32::new(0);
     check(5..6, |world| {
@@ -67,8 +65,12 @@ fn a_story_that_is_never_made_small() {
 
 #[test]
 fn a_failure_is_printed_before_it_is_made_small() {
+    const IS_CHILD: &str = "CHINWAG_SIM_TEST_CHILD";
+    if std::env::var_os(IS_CHILD).is_some() {
+        return a_story_that_is_never_made_small();
+    }
     let mut test = Command::new(std::env::current_exe().expect("this program"));
-    test.args(["--ignored", "a_story_that_is_never_made_small"]);
+    test.arg("a_failure_is_printed_before_it_is_made_small").env(IS_CHILD, "1");
     let output = test.env_remove("SIM_SEEDS").env_remove("SIM_REPLAY").output().expect("it runs");
     assert!(output.status.success(), "it was repeated");
     let text = String::from_utf8_lossy(&output.stderr);

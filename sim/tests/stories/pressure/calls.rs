@@ -101,7 +101,6 @@ fn s5_12_7_a_small_call_passes_large_answers() {
 }
 
 #[test]
-#[ignore = "moves three gigabytes"]
 fn ten_times_as_many_large_calls_are_answered() {
     all_are_answered(480, large_answer);
     all_are_answered(240, large_slow_request);

@@ -44,7 +44,6 @@ fn s5_6_1_accepted_messages_all_begin_in_order() {
 }
 
 #[test]
-#[ignore = "a hundred thousand handlers"]
 fn ten_times_as_many_messages_begin_in_order() {
     a_loop_loses_nothing(50_000);
 }

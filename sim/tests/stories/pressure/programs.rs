@@ -244,7 +244,6 @@ fn nothing_is_refused_lost_or_reordered_within_small_limits() {
 }
 
 #[test]
-#[ignore = "moves hundreds of megabytes for each seed"]
 fn nothing_is_refused_lost_or_reordered_with_default_settings() {
     nothing_fails(0..4, FULL);
 }
