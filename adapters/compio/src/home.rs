@@ -129,10 +129,12 @@ impl Shared {
     }
 }
 
+type Sleep = Pin<Box<dyn Future<Output = ()>>>;
+
 struct Porter {
     shared: Arc<Shared>,
     /// compio's timer, and the deadline that it is for.
-    sleep: Option<(Instant, Pin<Box<dyn Future<Output = ()>>>)>,
+    sleep: Option<(Instant, Sleep)>,
 }
 
 impl Porter {
