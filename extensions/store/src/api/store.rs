@@ -11,7 +11,7 @@ use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
 use crate::replica::error::{ForgetError, LimitError, ReadError};
-use crate::roster::census::{Leavers, ReplicaState};
+use crate::roster::census::ReplicaState;
 use crate::roster::phase::Phase;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
@@ -59,7 +59,7 @@ impl Store {
     /// The replicas that `Quorum` counts and that are not live. When a read or write finds too few
     /// replicas, start these, or [`forget`](Self::forget) those that are gone for good.
     pub fn missing(&self) -> Vec<NodeId> {
-        let count = self.shared.replica.count(Leavers::AllButOne);
+        let count = self.shared.replica.count();
         count.map(|count| count.missing()).unwrap_or_default()
     }
 

@@ -10,7 +10,7 @@ use super::error::ForgetError;
 use super::{Failure, Replica, members};
 use crate::model::config::Config;
 use crate::model::lock;
-use crate::roster::census::{Census, Leavers, ReplicaState, Reported};
+use crate::roster::census::{Access, Census, Leavers, ReplicaState, Reported};
 use crate::roster::count::Count;
 use crate::roster::phase::Phase;
 use crate::roster::{Change, Roster};
@@ -50,24 +50,30 @@ impl Replica {
         Ok(ask(census, now, &roster))
     }
 
-    /// Returns the replicas that most voters count, and that the roster lacks.
-    pub(super) fn reported(&self, census: &Census, roster: &Roster) -> Reported {
+    /// Returns the replicas that most witnesses count, and that the roster lacks.
+    pub(super) fn reported(&self, census: &Census, roster: &Roster, access: Access) -> Reported {
         let is_new = |node| node != self.me && !roster.members.contains_key(&node);
-        lock(&self.votes).reported(&census.witnesses(), is_new)
+        let witnesses = census.witnesses(self.phase(), access);
+        lock(&self.votes).reported(&witnesses, is_new)
+    }
+
+    /// Returns the replicas that a read at `Quorum` counts.
+    pub(crate) fn count(&self) -> Result<Count, Failure> {
+        self.count_for(Access::Read, Leavers::AllButOne)
     }
 
     /// Returns the replicas that a level counts (docs/protocol.md §6.3.8).
-    pub(crate) fn count(&self, leavers: Leavers) -> Result<Count, Failure> {
+    pub(crate) fn count_for(&self, access: Access, leavers: Leavers) -> Result<Count, Failure> {
         let own = self.phase();
         self.census(|census, now, roster| {
-            census.count(now, roster, &self.reported(census, roster), own, leavers)
+            census.count(now, roster, &self.reported(census, roster, access), own, leavers)
         })
     }
 
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> Result<BTreeMap<NodeId, ReplicaState>, Failure> {
         self.census(|census, now, roster| {
-            census.states(now, roster, &self.reported(census, roster))
+            census.states(now, roster, &self.reported(census, roster, Access::Read))
         })
     }
 
@@ -89,7 +95,8 @@ impl Replica {
     /// Records who is lost or removed by now, so that a restart does not undo it (docs/protocol.md
     /// §6.3.12).
     pub(crate) async fn record_changes(&self) -> Result<(), Failure> {
-        let changes = self.census(|census, now, roster| census.poll_changes(now, roster))?;
+        let own = self.phase();
+        let changes = self.census(|census, now, roster| census.poll_changes(now, roster, own))?;
         if changes.is_empty() { Ok(()) } else { self.record(changes).await }
     }
 

@@ -10,9 +10,9 @@ use chinwag::{MetadataError, Node, NodeId};
 use super::{Failure, OpenError, Replica, members};
 use crate::model::key::Key;
 use crate::model::lock;
-use crate::roster::census::Leavers;
+use crate::roster::census::{Access, Leavers};
 use crate::roster::phase::{self, JoinMark, Phase};
-use crate::roster::{self, Change, Roster};
+use crate::roster::{self, Roster};
 use crate::storage::any::{AnyStorage, StorageError};
 
 /// The mark as it is saved, and whether the node says that it has this replica.
@@ -31,24 +31,16 @@ impl Joining {
         is_empty: bool,
     ) -> Result<(Self, Roster), OpenError> {
         let load = async |name| storage.load_mark(name).await.map_err(OpenError::Storage);
-        let save =
-            async |name, mark| storage.save_mark(name, mark).await.map_err(OpenError::Storage);
         let stored = load(roster::MARK).await?;
         let is_new = is_empty && stored.is_none();
-        let mut roster =
+        let roster =
             stored.map_or(Some(Roster::default()), Roster::from_mark).ok_or(OpenError::Mark)?;
         let mark = if let Some(mark) = load(phase::MARK).await? {
             JoinMark::from_mark(&mark).ok_or(OpenError::Mark)?
         } else {
-            // A release without phases counts no leaver. Counting them now could end the quorum.
-            let leavers = roster.waiting();
-            if !leavers.is_empty() {
-                leavers.into_iter().for_each(|node| roster.record(node, Change::Removed));
-                save(roster::MARK, roster.to_mark()).await?;
-            }
             let phase = if is_new { Phase::Joining } else { Phase::Voting };
             let mark = JoinMark { phase, ..JoinMark::default() };
-            save(phase::MARK, mark.to_mark()).await?;
+            storage.save_mark(phase::MARK, mark.to_mark()).await.map_err(OpenError::Storage)?;
             mark
         };
         let (is_advertised, blank) = Default::default();
@@ -92,7 +84,7 @@ impl Replica {
     ) -> Result<(), Failure> {
         let noted = self.change_mark(|mark| match last {
             Some(last) if mark.phase != Phase::Voting => {
-                _ = mark.copied.insert(keyspace.into(), last);
+                mark.copied.insert(keyspace.into(), last);
             }
             _ => _ = mark.copied.remove(keyspace),
         });
@@ -101,7 +93,9 @@ impl Replica {
 
     /// Saves that this replica is a founder, before it takes a write that no other one can get.
     pub(super) async fn found(&self) -> Result<(), Failure> {
-        if self.phase() == Phase::Joining && self.count(Leavers::AllButOne)?.total == 1 {
+        if self.phase() == Phase::Joining
+            && self.count_for(Access::Write, Leavers::AllButOne)?.total == 1
+        {
             self.change_mark(|mark| mark.phase = mark.phase.max(Phase::Founding)).await?;
         }
         Ok(())
@@ -110,7 +104,8 @@ impl Replica {
     /// Makes this replica a voter. It has been catching up since `since`.
     pub(crate) async fn finish_joining(&self, since: Instant) -> Result<(), Failure> {
         // Others will go by this roster, so it must name everybody who counts.
-        let reported = self.census(|census, _, roster| self.reported(census, roster))?;
+        let reported =
+            self.census(|census, _, roster| self.reported(census, roster, Access::Write))?;
         let adopted = self.amend(|roster| {
             for (node, has_left) in reported {
                 if !roster.members.contains_key(&node) && roster.add(node, |it| self.is_live(it)) {

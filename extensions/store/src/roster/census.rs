@@ -40,8 +40,15 @@ pub(crate) struct Sighting<'a> {
     pub(crate) data_center: &'a str,
 }
 
-/// Replicas that most voters count, each with whether it has left.
+/// Replicas that most witnesses count, each with whether it has left.
 pub(crate) type Reported = BTreeMap<NodeId, bool>;
+
+/// What replicas are counted for. Joining replicas count for writes as all others do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
 
 /// Which of the replicas that have left, and are not removed, a level counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,7 +190,12 @@ impl Census {
     }
 
     /// Returns what the roster is to record now (docs/protocol.md §6.3.12).
-    pub(crate) fn poll_changes(&mut self, now: Instant, roster: &Roster) -> Vec<(NodeId, Change)> {
+    pub(crate) fn poll_changes(
+        &mut self,
+        now: Instant,
+        roster: &Roster,
+        own: Phase,
+    ) -> Vec<(NodeId, Change)> {
         let has_majority = self.has_majority(roster);
         let mut changes = Vec::new();
         let mut waiting = Vec::new();
@@ -197,7 +209,8 @@ impl Census {
         // A replica that caught up after a leave has put the leaver's writes on a majority again.
         // Exchanges do the same, given time and a live majority.
         let mut after = std::mem::take(&mut self.arrivals);
-        self.steady_since = has_majority.then(|| self.steady_since.unwrap_or(now));
+        let is_spreading = has_majority && self.has_source(own);
+        self.steady_since = is_spreading.then(|| self.steady_since.unwrap_or(now));
         let steady_for = self.steady_since.map(|since| now.since(since));
         let is_steady = steady_for.is_some_and(|time| time >= self.restart_max());
         let mut is_hour_used = false;
@@ -213,7 +226,7 @@ impl Census {
             } else {
                 continue;
             }
-            self.steady_since = has_majority.then_some(now);
+            self.steady_since = is_spreading.then_some(now);
             changes.push((id, Change::Removed));
         }
         changes
@@ -239,7 +252,13 @@ impl Census {
             }
         }
         left.sort_unstable();
-        seats.extend(left.into_iter().skip(1).map(|id| self.seat(id)));
+        let mut left: Vec<Seat> = left.into_iter().map(|id| self.seat(id)).collect();
+        // Where all that are live are still copying, a leaver may hold the only whole copy.
+        let has_source = self.has_source(own);
+        if let Some(at) = left.iter().position(|seat| has_source || seat.is_joining) {
+            left.remove(at);
+        }
+        seats.append(&mut left);
         let total = match self.config.replicas {
             Some(fixed) => fixed.max(live),
             None => self.config.replicas_min.max(seats.len() + 1),
@@ -291,11 +310,13 @@ impl Census {
         self.seen.get(&id).map_or(Phase::Voting, |seen| seen.phase)
     }
 
-    /// Returns the live replicas whose rosters say who counts. Those of joining replicas are not
-    /// whole, so they are used only where there is no voter.
-    pub(crate) fn witnesses(&self) -> Vec<NodeId> {
-        let voters: Vec<_> = self.live().filter(|id| self.phase(*id) == Phase::Voting).collect();
-        if voters.is_empty() { self.live().collect() } else { voters }
+    /// Returns the live replicas whose rosters say who counts.
+    ///
+    /// The rosters of joining replicas are not whole, so the reads of one go by the voters alone.
+    /// Writes go by all, or a single faulty voter could stop them by inventing replicas.
+    pub(crate) fn witnesses(&self, own: Phase, access: Access) -> Vec<NodeId> {
+        let by_voters = access == Access::Read && own != Phase::Voting && self.has_source(own);
+        self.live().filter(|id| !by_voters || self.phase(*id) == Phase::Voting).collect()
     }
 
     /// Returns the replicas of the roster that are not live.
@@ -327,6 +348,11 @@ impl Census {
         let counted = || self.absent(roster).filter(|(_, standing)| !standing.is_removed());
         let has_leaver = counted().any(|(_, standing)| standing.has_left);
         self.live().count() + 1 > counted().count() - usize::from(has_leaver)
+    }
+
+    /// Whether this replica or a live one is a voter.
+    fn has_source(&self, own: Phase) -> bool {
+        own == Phase::Voting || self.live().any(|id| self.phase(id) == Phase::Voting)
     }
 
     fn is_lost(&self, now: Instant, id: NodeId, standing: Standing) -> bool {

@@ -82,11 +82,15 @@ impl Absence {
 const LEFT: u8 = 1;
 /// Set in the mark of a node that was away for too long.
 const LOST: u8 = 2;
+/// Set beside [`LEFT`] while a node is not removed. A release without removals drops this flag, and
+/// counts no leaver. Those that it has noted are therefore read as removed: counting them again
+/// could end the quorum.
+const WAITING: u8 = 4;
 
 /// A roster as it is stored.
 #[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
 struct Written {
-    /// Node, generation and horizon of its absence, and [`LEFT`] and [`LOST`].
+    /// Node, generation and horizon of its absence, and [`LEFT`], [`LOST`] and [`WAITING`].
     members: Vec<(u64, u64, u64, u8)>,
     rest: (u64, u64),
     own: (u64, u64),
@@ -339,7 +343,8 @@ impl Roster {
             let (generation, horizon) = pair(standing.absence);
             let left = if standing.has_left { LEFT } else { 0 };
             let lost = if standing.is_lost { LOST } else { 0 };
-            (node.get(), generation, horizon, left | lost)
+            let waiting = if standing.has_left && !standing.is_lost { WAITING } else { 0 };
+            (node.get(), generation, horizon, left | lost | waiting)
         };
         Written {
             members: self.members.iter().map(member).collect(),
@@ -360,7 +365,8 @@ impl Roster {
         };
         let member = |member: &rkyv::Archived<(u64, u64, u64, u8)>| {
             let absence = absence(member.1.to_native(), member.2.to_native());
-            let (has_left, is_lost) = (member.3 & LEFT != 0, member.3 & LOST != 0);
+            let has_left = member.3 & LEFT != 0;
+            let is_lost = member.3 & LOST != 0 || has_left && member.3 & WAITING == 0;
             (NodeId::new(member.0.to_native()), Standing { absence, has_left, is_lost })
         };
         (written.members.len() <= ROSTER_MAX).then(|| Self {

@@ -182,7 +182,8 @@ impl Exchanger {
         let mut drawn = None;
         if now >= self.regular_at {
             self.regular_at = now + self.about(shared.config.exchange_interval);
-            drawn = self.draw(if shared.replica.is_copying() { &last } else { &running });
+            let source = if shared.replica.is_copying() { self.draw(&last) } else { None };
+            drawn = source.or_else(|| self.draw(&running));
         }
         let due = |without| shared.spread.next_due(without);
         drawn.or_else(|| due(&last)).or_else(|| due(&running))

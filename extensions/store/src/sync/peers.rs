@@ -17,7 +17,7 @@ use crate::replica::Replica;
 use crate::replica::members::is_replica;
 use crate::replica::wire::Roots;
 use crate::roster::PeerRoster;
-use crate::roster::census::Leavers;
+use crate::roster::census::{Access, Leavers};
 use crate::roster::count::Group;
 use crate::roster::phase::{HEADER, Phase};
 
@@ -102,13 +102,6 @@ pub(crate) fn unsent(error: HeadersError) -> Status {
     Status::new(Code::Internal, error.to_string())
 }
 
-/// What replicas are selected for. Joining replicas count for writes as all others do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    Read,
-    Write,
-}
-
 /// Selects among replicas by the node's selector.
 #[derive(Default)]
 pub(crate) struct Selection {
@@ -133,7 +126,7 @@ impl Selection {
         }
         let topology = self.topology(node);
         let leavers = if level == Consistency::All { Leavers::None } else { Leavers::AllButOne };
-        let Ok(count) = replica.count(leavers) else {
+        let Ok(count) = replica.count_for(access, leavers) else {
             // The store was closed meanwhile, and whatever follows says so.
             return Ok(Plan::default());
         };
@@ -164,7 +157,7 @@ impl Selection {
 
     /// Logs who is missing when a level has too few replicas: once, until others are.
     pub(crate) fn report(&self, replica: &Replica) {
-        let Ok(missing) = replica.count(Leavers::AllButOne).map(|it| it.missing()) else { return };
+        let Ok(missing) = replica.count().map(|it| it.missing()) else { return };
         if std::mem::replace(&mut *lock(&self.reported), missing.clone()) == missing {
             return;
         }

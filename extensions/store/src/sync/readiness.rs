@@ -9,9 +9,9 @@ use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, NodeId};
 
 use super::survey::Survey;
-use crate::model::lock;
+use crate::model::{Logged, lock};
 use crate::replica::{Failure, Replica, members};
-use crate::roster::census::Leavers;
+use crate::roster::count::{Count, Seat};
 use crate::roster::phase::Phase;
 
 pub(crate) struct Readiness {
@@ -22,6 +22,7 @@ pub(crate) struct Readiness {
     /// the start of that exchange.
     compared: Mutex<BTreeMap<NodeId, Phase>>,
     is_ready: AtomicBool,
+    is_wait_reported: Logged,
     /// Closed when the replica is ready, or will never be. Nothing is sent.
     ready: Receiver<()>,
 }
@@ -42,8 +43,8 @@ impl Readiness {
         started: Instant,
     ) -> (Self, Sender<()>) {
         let (sender, ready) = async_channel::bounded(1);
-        let (compared, is_ready) = Default::default();
-        (Self { replica, survey, started, compared, is_ready, ready }, sender)
+        let (compared, is_ready, is_wait_reported) = Default::default();
+        (Self { replica, survey, started, compared, is_ready, is_wait_reported, ready }, sender)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -74,11 +75,10 @@ impl Readiness {
         if self.has_caught_up() {
             return Vec::new();
         }
-        let (mut peers, compared) = (self.replica.peers(), lock(&self.compared).clone());
-        let _closed = self.replica.census(|census, _, _| {
-            peers.retain(|peer| compared.get(peer).copied() < Some(census.phase(*peer)));
-        });
-        peers
+        let Ok(count) = self.replica.count() else { return Vec::new() };
+        let answers = self.answers(&count);
+        let wanted = count.seats.iter().filter(|it| it.is_live && !answers.contains_key(&it.id));
+        wanted.map(|seat| seat.id).collect()
     }
 
     /// Notes whether the replica is ready, as far as that needs no write.
@@ -108,24 +108,49 @@ impl Readiness {
     }
 
     fn verdict(&self) -> Result<Verdict, Failure> {
-        let (node, count) = (self.replica.node()?, self.replica.count(Leavers::AllButOne)?);
+        let (node, count) = (self.replica.node()?, self.replica.count()?);
         let is_joining = count.own != Phase::Voting;
         let is_settled = if is_joining {
             self.survey.is_settled()?
         } else {
             members::has_met_others(&node) || node.now().mono >= self.survey.until
         };
-        let (view, compared) = (node.members(), lock(&self.compared));
-        let blank = |peer| self.replica.was_blank(peer).then_some(Phase::Joining);
-        let answer = |peer| compared.get(&peer).copied().or_else(|| blank(peer));
+        let answers = self.answers(&count);
+        let (view, answer) = (node.members(), |peer| answers.get(&peer).copied());
         let groups = |level| count.clone().groups(level, view.local().data_center());
         if !is_settled || groups(Consistency::Quorum).iter().any(|it| it.lacking(answer) > 0) {
             return Ok(Verdict::Behind);
         }
+        if !is_joining || answers.is_empty() {
+            return Ok(Verdict::Ready);
+        }
         // A voter also answers for the writes at `LocalQuorum` of its data centre.
-        let has_joined = is_joining
-            && count.seats.iter().any(|seat| answer(seat.id).is_some())
-            && groups(Consistency::LocalQuorum).iter().all(|it| it.lacking_votes(answer) == 0);
-        Ok(if has_joined { Verdict::Joined } else { Verdict::Ready })
+        if groups(Consistency::LocalQuorum).iter().all(|it| it.lacking_votes(answer) == 0) {
+            return Ok(Verdict::Joined);
+        }
+        let missing = count.missing();
+        if !missing.is_empty() && self.is_wait_reported.raise() {
+            tracing::warn!(
+                target: "chinwag::store",
+                local = %self.replica.me,
+                ?missing,
+                "this replica is ready, but does not vote on reads until the missing replicas that \
+                 may be in its data centre are back or forgotten",
+            );
+        }
+        Ok(Verdict::Ready)
+    }
+
+    /// Returns the replicas that count and were compared with, each in the phase that it had then.
+    /// A live one that has become a voter since must be compared with again.
+    fn answers(&self, count: &Count) -> BTreeMap<NodeId, Phase> {
+        let compared = lock(&self.compared);
+        let answer = |seat: &Seat| {
+            let blank = || self.replica.was_blank(seat.id).then_some(Phase::Joining);
+            let phase = compared.get(&seat.id).copied().or_else(blank)?;
+            let is_outdated = phase != Phase::Voting && seat.is_live && !seat.is_joining;
+            (!is_outdated).then_some((seat.id, phase))
+        };
+        count.seats.iter().filter_map(answer).collect()
     }
 }

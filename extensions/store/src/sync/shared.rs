@@ -10,13 +10,14 @@ use chinwag::{Consistency, Node, NodeId, SelectError};
 
 use super::exchange::Walk;
 use super::gather::{Patience, Plan};
-use super::peers::{Access, Selection};
+use super::peers::Selection;
 use super::readiness::Readiness;
 use super::spread::Spread;
 use super::survey::{LOOK_AGAIN, Survey};
 use crate::model::config::Config;
 use crate::replica::error::ForgetError;
 use crate::replica::{Failure, Replica};
+use crate::roster::census::Access;
 use crate::roster::count::counts;
 use crate::roster::phase::Phase;
 
@@ -61,6 +62,9 @@ impl Shared {
         if counts(level) && self.is_starting(node.now().mono) {
             // Boxed, since it is rare and would make the future of every read and write larger.
             let _closed = Box::pin(self.survey.ask()).await;
+        } else if counts(level) && self.replica.phase() != Phase::Voting {
+            let until = node.now().mono + self.config.timeout;
+            let _closed = Box::pin(self.survey.hear_replicas(until)).await;
         }
         let is_settled = || !counts(level) || self.replica.has_heard_all(node);
         loop {

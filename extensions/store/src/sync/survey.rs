@@ -57,6 +57,21 @@ impl Survey {
         Ok(())
     }
 
+    /// Has each live replica say whom it knows, if it has not yet. That is the only way for a
+    /// joining replica to learn of those that are away, however late it finds the others.
+    pub(crate) async fn hear_replicas(&self, until: Instant) -> Result<(), Failure> {
+        let mut unheard = self.replica.peers();
+        unheard.retain(|peer| !self.replica.has_heard(*peer));
+        if unheard.is_empty() {
+            return Ok(());
+        }
+        let replica = self.replica.clone();
+        let heard = async move {
+            join_all(unheard.into_iter().map(|peer| peers::hail(&replica, peer, until))).await;
+        };
+        self.replica.to_the_end(heard).await
+    }
+
     /// Whether the replica knows of all others that were there when it started, or waits no longer.
     pub(crate) fn is_settled(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;

@@ -57,10 +57,10 @@ async fn roster(storage: &RedbStorage) -> Bytes {
     storage.load_mark("roster").await.expect("read").expect("a roster")
 }
 
-/// Returns the id and the flags of each replica in the roster.
+/// Returns the id of each replica in the roster, and the flags that f48584e1 reads.
 async fn standings(storage: &RedbStorage) -> Vec<(u64, u8)> {
     let roster = View::<Roster>::new(roster(storage).await).expect("the layout of f48584e1");
-    roster.members.iter().map(|member| (member.0.to_native(), member.3)).collect()
+    roster.members.iter().map(|member| (member.0.to_native(), member.3 & (LEFT | LOST))).collect()
 }
 
 async fn documents(storage: &RedbStorage) -> String {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::Consistency::{All, LocalQuorum, None as Local, Quorum};
 use chinwag::{Bytes, Metadata};
-use chinwag_sim::fault::Quality;
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::limits::{KEYSPACES_MAX, SCANNED_LEN_MAX};
 use chinwag_store::{ReadError, ReplicaState, Store, StoreExtension};
@@ -145,6 +145,66 @@ fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
         fleet.stop(2, Stop::Crash, None).await;
         fleet.ready(1).await;
         assert!(fleet.keyspace(1).get(999, Quorum).await.expect("two of three").is_some());
+    });
+}
+
+#[test]
+fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 3, 0, plain).await;
+        fleet.fill(0, "k", 1_000, 3_000).await;
+        fleet.add(0).await;
+        world.now_goes_wrong().lasting(secs(10)).links(narrow());
+        let joining = 1..2 + u32::from(world.seed() == 1);
+        for host in joining.clone() {
+            fleet.add(host).await;
+        }
+        world.run_for(secs(1)).await;
+        fleet.stop(0, Stop::Leave, Some(secs(20))).await;
+        world.run_for(secs(15)).await;
+        assert_eq!(fleet.store(1).roster()[&id_of(0)], ReplicaState::Left);
+        assert!(fleet.keyspace(1).len() < 1_000 && !fleet.store(1).is_ready());
+        fleet.keyspace(1).get(999, Quorum).await.expect_err("no voter is live");
+        for host in joining {
+            fleet.ready(host).await;
+            assert_eq!(fleet.keyspace(host).len(), 1_000);
+        }
+    });
+}
+
+/// Hosts 2 and 3 have greeted host 1 while it was empty. Then it is the only one with the data.
+#[test]
+fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 4, 0, plain).await;
+        fleet.fill(0, "k", 1_000, 3_000).await;
+        fleet.add(0).await;
+        let slow = Fault::Link { from: vec![0, 1], to: vec![2, 3], quality: narrow() };
+        world.now_goes_wrong().fault(slow);
+        zip(fleet.add(1), zip(fleet.add(2), fleet.add(3))).await;
+        fleet.ready(1).await;
+        fleet.stop(0, Stop::Leave, None).await;
+        let held = async |host| {
+            fleet.ready(host).await;
+            fleet.keyspace(host).len()
+        };
+        assert_eq!(zip(held(2), held(3)).await, (1_000, 1_000));
+    });
+}
+
+/// Only host 2 has the write, and the emptied host 0 learns of that host from the one that lags.
+#[test]
+fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
+    check(0..1, |world| async move {
+        let fleet = Fleet::start(&world, 3, 3, |it| it.replicas_at_least(3)).await;
+        fleet.stop(1, Stop::Crash, Some(secs(15))).await;
+        fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
+        fleet.stop(2, Stop::Crash, None).await;
+        fleet.replace_disk(0, Stop::Crash).await;
+        world.run_for(secs(10)).await;
+        world.now_goes_wrong().delay(millis(50), millis(0));
+        fleet.sees(0, 1).await;
+        fleet.keyspace(0).get(1, Quorum).await.expect_err("one of two voters is away");
     });
 }
 

@@ -5,7 +5,7 @@ use chinwag_sim::{check, secs};
 use chinwag_store::ReplicaState::{Away, Left, Ready, Removed};
 use chinwag_store::{ForgetError, Storage, WriteError};
 
-use crate::cluster::{contents, quick};
+use crate::cluster::quick;
 use crate::fleet::{Fleet, Stop, id_of, plain};
 
 #[test]
@@ -119,24 +119,30 @@ fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
     });
 }
 
-/// A release without phases saves the same roster, and no other mark.
+/// The mark `roster`, with the flags of each replica last.
+#[derive(rkyv::Archive, rkyv::Serialize, Default)]
+struct Roster {
+    members: Vec<(u64, u64, u64, u8)>,
+    rest: (u64, u64),
+    own: (u64, u64),
+    cleansed: u64,
+    floor: u64,
+}
+
+/// A release without removals has noted two leaves: before the first upgrade, or after going back.
 #[test]
 fn the_leavers_of_an_upgraded_roster_are_removed() {
-    check(0..1, |world| async move {
-        let fleet = Fleet::start(&world, 3, 3, plain).await;
-        fleet.keyspace(2).put(1, "kept", All).await.expect("all are there");
-        fleet.stop(0, Stop::Leave, None).await;
-        fleet.stop(1, Stop::Leave, None).await;
-        world.run_for(secs(2)).await;
-        let before = fleet.disks.of(id_of(2));
-        fleet.replace_disk(2, Stop::Crash).await;
-        let disk = fleet.disks.of(id_of(2));
-        let roster = before.load_mark("roster").await.expect("infallible").expect("it is saved");
-        disk.save_mark("roster", roster).await.expect("infallible");
-        for ((keyspace, key), document) in contents(&before) {
-            disk.merge(&keyspace, vec![(key, document)]).await.expect("infallible");
+    check(0..2, |world| async move {
+        let fleet = Fleet::start(&world, 1, 0, plain).await;
+        if world.seed() == 1 {
+            fleet.add(0).await.close().await;
         }
-        assert!(fleet.ready(2).await.roster().into_values().eq([Removed, Removed, Ready]));
-        assert!(fleet.keyspace(2).get(1, Quorum).await.expect("it is all there is").is_some());
+        let roster = Roster { members: vec![(7, 0, 0, 1), (8, 0, 0, 1)], ..Roster::default() };
+        let mark = rkyv::to_bytes::<rkyv::rancor::Error>(&roster).expect("numbers").to_vec();
+        fleet.disks.of(id_of(0)).save_mark("roster", mark.into()).await.expect("infallible");
+        fleet.fill(0, "k", 1, 1).await;
+        fleet.add(0).await;
+        assert!(fleet.ready(0).await.roster().into_values().eq([Ready, Removed, Removed]));
+        assert!(fleet.keyspace(0).get(0, Quorum).await.expect("it is all there is").is_some());
     });
 }

@@ -9,9 +9,10 @@ use crate::model::key::Key;
 use crate::replica::Failure;
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, Named, Origin, Read, ReplicateReply};
+use crate::roster::census::Access;
 use crate::roster::phase::Phase;
 use crate::sync::gather::{Gathered, Plan, gather};
-use crate::sync::peers::{self, Access};
+use crate::sync::peers;
 use crate::sync::service::StoreService;
 use crate::sync::survey::LOOK_AGAIN;
 

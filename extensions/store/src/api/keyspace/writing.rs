@@ -13,9 +13,10 @@ use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, OriginClaim, Replicate, Ticket};
 use crate::replica::{Failure, Written as WrittenHere};
 use crate::roster::Roster;
+use crate::roster::census::Access;
 use crate::storage::any::StorageError;
 use crate::sync::gather::{Plan, gather};
-use crate::sync::peers::{self, Access};
+use crate::sync::peers;
 use crate::sync::service::StoreService;
 
 /// A write that succeeded.

@@ -8,6 +8,8 @@ const WEEK: u64 = 7 * 24 * HOUR;
 enum Step {
     /// It is live in this phase, and speaks.
     Is(u64, Phase),
+    /// The local replica is in this phase.
+    Own(Phase),
     Answers(u64, Phase),
     Dies(u64),
     Leaves(u64),
@@ -18,12 +20,13 @@ enum Step {
 }
 
 use Phase::{Founding, Joining, Voting};
-use Step::{Answers, Dies, Forget, Is, Leaves, Restart, Wait};
+use Step::{Answers, Dies, Forget, Is, Leaves, Own, Restart, Wait};
 
 struct Bench {
     census: Census,
     roster: Roster,
     live: BTreeMap<u64, Phase>,
+    own: Phase,
     now: Instant,
 }
 
@@ -31,7 +34,8 @@ impl Bench {
     /// A cluster of `count` voters after `steps`.
     fn after(config: Config, count: u64, steps: &[Step]) -> Self {
         let (census, now) = (Census::new(config), Instant::ZERO);
-        let mut bench = Self { census, roster: Roster::default(), live: BTreeMap::new(), now };
+        let mut bench =
+            Self { census, roster: Roster::default(), live: BTreeMap::new(), own: Voting, now };
         (2..=count).for_each(|id| bench.step(Is(id, Voting)));
         steps.iter().for_each(|step| bench.step(*step));
         bench
@@ -45,6 +49,7 @@ impl Bench {
                 self.look();
                 self.roster.members.insert(id.into(), Standing::default());
             }
+            Own(phase) => self.own = phase,
             Answers(id, phase) => self.census.handle_phase(self.now, id.into(), phase),
             Dies(id) => _ = self.live.remove(&id),
             Leaves(id) => {
@@ -56,7 +61,7 @@ impl Bench {
             Restart => self.census = Census::new(self.census.config),
         }
         self.look();
-        for (id, change) in self.census.poll_changes(self.now, &self.roster) {
+        for (id, change) in self.census.poll_changes(self.now, &self.roster, self.own) {
             self.roster.record(id, change);
         }
     }
@@ -69,11 +74,11 @@ impl Bench {
             data_center: "",
         };
         let live: Vec<_> = self.live.iter().map(sighting).collect();
-        self.census.handle_view(self.now, &live, &self.roster, Voting);
+        self.census.handle_view(self.now, &live, &self.roster, self.own);
     }
 
     fn count(&self, leavers: Leavers) -> Count {
-        self.census.count(self.now, &self.roster, &Reported::new(), Voting, leavers)
+        self.census.count(self.now, &self.roster, &Reported::new(), self.own, leavers)
     }
 }
 
@@ -82,7 +87,7 @@ impl Bench {
 #[test]
 fn replicas_are_removed_one_at_a_time() {
     type Row = (u64, &'static [Step], usize, usize, bool);
-    let rows: [Row; 22] = [
+    let rows: [Row; 26] = [
         (3, &[], 3, 3, true),
         (3, &[Dies(2)], 3, 3, false),
         (3, &[Dies(2), Wait(WEEK)], 2, 2, true),
@@ -109,6 +114,11 @@ fn replicas_are_removed_one_at_a_time() {
         (3, &[Leaves(2), Is(4, Joining), Is(4, Voting), Leaves(3)], 2, 2, true),
         (3, &[Leaves(2), Is(4, Voting), Leaves(3)], 2, 2, true),
         (2, &[Is(3, Joining), Leaves(2), Is(3, Voting), Leaves(3)], 2, 1, false),
+        // The last voter counts after its leave, for as long as the others are joining.
+        (2, &[Own(Joining), Leaves(2)], 2, 1, false),
+        (2, &[Own(Joining), Is(3, Joining), Leaves(2), Wait(HOUR)], 3, 2, true),
+        (2, &[Own(Joining), Is(3, Joining), Leaves(2), Forget(2)], 2, 2, true),
+        (1, &[Own(Joining), Is(2, Joining), Leaves(2)], 1, 1, false),
     ];
     for (count, steps, quorum, all, purges) in rows {
         let bench = Bench::after(Config::default(), count, steps);
@@ -174,4 +184,15 @@ fn reported_replicas_count() {
     let count = |it| bench.census.count(bench.now, &bench.roster, &reported, Joining, it).missing();
     assert_eq!(count(Leavers::AllButOne), [7, 9].map(NodeId::new));
     assert_eq!(count(Leavers::None), [NodeId::new(7)]);
+}
+
+/// docs/protocol.md §6.3.8: the word of a single voter decides only the reads of a joining replica.
+#[test]
+fn writes_go_by_the_rosters_of_all() {
+    let census = Bench::after(Config::default(), 2, &[Is(3, Joining), Is(4, Joining)]).census;
+    for (own, access, count) in
+        [(Joining, Access::Read, 1), (Joining, Access::Write, 3), (Voting, Access::Read, 3)]
+    {
+        assert_eq!(census.witnesses(own, access).len(), count, "{own:?} {access:?}");
+    }
 }
