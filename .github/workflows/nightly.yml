@@ -28,6 +28,16 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: cargo test --locked --release -p chinwag-store --test store swarm
+      - name: The store while replicas come and go, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+        run: "cargo test --locked --release -p chinwag-store --test store operations::"
+      - name: Well-behaved programs, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
+        run: "cargo test --locked --release -p chinwag-sim --test stories pressure::programs::"
+      - name: A write-ahead log under power cuts
+        run: cargo run --locked --release -p chinwag-sim --example wal
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v4
@@ -71,3 +81,10 @@ jobs:
         run: .ci/repeat 20 4
       - name: Each crate builds from its package alone
         run: .ci/package
+      - name: Rustdoc of the other workspaces
+        env:
+          RUSTDOCFLAGS: -D warnings
+        run: |
+          for folder in adapters/compio integrations; do
+            cargo doc --locked --workspace --no-deps --manifest-path "$folder/Cargo.toml"
+          done
