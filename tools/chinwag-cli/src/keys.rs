@@ -191,9 +191,12 @@ pub(crate) async fn remove(
             why.join("; ")
         )));
     }
-    is_accepted
-        .then_some(())
-        .ok_or_else(|| Failure::Refused(format!("no member accepts key {key}")))
+    match (is_accepted, ignores_dead) {
+        (true, _) => Ok(()),
+        // The option is given to repeat a command that has removed the key already.
+        (false, true) => report(session, Vec::new(), key, ["removed", "from"]),
+        (false, false) => Err(Failure::Refused(format!("no member accepts key {key}"))),
+    }
 }
 
 /// Asks these members to remove `key`, until all have or the time is over.
@@ -248,7 +251,9 @@ fn report(
         let members: Vec<u64> = members.iter().map(|id| id.get()).collect();
         output::json(&json!({ "key": key.to_string(), "event": done, "members": members }))?;
     } else {
-        output::line(&format!("key {key} is {done} {at} {}", joined(&members)))?;
+        let members =
+            if members.is_empty() { "no further member".into() } else { joined(&members) };
+        output::line(&format!("key {key} is {done} {at} {members}"))?;
     }
     failures(session, &answers)?;
     match failed(&answers)[..] {

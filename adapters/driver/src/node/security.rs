@@ -61,10 +61,10 @@ impl<R> Builder<R> {
     /// a rotation. The node writes it with mode 600 before each change; a change that cannot be
     /// written fails. Not for nodes in the simulator.
     ///
-    /// Once the file is there, its keys count in place of [`Builder::secret`], which may have been
-    /// removed meanwhile. Only a secret that differs from the one of the last start, and that the
-    /// file does not have, replaces them all: that is how a node gets back in after it has missed a
-    /// whole rotation.
+    /// Once the file is there, its keys count, and the secrets of this builder only if the node has
+    /// never had them: they may have been removed meanwhile. A new secret of
+    /// [`Builder::also_accept`] is added. A new [`Builder::secret`] replaces the file's keys, which
+    /// is how a node gets back in after it has missed a whole rotation.
     #[must_use]
     pub fn keyring_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.encryption.keyring_file = Some(path.into());

@@ -121,8 +121,8 @@ async fn a_paused_member_is_named_and_the_command_fails() {
         assert!(used.status.success(), "the silent member announces the key: {used:?}");
         assert!(String::from_utf8_lossy(&used.stdout).contains("running guests need"));
         if is_declared_dead {
-            let (_, line) = failure(command(&["remove", &old, "--ignore-dead"], "60s")).await;
-            assert!(line.starts_with("no member accepts"), "{line}");
+            let repeated = ended(command(&["remove", &old, "--ignore-dead"], "60s")).await;
+            assert!(repeated.status.success(), "{repeated:?}");
         }
 
         drop(resume);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chinwag_core::id::NodeId;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::{
@@ -115,8 +115,7 @@ impl Certificates {
         let mut files: Vec<Vec<u8>> = chain.iter().chain(&roots).map(|der| der.to_vec()).collect();
         let mut lists = RevocationLists::default();
         if let Some(path) = &self.revoked {
-            let file = PemFile::read(path)?;
-            for der in file.all::<CertificateRevocationListDer<'_>>("revocation list")? {
+            for der in PemFile::read(path)?.lists()? {
                 lists.push(&der).map_err(|error| malformed(path, Flaw(error)))?;
                 files.push(der.to_vec());
             }

@@ -4,26 +4,31 @@
 //! # The keys of one chinwag node. The first is in use.
 //! <64 hexadecimal digits>
 //! <64 hexadecimal digits>
-//! started-with 6cf1ca33
+//! known 6cf1ca33
 //! ```
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
-use chinwag_core::seal::KeyId;
+use chinwag_core::seal::{KEYS_MAX, KeyId};
 use zeroize::Zeroizing;
 
 use super::secret::{Secret, SecretError, invalid, of_file, read_private};
+use crate::base::sync::lock;
 use crate::base::text;
 
 const HEADING: &str = "# The keys of one chinwag node. The first is in use.\n";
-const STARTED_WITH: &str = "started-with ";
+const KNOWN: &str = "known ";
+
+/// Ids of earlier keys that are remembered, beside a full keyring.
+const KNOWN_MAX: usize = 256;
 
 pub(super) struct KeyringFile {
     path: PathBuf,
-    /// The key of the secret that the builder was given. It tells a secret that is still configured
-    /// after its removal from one that the operator has put there since.
-    started_with: Option<KeyId>,
+    /// The keys that the node has had, the oldest first. They tell a secret that is still, or
+    /// again, configured after its removal from a new one.
+    known: Mutex<Vec<KeyId>>,
 }
 
 impl KeyringFile {
@@ -31,65 +36,96 @@ impl KeyringFile {
     /// with, the one to use first.
     pub(super) fn open(
         path: PathBuf,
-        given: Vec<Secret>,
+        given: &[Secret],
         id_of: impl Fn(&Secret) -> KeyId,
     ) -> Result<(Self, Vec<Secret>), SecretError> {
-        let (saved, before) = match read_private(&path) {
+        let (mut secrets, mut known) = match read_private(&path) {
             Ok(text) => parse(&path, &text)?,
             Err(SecretError::File { error, .. })
                 if error.kind() == ErrorKind::NotFound && !given.is_empty() =>
             {
-                (Vec::new(), None)
+                (Vec::new(), Vec::new())
             }
             Err(error) => return Err(error),
         };
-        let started_with = given.first().map(&id_of).or(before);
-        let is_new =
-            started_with != before && saved.iter().all(|it| Some(id_of(it)) != started_with);
-        if is_new && !saved.is_empty() {
+        let ids = |secrets: &[Secret]| secrets.iter().map(&id_of).collect::<Vec<_>>();
+        let saved = ids(&secrets);
+        remember(&mut known, saved.iter().copied());
+        let is_new = |secret: &&Secret| !known.contains(&id_of(secret));
+        if given.first().is_some_and(|first| is_new(&first)) {
+            secrets.clear();
+        }
+        // A removed key does not come back beside a new one either.
+        let is_taken =
+            |it: &&Secret| is_new(it) || secrets.is_empty() && saved.contains(&id_of(it));
+        let taken: Vec<Secret> = given.iter().filter(is_taken).cloned().collect();
+        secrets.extend(taken);
+        if secrets.len() > KEYS_MAX {
+            return Err(invalid(&path, &format!("a keyring has {KEYS_MAX} keys at most")));
+        }
+        let (file, keys) = (Self { path, known: Mutex::new(known) }, ids(&secrets));
+        if keys != saved {
+            file.save(keys.iter().copied().zip(&secrets))?;
+        }
+        let path = file.path.display();
+        if !keys.starts_with(&saved) {
             tracing::warn!(
                 target: "chinwag::security",
-                "the node is started with a new secret, which replaces the keys in {}",
-                path.display()
+                "the node is started with a new secret, which replaces the keys in {path}"
             );
-        }
-        let (file, secrets) = (Self { path, started_with }, if is_new { given } else { saved });
-        if started_with != before {
-            file.save(&secrets)?;
+        } else if !given.is_empty() && keys != ids(given) {
+            tracing::warn!(
+                target: "chinwag::security",
+                "the node starts with the keys {keys:?} of {path}, not with the {:?} that it was \
+                 given: only `use_key` and `remove` change those", ids(given)
+            );
         }
         Ok((file, secrets))
     }
 
-    /// Replaces the file, whole or not at all. The first of `secrets` is in use.
+    /// Replaces the file, whole or not at all. The first of `keys` is in use.
     pub(super) fn save<'a>(
         &self,
-        secrets: impl IntoIterator<Item = &'a Secret>,
+        keys: impl Iterator<Item = (KeyId, &'a Secret)>,
     ) -> Result<(), SecretError> {
-        // Room for a full keyring, so that growing leaves no copy behind.
-        let mut text = Zeroizing::new(String::with_capacity(1_024));
+        // Room for a full file, so that growing leaves no copy behind.
+        let mut text = Zeroizing::new(String::with_capacity(8 << 10));
         text.push_str(HEADING);
-        secrets.into_iter().for_each(|secret| text.push_str(&secret.line()));
-        if let Some(key) = self.started_with {
-            text.push_str(&format!("{STARTED_WITH}{key}\n"));
+        let mut known = lock(&self.known).clone();
+        for (id, secret) in keys {
+            text.push_str(&secret.line());
+            remember(&mut known, [id]);
         }
-        text::replace(&self.path, &text, 0o600).map_err(|error| of_file(&self.path, error))
+        text.extend(known.iter().map(|id| format!("{KNOWN}{id}\n")));
+        text::replace(&self.path, &text, 0o600).map_err(|error| of_file(&self.path, error))?;
+        *lock(&self.known) = known;
+        Ok(())
     }
 }
 
-fn parse(path: &Path, text: &str) -> Result<(Vec<Secret>, Option<KeyId>), SecretError> {
-    let (mut secrets, mut started_with) = (Vec::new(), None);
+/// Puts `ids` last, and forgets the oldest ones.
+fn remember(known: &mut Vec<KeyId>, ids: impl IntoIterator<Item = KeyId>) {
+    for id in ids {
+        known.retain(|other| *other != id);
+        known.push(id);
+    }
+    known.drain(..known.len().saturating_sub(KNOWN_MAX + KEYS_MAX));
+}
+
+fn parse(path: &Path, text: &str) -> Result<(Vec<Secret>, Vec<KeyId>), SecretError> {
+    let (mut secrets, mut known) = (Vec::new(), Vec::new());
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let wrong = |why: &dyn std::fmt::Display| invalid(path, &format!("line {number}: {why}"));
-        match line.strip_prefix(STARTED_WITH) {
-            Some(key) => started_with = Some(key.trim().parse().map_err(|error| wrong(&error))?),
+        match line.strip_prefix(KNOWN) {
+            Some(key) => known.push(key.trim().parse().map_err(|error| wrong(&error))?),
             None => secrets.push(line.parse().map_err(|error| wrong(&error))?),
         }
     }
     if secrets.is_empty() {
         return Err(invalid(path, "the file has no secret"));
     }
-    Ok((secrets, started_with))
+    Ok((secrets, known))
 }

@@ -57,7 +57,7 @@ impl Security {
         of_identities(&mut next);
         let is_other = next.iter().map(|it| it.id).ne(identities.iter().map(|it| it.id));
         if let Some(file) = self.keyring_file.as_ref().filter(|_| is_other)
-            && let Err(error) = file.save(next.iter().map(|identity| &identity.secret))
+            && let Err(error) = file.save(next.iter().map(|it| (it.id, &it.secret)))
         {
             // A subscriber of the log is user code.
             drop(identities);

@@ -148,7 +148,7 @@ pub(crate) fn start(
     let mut file = None;
     if let Some(path) = keyring_file {
         let id_of = |it: &Secret| Seal::new(Ring, cluster, id, it.bytes(), started).key_in_use();
-        let opened = KeyringFile::open(path, secrets, id_of).map_err(Fault::Keyring)?;
+        let opened = KeyringFile::open(path, &secrets, id_of).map_err(Fault::Keyring)?;
         (file, secrets) = (Some(opened.0), opened.1);
     }
     let Some(secret) = secrets.first().cloned() else {

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
-use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::{Error, PemObject};
+use rustls::pki_types::{CertificateRevocationListDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
 use super::fault::{CertificateFault, malformed};
@@ -37,6 +37,13 @@ impl<'a> PemFile<'a> {
         }
         let mut text = Zeroizing::new(String::with_capacity(2 * read.len()));
         for (number, mut rest) in (1..).zip(read.lines().map(str::trim)) {
+            // The second is five dashes of UTF-8, read as UTF-16.
+            if rest.contains(|it: char| it.is_control() && it != '\t')
+                || rest.contains("\u{2d2d}\u{2d2d}")
+            {
+                let why = format!("line {number} is binary, or in another encoding than the first");
+                return Err(malformed(path, why + ": convert that part to PEM"));
+            }
             while !rest.is_empty() && !rest.starts_with('#') {
                 let (line, after) = rest.split_at(end_marker_len(rest).unwrap_or(rest.len()));
                 if line.contains(BEGIN) && (!line.starts_with(BEGIN) || line.contains(END)) {
@@ -74,6 +81,19 @@ impl<'a> PemFile<'a> {
             );
         }
         self.all("certificate")
+    }
+
+    /// The revocation lists. One that would be skipped is an error, since it would revoke nobody.
+    pub(super) fn lists(
+        &self,
+    ) -> Result<Vec<CertificateRevocationListDer<'static>>, CertificateFault> {
+        let is_skipped = |label: &&str| {
+            *label != "X509 CRL" && ["CRL", "PKCS7", "CMS"].iter().any(|part| label.contains(part))
+        };
+        match self.labels().find(is_skipped) {
+            Some(label) => Err(self.fault(format!("convert its block {label} to an X509 CRL"))),
+            None => self.all("revocation list"),
+        }
     }
 
     pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, CertificateFault> {

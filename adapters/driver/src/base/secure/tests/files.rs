@@ -112,6 +112,27 @@ fn no_root_of_a_bundle_goes_missing() {
 }
 
 #[test]
+fn a_list_that_is_appended_in_another_form_fails_the_reload() {
+    use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
+    let authority = Authority::new("one");
+    authority.issue_to(1);
+    authority.revoke(&[], 2_100);
+    let node = authority.careful(1);
+    let (first, second) = (authority.list(&[], 2_100), authority.list(&[2], 2_100));
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let der = CertificateRevocationListDer::from_pem_slice(second.as_bytes()).expect("a list");
+    for (parts, why) in [
+        ([first.as_bytes(), &der], "is binary"),
+        ([first.as_bytes(), &utf16(&second)], "another encoding"),
+        ([&utf16(&first), second.as_bytes()], "another encoding"),
+        ([first.as_bytes(), second.replace("X509 CRL", "PKCS7").as_bytes()], "PKCS7"),
+    ] {
+        write(&authority.path("revoked.pem"), parts.concat());
+        assert_says(&node.reload_certificates().expect_err(why).to_string(), &["revoked.pem", why]);
+    }
+}
+
+#[test]
 fn a_file_that_cannot_be_used_is_named_with_the_cause() {
     let authority = Authority::new("one");
     authority.issue_to(1);

@@ -48,11 +48,15 @@ fn a_restart_forgets_no_step_of_a_rotation() {
     assert_eq!(node().remove(key(2)), Err(KeyError::InUse(key(2))));
     assert_eq!(keys_after(&path, &[1]), [key(2), key(1)]);
     node().remove(key(1)).expect("not in use");
-    for seeds in [&[1][..], &[], &[1], &[2]] {
+    for seeds in [&[1][..], &[], &[2], &[1], &[2, 1]] {
         assert_eq!(keys_after(&path, seeds), [key(2)], "a removed key stays out: {seeds:?}");
     }
     assert_eq!(keys_after(&path, &[3, 4]), [key(3), key(4)], "it has missed a rotation");
     assert_eq!(keys_after(&path, &[4]), [key(3), key(4)], "a known secret changes nothing");
+    assert_eq!(keys_after(&path, &[3, 5]), [key(3), key(4), key(5)], "one more is accepted");
+    assert_eq!(keys_after(&path, &[6, 5, 1]), [key(6), key(5)]);
+    let log = logged(|| assert_eq!(keys_after(&path, &[3]), [key(6), key(5)]));
+    assert!(matches!(&log[..], [line] if line.contains("not with the")), "{log:?}");
     #[cfg(unix)]
     assert_eq!(super::super::secret::mode_of(&path).expect("it is there"), 0o600);
     assert_eq!(fs::read_dir(folder.path()).expect("listed").count(), 1, "nothing else is left");
