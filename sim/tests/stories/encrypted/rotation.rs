@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Builder, Config, Event, Guest, KeyId, Node, OnRuntime, Security, Watch};
+use chinwag::{Builder, Config, Event, Guest, Health, KeyId, Node, OnRuntime, Security, Watch};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 
@@ -184,7 +184,7 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
 }
 
 #[test]
-fn s4_9_12_a_node_that_is_revoked_and_then_evicted_finds_itself_alone() {
+fn s4_9_12_a_node_that_is_revoked_and_then_evicted_is_cut_off_and_not_ready() {
     check(0..1, |world| async move {
         let authority = Authority::new(3);
         // Beside the world's own nodes, whose oracles know of no eviction.
@@ -203,11 +203,16 @@ fn s4_9_12_a_node_that_is_revoked_and_then_evicted_finds_itself_alone() {
         reload(&nodes[..2]);
         world.run_for(secs(5)).await;
         assert_eq!(nodes[0].members().live(), 3, "revocation alone ends no membership");
+        assert_eq!(nodes[2].health(), Health::Ready, "it has not read the list");
         nodes[0].evict(nodes[2].id()).expect("a member");
-        world.run_for(secs(90)).await;
-        let mut events = std::iter::from_fn(|| watch.try_next());
-        assert!(events.any(|event| matches!(event, Event::Isolated)));
-        assert_eq!([0, 1, 2].map(|at| nodes[at].members().live()), [2, 2, 1]);
+        for time in [16, 60] {
+            world.run_for(secs(time)).await;
+            let health = [0, 1, 2].map(|at| nodes[at].health());
+            assert_eq!(health, [Health::Ready, Health::Ready, Health::CutOff]);
+        }
+        let events: Vec<_> = std::iter::from_fn(|| watch.try_next()).collect();
+        assert!(events.contains(&Event::CutOff) && !events.contains(&Event::Reconnected));
+        assert_eq!(nodes[0].members().live(), 2);
         for node in nodes {
             node.shutdown().await;
         }
