@@ -129,7 +129,7 @@ async fn forget(session: &Session, reports: &Reports, id: u64) -> Result<(), Fai
         match answered.result {
             Ok(()) => done.push(answered.member.id.get()),
             Err(status) => {
-                failures.push(format!("node {}: {}", answered.member.id, reason(&status)))
+                failures.push(format!("node {}: {}", answered.member.id, reason(&status)));
             }
         }
     }
