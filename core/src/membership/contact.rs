@@ -50,10 +50,13 @@ pub(crate) struct Contact {
 }
 
 /// Returns the time from the last answer to the first round. The verdict falls when the others
-/// declare this node dead, and always within twice the forgiven pause.
+/// declare this node dead, and within twice the forgiven pause. But two probes can be two intervals
+/// apart, and a node whose probes are answered sends no pings from here.
 fn quiet(config: &Config) -> Duration {
-    let (pause, timeout) = (config.pause_forgiven, config.probe_timeout_max);
-    pause - timeout + config.probe_interval.min(pause.saturating_sub(2 * timeout))
+    let Config { pause_forgiven: pause, probe_interval: interval, .. } = *config;
+    let timeout = config.probe_timeout_max;
+    let wanted = pause - timeout + interval.min(pause.saturating_sub(2 * timeout));
+    wanted.max(2 * interval + timeout)
 }
 
 impl Contact {
