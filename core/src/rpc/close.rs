@@ -96,6 +96,7 @@ impl Connection {
             Progress::Waiting(waiting) => {
                 self.room.leave(&waiting);
                 waiting.discard(&mut self.outbox.trash);
+                self.send_owed_go_away();
             }
         }
     }

@@ -91,23 +91,30 @@ impl Connection {
     /// Goes away for another connection to the same peer. Open calls go on for as long as they
     /// like, unless [`go_away`](Self::go_away) follows (§5.9.3).
     pub fn give_way(&mut self, now: Now) {
-        if self.is_closed() || self.away.since.is_some() {
+        if self.is_closed() {
             return;
         }
-        self.away.since = Some(now.mono);
-        // None may begin any more: they are safe to be made elsewhere.
-        while let Some(call) = self.room.pop(&self.calls) {
+        // Calls that wait are safe to be made elsewhere. Whoever has opened a stream holds it on
+        // this connection, so it goes on waiting if it has the time.
+        let keeps_streams = self.away.drains_since.is_none();
+        while let Some(call) = self.room.pop(&self.calls, keeps_streams) {
             self.end_call(call, Code::Unavailable, "the connection is going away");
         }
-        self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
-        self.send_go_away();
+        if self.away.since.is_none() {
+            self.away.since = Some(now.mono);
+            self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
+            self.send_go_away();
+        }
     }
 
     /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
     /// moment on (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
+    /// One-way messages that wait for it are lost.
     pub fn shut_out(&mut self, now: Now) {
         self.away.is_shut_out = true;
+        self.stats.one_way_dropped += self.mailbox.end_waiting(&mut self.outbox.trash);
         self.go_away(now);
+        self.send_owed_go_away();
     }
 
     /// [`shut_out`](Self::shut_out), with a reason. Calls that do not finish in time name it, at
@@ -117,7 +124,7 @@ impl Connection {
             return;
         }
         self.away.of_peer = Some(why);
-        let has_gone_away = self.away.since.is_some();
+        let has_gone_away = self.away.since.is_some() && !self.away.is_owed;
         self.shut_out(now);
         if has_gone_away {
             self.send_go_away();
@@ -130,7 +137,8 @@ impl Connection {
         if !matches!(self.phase, Phase::Open(_)) {
             return;
         }
-        self.away.is_owed = self.mailbox.has_waiting() || self.flows.has_new_calls();
+        self.away.is_owed =
+            self.mailbox.has_waiting() || self.room.has_calls() || self.flows.has_new_calls();
         if !self.away.is_owed {
             let flags = if self.away.drains_since.is_none() { FLAG_REPLACED } else { 0 };
             let code = self.away.of_peer.map_or(0, Distrust::code);

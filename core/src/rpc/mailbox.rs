@@ -32,7 +32,7 @@ use crate::time::{Instant, Now};
 pub struct MailboxProgress {
     /// The number of the next message.
     pub accepted: u64,
-    /// No message below this number waits any more. It stands still once the connection has ended.
+    /// No message below this number waits any more. It stands still once nothing more is sent.
     pub sent: u64,
     /// All messages below this number have begun at the peer, are lost, or were withdrawn.
     pub settled: u64,
@@ -78,8 +78,10 @@ pub(super) struct Mailbox {
     accepted: u64,
     lost: u64,
     loss: Option<Loss>,
-    /// The first message that still waited when the connection ended.
+    /// The first message that still waited when the connection ended, or shut its peer out.
     unsent: Option<u64>,
+    /// The number after that of the last message that was detached.
+    detached_until: u64,
     /// When a message was last settled, or was accepted while all others were.
     moved_at: Option<Instant>,
     is_paused: bool,
@@ -126,12 +128,18 @@ impl Connection {
     pub fn detach_one_way(&mut self, number: u64) -> bool {
         let Some(at) = self.mailbox.find(number) else { return false };
         let len_max = self.config.request_budget as usize;
-        let Mailbox { waiting, unawaited_len, .. } = &mut self.mailbox;
+        let Mailbox { waiting, unawaited_len, detached_until, .. } = &mut self.mailbox;
         let Letter { is_awaited, message, .. } = &mut waiting[at];
         if *is_awaited && *unawaited_len + message.len() <= len_max {
             (*is_awaited, *unawaited_len) = (false, *unawaited_len + message.len());
+            *detached_until = (number + 1).max(*detached_until);
         }
         !*is_awaited
+    }
+
+    /// Whether a message that was [detached](Self::detach_one_way) is not settled yet.
+    pub fn has_detached_one_way(&self) -> bool {
+        self.mailbox().settled < self.mailbox.detached_until
     }
 
     /// Sends no one-way message until [`resume_one_ways`](Self::resume_one_ways). It keeps their
@@ -349,16 +357,22 @@ impl Mailbox {
         }
     }
 
-    /// The connection has ended. Returns how many messages were accepted and never sent.
-    pub(super) fn close(&mut self, trash: &mut Trash) -> u64 {
-        self.unsent = self.waiting.front().map(|letter| letter.number);
+    /// Nothing more is sent. Returns how many messages were accepted and are lost for it.
+    pub(super) fn end_waiting(&mut self, trash: &mut Trash) -> u64 {
+        self.unsent = self.unsent.or(self.waiting.front().map(|letter| letter.number));
         self.withdraw_awaited(trash);
         let unsent = self.waiting.len() as u64;
-        self.lose(unsent + self.in_flight.len() as u64, Loss::Closed);
+        self.lose(unsent, Loss::Closed);
         core::mem::take(&mut self.waiting).into_iter().for_each(|it| it.message.discard(trash));
-        (self.in_flight, self.in_flight_len) = Default::default();
-        (self.waiting_len, self.unawaited_len) = (0, 0);
+        (self.waiting_len, self.unawaited_len, self.lacks_budget) = (0, 0, false);
         unsent
+    }
+
+    /// The connection has ended. Returns how many messages were accepted and never sent.
+    pub(super) fn close(&mut self, trash: &mut Trash) -> u64 {
+        self.lose(self.in_flight.len() as u64, Loss::Closed);
+        (self.in_flight, self.in_flight_len) = Default::default();
+        self.end_waiting(trash)
     }
 }
 

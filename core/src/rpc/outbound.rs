@@ -49,7 +49,10 @@ impl Connection {
         let is_outbox_full = self.outbox.len() >= self.config.outbound_len_max;
         Some(CallLimits {
             in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
-            request_budget: peer.request_budget,
+            request_budget: match self.defects.has(Defect::BudgetIsWaitedFor) {
+                true => u32::MAX,
+                false => peer.request_budget,
+            },
             reported: self.reports.agreed.map(|offer| Reported {
                 held: self.reports.held(),
                 charge_max: match self.defects.has(Defect::NoRoomForDeeper) {

@@ -237,9 +237,10 @@ impl Room {
         })
     }
 
-    /// Takes any call out of its queue.
-    pub(super) fn pop(&mut self, calls: &Calls) -> Option<CallId> {
-        self.queues.iter_mut().find_map(|queue| {
+    /// Takes any call out of its queue; with `keeps_streams`, any unary one.
+    pub(super) fn pop(&mut self, calls: &Calls, keeps_streams: bool) -> Option<CallId> {
+        // The queues of streams have the odd numbers.
+        self.queues.iter_mut().step_by(1 + usize::from(keeps_streams)).find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;
             Some(queue.waiters.pop_oldest()?.call)
         })

@@ -199,7 +199,10 @@ impl Tally {
             }
             Some(Reported { held, .. }) => held + charge <= share,
             // An estimate. The last quarter is for requests that are answered and not dropped yet.
-            None => is_first || self.charged + charge <= share / 4 * 3,
+            None => {
+                let most = if is_first { share } else { share / 4 * 3 };
+                self.charged == 0 || self.charged + charge <= most
+            }
         }
     }
 

@@ -2,8 +2,8 @@
 //! [`Client::flush`](crate::Client::flush).
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Loss, Status};
@@ -27,13 +27,11 @@ struct Lost {
     is_reported: bool,
 }
 
-/// Since when one client has sent. A loss after that is reported to it, even if another client has
-/// been told already.
-#[derive(Debug)]
-pub(crate) struct Since(AtomicU64);
-
-/// Of a client that has not sent anything.
-const NEVER: u64 = u64::MAX;
+/// Since when one client has sent, or when it was last told of losses. A later loss is reported to
+/// it, even if another client has been told already. Clones share it once it is set, which only a
+/// client pays for that sends.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Since(OnceLock<Arc<AtomicU64>>);
 
 impl Losses {
     pub(crate) fn add(&self, peer: NodeId, count: u64, why: Loss) {
@@ -48,16 +46,14 @@ impl Losses {
 
     /// Notes that a client sends, or begins to flush.
     #[inline]
-    pub(crate) fn watch(&self, since: &Since) {
-        if since.0.load(Ordering::Relaxed) == NEVER {
-            since.0.fetch_min(self.serial.load(Ordering::SeqCst), Ordering::Relaxed);
-        }
+    pub(crate) fn watch<'a>(&self, since: &'a Since) -> &'a AtomicU64 {
+        since.0.get_or_init(|| Arc::new(self.serial.load(Ordering::SeqCst).into()))
     }
 
     /// Reports the losses on the way to `peer` of which nobody, or not this client, was told.
     pub(crate) fn report(&self, peer: NodeId, since: &Since) -> Result<(), Status> {
         let mut by_peer = lock(&self.by_peer);
-        let since = since.0.swap(self.serial.load(Ordering::SeqCst), Ordering::Relaxed);
+        let since = self.watch(since).swap(self.serial.load(Ordering::SeqCst), Ordering::Relaxed);
         let is_news = |lost: &&mut Lost| !lost.is_reported || lost.serial > since;
         let Some(lost) = by_peer.get_mut(&peer).filter(is_news) else { return Ok(()) };
         lost.is_reported = true;
@@ -76,18 +72,6 @@ impl Losses {
     }
 }
 
-impl Default for Since {
-    fn default() -> Self {
-        Self(AtomicU64::new(NEVER))
-    }
-}
-
-impl Clone for Since {
-    fn clone(&self) -> Self {
-        Self(AtomicU64::new(self.0.load(Ordering::Relaxed)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,11 +80,11 @@ mod tests {
     fn a_loss_is_reported_once_to_each_client_that_sent_before_it() {
         let (losses, peer) = (Losses::default(), NodeId::new(2));
         let [one, other, fresh] = <[Since; 3]>::default();
-        [&one, &other].into_iter().for_each(|since| losses.watch(since));
+        [&one, &other].into_iter().for_each(|since| _ = losses.watch(since));
         losses.add(peer, 3, Loss::Closed);
         assert_eq!(losses.report(NodeId::new(3), &Since::default()), Ok(()));
         for since in [&one, &other] {
-            let status = losses.report(peer, since).expect_err("lost");
+            let status = losses.report(peer, &since.clone()).expect_err("lost");
             assert!(status.code == Code::ConnectionLost && status.message.starts_with("3 of"));
             assert_eq!(losses.report(peer, since), Ok(()));
         }

@@ -109,18 +109,6 @@ impl WaitList {
         lock(&self.waiting).wakers.len()
     }
 
-    /// Wakes the future that came first, or last. Returns whether others wait.
-    pub(crate) fn wake_one(&self, is_last: bool) -> bool {
-        let (woken, has_others) = {
-            let wakers = &mut lock(&self.waiting).wakers;
-            (if is_last { wakers.pop_last() } else { wakers.pop_first() }, !wakers.is_empty())
-        };
-        if let Some((_, waker)) = woken {
-            waker.wake();
-        }
-        has_others
-    }
-
     /// Wakes every future that waits. Each has to register again to be woken once more.
     pub(crate) fn wake_all(&self) {
         let woken = std::mem::take(&mut lock(&self.waiting).wakers);

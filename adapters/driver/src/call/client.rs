@@ -143,6 +143,7 @@ impl<S: Service> Client<S> {
     ///
     /// Two full mailboxes can wait for each other's handlers. So in a handler, once the receiver
     /// has begun nothing for `room_wait_max`, the message is queued as by [`Client::one_way`].
+    /// So are those of further handlers, at once, until it has begun.
     ///
     /// To a member of a release without mailboxes, the message goes as a call.
     ///
@@ -185,8 +186,9 @@ impl<S: Service> Client<S> {
     ///
     /// # Errors
     /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages
-    /// may not have begun, and why. A loss is reported once to each client that sent before it. A
-    /// member of a release without mailboxes confirms nothing that [`Client::one_way`] sent.
+    /// may not have begun, and why. A loss is reported once to each client that sent before it,
+    /// which includes its clones. A member of a release without mailboxes confirms nothing that
+    /// [`Client::one_way`] sent.
     pub async fn flush(&self) -> Result<(), Status> {
         self.target.flush().await
     }

@@ -235,6 +235,11 @@ impl Awaited<'_> {
         // Two full mailboxes can wait for each other's handlers (docs/protocol.md §5.6.5).
         let is_nested = target.depth_now() > 0;
         if is_nested {
+            // The wait is paid once for a stall, and not again by each handler that it holds up.
+            if self.has_stalled() && self.detach() {
+                self.is_released = true;
+                return Ok(Posted::Accepted);
+            }
             (patience.still_max, patience.since) = (Some(node.rpc.room_wait_max), Instant::ZERO);
         }
         let gave_up = loop {
@@ -273,6 +278,13 @@ impl Awaited<'_> {
             Some(link) => link.fate_of(self.number).map_err(unsent),
             None if node.life.is_closed() => Err(Status::new(Code::Cancelled, "this node ended")),
             None => Ok(Posted::Accepted),
+        }
+    }
+
+    fn has_stalled(&self) -> bool {
+        match &self.link {
+            Some(link) => link.has_detached_one_way(),
+            None => self.target.shared.mailboxes.local.has_detached(),
         }
     }
 

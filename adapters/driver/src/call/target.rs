@@ -16,7 +16,7 @@ use chinwag_core::rpc::{
 use chinwag_core::time::{Instant, Now};
 use tracing::Instrument;
 
-use crate::base::limits::CALL_ATTEMPTS_MAX;
+use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
 use crate::base::losses::Since;
 use crate::call::options::{CallOptions, Timeout};
 use crate::link::handle::{Call, Ended, Link};
@@ -284,7 +284,11 @@ impl Target {
             };
             match &response.result {
                 Err(status) if turned_away < CALL_ATTEMPTS_MAX && is_turned_away(status) => {
-                    turned_away += 1;
+                    // One that has waited for room on a connection that worked is in no loop.
+                    let has_waited = status.never_sent()
+                        && call.link().peer().is_some()
+                        && now.mono + WORKED_AFTER <= at;
+                    turned_away += usize::from(!has_waited);
                 }
                 // The call was made before the peer's hello, which says what it takes.
                 Err(status) if status.code == Code::TooLarge && status.never_sent() => {

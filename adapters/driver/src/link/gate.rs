@@ -1,19 +1,44 @@
 //! [`Gate`]: handlers that wait to begin while too many answers wait for the socket
 //! (`docs/protocol.md` §5.12.7).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::task::{Context, Poll};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::task::{Context, Poll, Waker};
 
-use crate::base::sync::{Bell, WaitList};
+use chinwag_core::time::Instant;
 
-/// Closed by whoever queues an answer, and opened by the task of the link.
+use crate::base::sync::{Bell, lock};
+
+/// Closed by whoever queues an answer, and opened by the task of the link. Wakers are user code:
+/// they are cloned, dropped and woken while nothing is locked.
 #[derive(Default)]
 pub(crate) struct Gate {
     is_closed: AtomicBool,
     has_waiting: AtomicBool,
-    waiting: WaitList,
-    /// Handlers that were let through.
-    admitted: AtomicU64,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// Deadlines and wakers, by age.
+    handlers: BTreeMap<u64, (Instant, Waker)>,
+    next_place: u64,
+    /// Handlers that were woken.
+    admitted: u64,
+}
+
+/// What the gate knows of one handler.
+pub(crate) struct Entrant {
+    deadline: Instant,
+    /// Its place among those that wait, once it has had to.
+    place: Option<u64>,
+}
+
+impl Entrant {
+    pub(crate) fn new(deadline: Option<Instant>) -> Self {
+        Self { deadline: deadline.unwrap_or(Instant::FAR_FUTURE), place: None }
+    }
 }
 
 impl Gate {
@@ -30,34 +55,53 @@ impl Gate {
         }
     }
 
-    /// Ready when the gate is open. `place` keeps the handler's place among those that wait, and
-    /// has to be given to [`Gate::leave`] in the end. `bell` is that of the link.
-    pub(crate) fn poll(&self, cx: &Context<'_>, place: &mut Option<u64>, bell: &Bell) -> Poll<()> {
+    /// Ready when the gate is open. `entrant` has to be given to [`Gate::leave`] in the end. `bell`
+    /// is that of the link.
+    pub(crate) fn poll(&self, cx: &Context<'_>, entrant: &mut Entrant, bell: &Bell) -> Poll<()> {
         if !self.is_closed() {
             return Poll::Ready(());
         }
-        *place = Some(self.waiting.insert(*place, cx.waker()));
-        self.has_waiting.store(true, SeqCst);
+        let waker = cx.waker().clone();
+        let _replaced = {
+            let mut waiting = lock(&self.waiting);
+            waiting.next_place += 1;
+            let place = *entrant.place.get_or_insert(waiting.next_place);
+            self.has_waiting.store(true, SeqCst);
+            waiting.handlers.insert(place, (entrant.deadline, waker))
+        };
         if !self.is_closed() {
             bell.ring();
         }
         Poll::Pending
     }
 
-    pub(crate) fn leave(&self, place: u64) {
-        self.waiting.remove(place);
+    pub(crate) fn leave(&self, entrant: &Entrant) {
+        if let Some(place) = entrant.place {
+            let _removed = { lock(&self.waiting).handlers.remove(&place) };
+        }
     }
 
-    /// Wakes one handler if the gate is open, and rings `bell` for the next. The oldest and the
-    /// newest take turns, so that a single call does not wait for a whole burst before it.
+    /// Wakes one handler if the gate is open, and rings `bell` for the next. The oldest, the
+    /// newest and the most urgent take turns, so that a single call does not wait for a whole bulk.
     #[inline]
     pub(super) fn admit(&self, bell: &Bell) {
         if !self.has_waiting.load(SeqCst) || self.is_closed() {
             return;
         }
-        self.has_waiting.store(false, SeqCst);
-        if self.waiting.wake_one(self.admitted.fetch_add(1, SeqCst) % 2 == 1) {
-            self.has_waiting.store(true, SeqCst);
+        let admitted = {
+            let Waiting { handlers, admitted, .. } = &mut *lock(&self.waiting);
+            *admitted += 1;
+            let next = match *admitted % 3 {
+                0 => handlers.first_key_value(),
+                1 => handlers.last_key_value(),
+                _ => handlers.iter().min_by_key(|(_, (deadline, _))| *deadline),
+            };
+            let admitted = next.map(|(&place, _)| place).and_then(|place| handlers.remove(&place));
+            self.has_waiting.store(!handlers.is_empty(), SeqCst);
+            admitted
+        };
+        if let Some((_, waker)) = admitted {
+            waker.wake();
             bell.ring();
         }
     }

@@ -326,7 +326,7 @@ impl Link {
         awaits_peer && (is_greeting || is_open && state.machine.awaits_go_away())
             || state.machine.calls_open() + state.machine.inbound_open() > 0
             || state.has_unwritten
-            || is_open && state.machine.has_one_ways()
+            || state.machine.has_one_ways()
             || (is_open && state.machine.queued_len() > 0)
     }
 

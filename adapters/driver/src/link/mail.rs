@@ -223,6 +223,11 @@ impl Link {
         self.state.lock().machine.detach_one_way(number)
     }
 
+    /// Whether a message that went on without its sender has not begun yet.
+    pub(crate) fn has_detached_one_way(&self) -> bool {
+        self.state.lock().machine.has_detached_one_way()
+    }
+
     /// Tells the peer that so many of its one-way messages have begun, or were dropped.
     pub(crate) fn settle_one_ways(&self, now: Now, begun: u64, dropped: u64) {
         let mut state = self.state.lock();

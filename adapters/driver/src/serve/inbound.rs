@@ -22,6 +22,7 @@ use super::mailbox::{Letter, Mailbox};
 use super::one_way::{self, MailboxTask, Settled};
 use super::tasks::{Begun, Dying, HandlerTask, Running};
 use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
+use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
@@ -272,6 +273,7 @@ impl InboundCalls {
         about.meter.begin();
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
         let end = end.flatten().map(End::Remote);
+        let (at, entrant) = (now.mono, Entrant::new(request.deadline));
         let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
         if !self.is_short(now, &*endpoint, body.len()) || is_gated {
             let future = begin::begin(&self.shared, endpoint.clone(), caller, request, body, end);
@@ -279,7 +281,8 @@ impl InboundCalls {
                 future,
                 id,
                 endpoint,
-                at: now.mono,
+                at,
+                entrant,
                 is_polled: false,
             });
         }
@@ -291,13 +294,7 @@ impl InboundCalls {
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
         let Poll::Ready(response) = polled else {
             let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
-            return self.keep_running(Begun {
-                future,
-                id,
-                endpoint,
-                at: now.mono,
-                is_polled: true,
-            });
+            return self.keep_running(Begun { future, id, endpoint, at, entrant, is_polled: true });
         };
         let len = response.len();
         if len > COPY_LEN_MAX

@@ -76,6 +76,8 @@ struct Queue {
     unawaited_len: usize,
     /// The offset of the next letter.
     end: u64,
+    /// The offset of the last letter that was detached.
+    detached: Option<u64>,
     has_task: bool,
     moved_at: Instant,
 }
@@ -192,9 +194,16 @@ impl Mailbox {
         let unawaited_len = queue.unawaited_len + queue.letters[at].len;
         let has_room = unawaited_len <= limits.request_budget as usize;
         if has_room && std::mem::take(&mut queue.letters[at].is_awaited) {
-            queue.unawaited_len = unawaited_len;
+            (queue.unawaited_len, queue.detached) =
+                (unawaited_len, queue.detached.max(Some(offset)));
         }
         has_room
+    }
+
+    /// Whether a letter that was detached still waits.
+    pub(crate) fn has_detached(&self) -> bool {
+        let queue = lock(&self.queue);
+        queue.letters.front().is_some_and(|first| Some(first.offset) <= queue.detached)
     }
 
     /// Takes out the next letter for the mailbox's task, which has begun all earlier ones. After

@@ -12,6 +12,7 @@ use chinwag_core::time::Instant;
 use crate::base::life::Alive;
 use crate::base::limits::CANCELLED_MAX;
 use crate::base::sync::Bell;
+use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::serve::registry::Endpoint;
@@ -64,14 +65,13 @@ pub(super) struct Begun {
     pub(super) at: Instant,
     /// Whether anything of it has run.
     pub(super) is_polled: bool,
+    pub(super) entrant: Entrant,
 }
 
 /// Runs a handler to its end, or until it is cancelled, and puts the result on the link.
 pub(super) struct HandlerTask {
     begun: Begun,
     has_ended: bool,
-    /// Its place before the gate of the link, once it has had to wait there.
-    place: Option<u64>,
     running: Arc<Running>,
     link: Arc<Link>,
     shared: Arc<Shared>,
@@ -86,7 +86,6 @@ impl HandlerTask {
         let task = Self {
             begun,
             has_ended: false,
-            place: None,
             running: running.clone(),
             link: link.clone(),
             shared: shared.clone(),
@@ -102,7 +101,7 @@ impl HandlerTask {
     fn poll_first(&mut self, cx: &mut Context<'_>) -> Poll<Response> {
         let endpoint = &*self.begun.endpoint;
         if endpoint.about().pace.answers_large() {
-            ready!(self.link.gate.poll(cx, &mut self.place, &self.link.bell));
+            ready!(self.link.gate.poll(cx, &mut self.begun.entrant, &self.link.bell));
         }
         self.begun.is_polled = true;
         let service = endpoint.about().service;
@@ -152,9 +151,7 @@ impl Future for HandlerTask {
 impl Drop for HandlerTask {
     fn drop(&mut self) {
         self.shared.node.end_handler();
-        if let Some(place) = self.place {
-            self.link.gate.leave(place);
-        }
+        self.link.gate.leave(&self.begun.entrant);
         if !self.has_ended {
             let took = self.shared.node.runtime.now().mono.since(self.begun.at);
             self.begun.endpoint.about().meter.end(Some(Code::Cancelled), took);

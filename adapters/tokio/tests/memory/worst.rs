@@ -127,7 +127,7 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
         }
-        // A caller holds back all but six, and the first one of each depth.
+        // A caller holds back all but six, and as many first ones of a depth as fit.
         for depth in [2; 6].into_iter().chain(3..=7) {
             ask(Request { depth, ..hold(LARGE_LEN) });
         }

@@ -95,3 +95,14 @@ fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
         assert_eq!(shares.may_stall(limits(&shares), class, Lack::StreamSlot), is_endless);
     }
 }
+
+#[test]
+fn s5_12_3_a_peer_without_reports_is_sent_no_more_than_the_share_of_a_depth() {
+    let mut shares = Shares::default();
+    let limits = CallLimits { reported: None, ..limits(&shares) };
+    let class = |depth, charge| Class { charge, ..at(depth) };
+    shares.add(class(1, 34 * MIB));
+    assert_eq!(shares.lack(limits, class(0, 10_000)), Some(Lack::Budget));
+    assert!(!shares.may_stall(limits, class(0, 10_000), Lack::Budget));
+    assert_eq!(shares.lack(limits, class(2, 16 * MIB)), None);
+}

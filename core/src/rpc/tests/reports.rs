@@ -135,6 +135,16 @@ fn s5_9_1_the_go_away_follows_the_queue_and_a_slow_receiver_prolongs_the_drain()
 }
 
 #[test]
+fn s5_9_6_what_waits_for_a_peer_that_is_shut_out_is_not_sent() {
+    let mut pair = pair_of(Config::default(), [true; 2]);
+    (0..200).for_each(|_| pair.a.one_way(pair.now, request(&[0; 8_064])).expect("accepted"));
+    pair.a.give_way(pair.now);
+    pair.a.shut_out(pair.now);
+    assert_eq!((begin_all(&mut pair).len(), pair.a.mailbox().lost), (128, 72));
+    assert_eq!(closed(&mut pair.a), Some(CloseReason::Drained));
+}
+
+#[test]
 fn s5_12_3_a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
     let (mut pair, body) = (reporting(), [0; 100_000]);
     let calls = [(); 3].map(|()| pair.a.request(pair.now, request(&body)).expect("taken"));

@@ -9,6 +9,7 @@ use futures_util::future::{join, join_all};
 use futures_util::{StreamExt, stream};
 
 use super::*;
+use crate::renewal::{Authority, FOR_EVER, reload};
 
 /// A deadline that is far away.
 const FAR: Duration = secs(600);
@@ -95,6 +96,29 @@ fn s5_12_7_answers_wait_for_a_slow_loop() {
     a_slow_loop_gets_every_answer(8);
 }
 
+/// A new request follows each answer, so the small call is soon neither the oldest nor the newest.
+#[test]
+fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
+    check(0..1, |world| async move {
+        let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
+        let quality = Quality { bandwidth: Some(1_000_000), ..Default::default() };
+        world.now_goes_wrong().links(quality);
+        let (bulk, job) = (
+            nodes[0].client::<Worker>(2).timeout(FAR),
+            Job(Plan { len: 100 * KIB, ..Plan::default() }),
+        );
+        let answers = stream::iter(0..160).map(|_| bulk.call(&job)).buffer_unordered(80);
+        let small = async {
+            let client = nodes[0].client::<Worker>(2).timeout(secs(2));
+            for _ in 0..6 {
+                world.run_for(millis(700)).await;
+                client.call(&Job(Plan::default())).await.expect("answered");
+            }
+        };
+        assert_all_ok(join(answers.collect::<Vec<_>>(), small).await.0);
+    });
+}
+
 #[test]
 fn s5_12_7_a_small_call_passes_large_answers() {
     a_small_call_passes_large_answers(48);
@@ -143,6 +167,36 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
             upload.reply().await
         };
         assert_all_ok(join_all((0..300).map(|_| upload())).await);
+    });
+}
+
+/// Both wait for longer than five connections last.
+#[test]
+fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
+    check(0..1, |world| async move {
+        let authority = Authority::new(2);
+        let nodes = authority.cluster(&world, 2).await;
+        nodes[1].add_service(Worker::default()).expect("added");
+        let client = nodes[0].client::<Worker>(2).timeout(FAR);
+        let long = || Plan { wait_ms: 30_000, ..Plan::default() };
+        let upload = async || {
+            let mut upload = client.open(&Upload(long())).await?;
+            upload.send(&Raw(zeros(100))).await?;
+            upload.reply().await
+        };
+        let renew = async {
+            for serial in [10, 20, 30, 40, 50] {
+                world.run_for(secs(2)).await;
+                (1..=2).for_each(|id| authority.issue(id, serial + id, FOR_EVER));
+                reload(&nodes);
+            }
+        };
+        // Each connection takes two of the calls.
+        let calls = at_once(&client, 11, Plan { payload: padding(11 * MIB), ..long() });
+        let ((uploads, calls), ()) =
+            join(join(join_all((0..240).map(|_| upload())), calls), renew).await;
+        assert_all_ok(uploads);
+        assert_all_ok(calls);
     });
 }
 

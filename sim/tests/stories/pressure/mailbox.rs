@@ -186,9 +186,30 @@ fn s5_6_5_two_full_mailboxes_do_not_wait_for_each_other() {
                 client.send(&step).await.expect("accepted");
             }
         };
+        let began = world.now();
         join(send(1, 2), send(2, 1)).await;
-        world.run_for(secs(30)).await;
+        assert!(world.now() - began < secs(10), "it took {:?}", world.now() - began);
+        world.run_for(secs(10)).await;
         [1, 2].into_iter().for_each(|topic| worker.assert_begun(topic, 400));
+    });
+}
+
+/// The handlers send into the mailbox that they come from, which their sender keeps full.
+#[test]
+fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
+    check(0..1, |world| async move {
+        let (nodes, worker) = cluster(&world, 1).await;
+        let (client, began) = (nodes[0].client::<Worker>(1), world.now());
+        for number in 0..600 {
+            let (path, payload) = (vec![1], padding(7 * KIB));
+            client
+                .send(&Step(Plan { path, payload, ..numbered(number, 0) }))
+                .await
+                .expect("accepted");
+        }
+        assert!(world.now() - began < secs(3), "it took {:?}", world.now() - began);
+        world.run_for(secs(1)).await;
+        worker.assert_begun(0, 600);
     });
 }
 
