@@ -49,6 +49,8 @@ pub enum Kind {
     Fragment,
     /// Room for more bytes.
     Credit,
+    /// What the side holds of its peer's requests, and which one-way messages have begun.
+    Room,
     /// A kind of a later version.
     Unknown,
     /// Further bytes of a frame whose header came in an earlier payload.
@@ -94,6 +96,7 @@ impl fmt::Display for Frame {
             Kind::Chunk => "chunk",
             Kind::Fragment => "fragment",
             Kind::Credit => "credit",
+            Kind::Room => "room",
             Kind::Unknown => "unknown frame",
             Kind::Rest => "rest",
         };
@@ -316,6 +319,7 @@ const fn kind_of(raw: u8) -> Kind {
         16 => Kind::Chunk,
         17 => Kind::Fragment,
         18 => Kind::Credit,
+        19 => Kind::Room,
         _ => Kind::Unknown,
     }
 }

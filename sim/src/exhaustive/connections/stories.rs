@@ -192,9 +192,9 @@ fn with_reports() -> Vec<Story> {
     let story = |name, config, asks, needs| Story { name, config, asks, ends: Ends::Both, needs };
     vec![
         story(
-            "a chain of calls that is larger than the budget",
+            "a chain of calls that is larger than the budget, and a call that crosses it",
             tiny(),
-            [&[Hops { count: 4, len: LARGE }], &[]],
+            [&[Hops { count: 4, len: LARGE }], &[Hops { count: 0, len: 10 }]],
             Some(Defect::NoRoomForDeeper),
         ),
         story(
