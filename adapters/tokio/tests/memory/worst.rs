@@ -119,6 +119,11 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
             .map(|_| deep(Stall::NAME, Stall::STREAM_FINGERPRINT, Bytes::from_static(b"x")))
             .map(|request| StreamRef::Call(ask(Request { shape, ..request })))
             .collect();
+        // A caller holds back all but six, and as many first ones of a depth as fit. They come
+        // before the slots are full, or the deeper ones would pass the six.
+        for depth in [2; 6].into_iter().chain(3..=7) {
+            ask(Request { depth, ..hold(LARGE_LEN) });
+        }
         let headers = || Headers::new().with("k", &[1; 8_000]).expect("they fit");
         for _ in 0..SMALL {
             ask(Request { headers: headers(), ..hold(100) });
@@ -126,10 +131,6 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
             for _ in 0..2 {
                 ask(Request { method: "nothing", ..hold(8_000) });
             }
-        }
-        // A caller holds back all but six, and as many first ones of a depth as fit.
-        for depth in [2; 6].into_iter().chain(3..=7) {
-            ask(Request { depth, ..hold(LARGE_LEN) });
         }
         peers[0].turn(&dialing).await;
         for _ in 0..ONE_WAYS + 100 {
