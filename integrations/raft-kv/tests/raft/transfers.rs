@@ -1,5 +1,6 @@
 //! More bytes than one message holds, for a follower that was away.
 
+use chinwag::Role;
 use chinwag_sim::{check, secs};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
@@ -43,6 +44,11 @@ fn a_follower_catches_up(lens: &[usize], needs_snapshot: bool) {
         for (key, &len) in lens.iter().enumerate() {
             assert_eq!(storage.get(&key.to_string()).map(|value| value.len()), Some(len));
         }
+        // Only an entry that fits no message is streamed.
+        let stats = world.node(follower).expect("it is back").stats();
+        let streamed = stats.method(Role::Inbound, "kv.raft", "append large");
+        let is_too_large = lens.iter().any(|&len| len > 16 * MIB);
+        assert_eq!(streamed.map_or(0, |method| method.calls), u64::from(is_too_large));
         let metrics = kv.raft.metrics().borrow_watched().clone();
         assert_eq!((metrics.snapshot.is_some(), metrics.current_term), (needs_snapshot, term));
     });
