@@ -1,4 +1,4 @@
-//! What an agent can be asked on stdin: [`Command`], and [`serve`], which answers.
+//! What an agent can be asked on stdin, and how it answers.
 
 use std::fmt;
 use std::future::pending;
