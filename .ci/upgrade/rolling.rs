@@ -113,7 +113,9 @@ impl Cluster {
                 }
                 Some((word, number)) if word == wanted => return Ok(number.parse()?),
                 _ => {
-                    return Err(format!("node {id} ({}): {line}", build.unwrap_or("stopped")).into());
+                    return Err(
+                        format!("node {id} ({}): {line}", build.unwrap_or("stopped")).into()
+                    );
                 }
             }
         }
