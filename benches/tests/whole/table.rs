@@ -53,7 +53,7 @@ fn tables_are_read_as_they_were_written() {
     let path = std::env::temp_dir().join(format!("chinwag-tables-{}.json", std::process::id()));
     Tables { tables: vec![table()] }.write(&path).expect("a folder for what is temporary");
     let read = Tables::read(&path);
-    fs::remove_file(&path).expect("it was written");
+    std::fs::remove_file(&path).expect("it was written");
     let read = read.expect("it was written");
     assert_eq!(read.tables[0].ratio(1, 0), Some(0.5));
 }

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use tracing::subscriber::NoSubscriber;
 
 use super::panics::{quietly, take_hidden};
 use super::report::{Test, say};
@@ -131,9 +133,15 @@ fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 /// Returns `work` for another thread, with the log subscriber of this one.
 fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+    // Without one, a story may still install a global subscriber.
+    let is_set = !subscriber.is::<NoSubscriber>();
+    if is_set {
+        // While a process has only one subscriber, `tracing` asks the first thread that reaches a
+        // log line whether it is wanted. A test without a subscriber would silence it for all.
+        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| tracing::Dispatch::new(NoSubscriber::default()));
+    }
     move || {
-        // Without one, a story may still install a global subscriber.
-        let is_set = !subscriber.is::<tracing::subscriber::NoSubscriber>();
         let _guard = is_set.then(|| tracing::dispatcher::set_default(&subscriber));
         work()
     }

@@ -208,6 +208,12 @@ mod endings {
                 sees(node, 2).await;
                 node.client::<Probe>(3).call(&echo).await.expect("answered");
             }
+            // An observer accuses only a member that it has had a datagram from (§4.15.2).
+            for node in &nodes[..2] {
+                let mut watch = node.watch();
+                nodes[2].send(node.id(), b"here").expect("sent");
+                while !matches!(watch.next().await.expect("it runs"), Event::Message { .. }) {}
+            }
             let mut watch = nodes[0].watch();
             nodes[2].abort();
             let status = nodes[2].client::<Probe>(1).call(&echo).await.expect_err("it fails");
