@@ -79,9 +79,12 @@ impl<'a> Types<'a> {
                 parts.push(format!("{}{bounds}", string(&param["name"])));
             }
         }
+        let params = parts.len();
         for it in list(&generics["where_predicates"]).iter().map(|it| variant(it).1) {
             parts.push(format!("{}: {}", self.text(&it["type"]), self.join(&it["bounds"], " + ")));
         }
+        // The order of a `where` clause means nothing; for auto traits it follows private fields.
+        parts[params..].sort();
         around(" where ", &parts.join(", "), "")
     }
 }

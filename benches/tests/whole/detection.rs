@@ -1,6 +1,6 @@
 use chinwag_core::membership::Config;
 
-use chinwag_benches::cluster::{Chinwag, Ending, SECOND, Virtual};
+use chinwag_benches::cluster::{Chinwag, Ending, Virtual};
 use chinwag_benches::detection::*;
 
 #[test]
