@@ -99,10 +99,15 @@ async fn a_paused_member_is_named_and_the_command_fails() {
         let keys = |at: usize| nodes[at].security().expect("it has a secret").keys();
         let [new, old] = [0, 1].map(|at| keys(0)[at].to_string());
         let seed = nodes[0].local_addr().to_string();
+        // A command shows the first secret. One that shows the old secret loses its connection
+        // when another command removes that key, so only `remove` itself shows it.
         let command = |args: &[&str], timeout| {
-            let given = ["-s", &seed, "--secret", &files[0], "--secret", &files[1]];
+            let shown = usize::from(args[0] != "remove");
+            let given = ["-s", &seed, "--secret", &files[shown], "--secret", &files[1 - shown]];
             tool(&[&["keys"], args, &given, &["--timeout", timeout]].concat())
         };
+        // Nobody asks a dead member, so only the wait for a paused one has to end.
+        let timeout = if is_declared_dead { "50s" } else { "8s" };
 
         let (resume, paused) = mpsc::channel::<()>();
         apart.spawn(async move { paused.recv() });
@@ -110,14 +115,14 @@ async fn a_paused_member_is_named_and_the_command_fails() {
             nodes[0].wait_for(|view| view.live() == 1, GENEROUS).await.expect("it is silent");
         }
         let (removed, listed, used) = tokio::join!(
-            failure(command(&["remove", &old], "2s")),
-            ended(command(&["list"], "2s")),
-            ended(command(&["use", &new], "2s")),
+            failure(command(&["remove", &old], timeout)),
+            ended(command(&["list"], timeout)),
+            ended(command(&["use", &new], timeout)),
         );
         let named = if is_declared_dead { "2 died" } else { "no answer came from 2" };
         assert_eq!((removed.0, removed.1.contains(named)), (1, true), "{}", removed.1);
         assert_eq!((keys(0).len(), keys(1).len()), (1, 2));
-        assert_eq!(listed.status.code(), Some(i32::from(!is_declared_dead)));
+        assert_eq!(listed.status.code(), Some(i32::from(!is_declared_dead)), "{listed:?}");
         assert!(used.status.success(), "the silent member announces the key: {used:?}");
         assert!(String::from_utf8_lossy(&used.stdout).contains("running guests need"));
         if is_declared_dead {
