@@ -33,7 +33,7 @@ impl Replica {
         &self,
         ask: impl FnOnce(&mut Census, Instant, &Roster) -> T,
     ) -> Result<T, Failure> {
-        let (node, own) = (self.node()?, self.phase());
+        let node = self.node()?;
         let FedCensus { census, fed } = &mut *lock(&self.census);
         // Read under the lock, so that the census never goes back to an older view.
         let (view, now, roster) = (node.members(), node.now().mono, self.roster());
@@ -42,7 +42,7 @@ impl Replica {
         };
         if !fed.as_ref().is_some_and(is_fed) {
             let live: Vec<_> = view.members().iter().filter_map(members::sighting).collect();
-            census.handle_view(now, &live, &roster, own);
+            census.handle_view(now, &live, &roster);
             let mut votes = lock(&self.votes);
             census.absent(&roster).for_each(|(node, _)| votes.went(node));
             *fed = Some((view.version(), roster.clone()));
@@ -79,7 +79,7 @@ impl Replica {
 
     /// Notes the phase in which `peer` has answered.
     pub(crate) fn hear_phase(&self, peer: NodeId, phase: Phase) -> Result<(), Failure> {
-        self.census(|census, now, _| census.handle_phase(now, peer, phase))
+        self.census(|census, _, _| census.handle_phase(peer, phase))
     }
 
     /// Whether this replica can know who counts: each live one has said whom it knows.

@@ -1,6 +1,6 @@
 //! What other replicas say of themselves and of others (docs/protocol.md §6.5.8).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Headers, NodeId, State, Status, Timestamp};
@@ -11,6 +11,7 @@ use crate::model::lock;
 use crate::replica::error::WriteError;
 use crate::replica::wire::Ticket;
 use crate::roster::claims::Bounds;
+use crate::roster::phase::Phase;
 use crate::roster::{ArchivedRosterClaim, Change, PeerRoster, Roster, RosterClaim, phase};
 use crate::storage::any::StorageError;
 
@@ -54,39 +55,41 @@ impl Replica {
         let named: Vec<NodeId> = heard.members.keys().copied().collect();
         // Whatever the peer says, half of all generations are left for purges without it.
         let cleansed = heard.cleansed.min(GENERATION_MAX / 2);
-        let votes = {
+        let is_early = {
             let mut votes = lock(&self.votes);
             votes.retain(&peers);
             votes.hear(peer, heard);
-            if now.since(votes.first_heard(now)) < self.config.exchange_interval {
-                // Perhaps most of the others are not known yet, and a few would decide alone.
-                return Ok(());
-            }
-            let roster = self.roster();
-            let count = |&node: &NodeId| {
-                let removing = votes.removing(node, !roster.members.contains_key(&node));
-                (node, (votes.naming(node), votes.leaving(node), removing))
-            };
-            named.iter().map(count).collect::<BTreeMap<_, _>>()
+            // Perhaps most of the others are not known yet, and a few would decide alone.
+            now.since(votes.first_heard(now)) < self.config.exchange_interval
         };
+        if is_early && self.phase() != Phase::Voting {
+            return Ok(());
+        }
         let amended = self.amend(|roster| {
-            // The next purge without the peer has another generation than this one.
-            if let Some(standing) = roster.members.get_mut(&peer) {
-                standing.absence.generation = standing.absence.generation.max(cleansed);
-            }
             let voters = self.voters(roster, &peers);
             // More than half of those that have a say about `node`.
             let majority = |node| (voters.len() - usize::from(voters.contains(&node))) / 2 + 1;
-            for (&node, &(naming, leaving, removing)) in &votes {
-                let (is_seen, needed) = (peers.contains(&node), majority(node));
-                if node != self.me && naming >= needed {
+            // One may have come back while the roster was being saved for another reason.
+            let live = self.peers();
+            for node in named.into_iter().filter(|node| *node != self.me) {
+                let votes = lock(&self.votes);
+                let (naming, change) = (votes.naming(node), votes.departure(node, &voters, roster));
+                drop(votes);
+                if !is_early && naming >= majority(node) {
                     roster.add(node, |node| self.is_live(node));
                 }
-                // Who left before this replica came counts no more here either (§6.3.8).
-                if !is_seen && leaving >= needed {
-                    let change = if removing >= needed { Change::Removed } else { Change::Left };
+                if let Some(change) = change.filter(|_| !live.contains(&node)) {
                     roster.record(node, change);
                 }
+            }
+            // A voter's own roster says who has a vote. It takes in leaves at once, so that it
+            // knows of those that it has missed by the time that it is ready (§6.3.8).
+            if is_early {
+                return;
+            }
+            // The next purge without the peer has another generation than this one.
+            if let Some(standing) = roster.members.get_mut(&peer) {
+                standing.absence.generation = standing.absence.generation.max(cleansed);
             }
             let members: Vec<NodeId> = roster.members.keys().copied().collect();
             for node in members.into_iter().chain([self.me]) {
@@ -189,6 +192,8 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use chinwag::Node;
     use chinwag_sim::{World, check, secs};
 

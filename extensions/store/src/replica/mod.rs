@@ -73,7 +73,7 @@ pub(crate) struct Replica {
     /// Held while the roster or the phase is changed and saved.
     saving: tokio::sync::Mutex<()>,
     turns: AtomicU64,
-    config: Config,
+    pub(crate) config: Config,
     /// What the other replicas have said last.
     votes: Mutex<Votes>,
     /// Locked before `votes`.

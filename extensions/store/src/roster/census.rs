@@ -26,8 +26,10 @@ pub(crate) struct Census {
     config: Config,
     /// The live replicas, and those of the roster.
     seen: BTreeMap<NodeId, Seen>,
-    /// For each replica that has caught up since the last poll, when it began to.
-    arrivals: Vec<Instant>,
+    /// When the local replica began to catch up, if it has caught up since the last poll.
+    arrival: Option<Instant>,
+    /// The number of leavers that were not removed at the last poll.
+    waiting: usize,
     /// Since when a majority is live and no leaver was removed.
     steady_since: Option<Instant>,
 }
@@ -95,7 +97,6 @@ struct Seen {
     phase: Phase,
     /// Another replica was emptied since `phase` was heard, perhaps because this one had caught up.
     is_outdated: bool,
-    joining_since: Option<Instant>,
     data_center: Option<Arc<str>>,
 }
 
@@ -115,8 +116,7 @@ enum Presence {
 impl Seen {
     const fn unseen(now: Instant) -> Self {
         let presence = Presence::Away { since: now, was_live: false };
-        let phase = Phase::Voting;
-        Self { presence, phase, is_outdated: false, joining_since: None, data_center: None }
+        Self { presence, phase: Phase::Voting, is_outdated: false, data_center: None }
     }
 
     const fn is_live(&self) -> bool {
@@ -132,17 +132,11 @@ impl Seen {
 
 impl Census {
     pub(crate) const fn new(config: Config) -> Self {
-        Self { config, seen: BTreeMap::new(), arrivals: Vec::new(), steady_since: None }
+        Self { config, seen: BTreeMap::new(), arrival: None, waiting: 0, steady_since: None }
     }
 
     /// Takes in the other live replicas, whenever they or the roster have changed.
-    pub(crate) fn handle_view(
-        &mut self,
-        now: Instant,
-        live: &[Sighting<'_>],
-        roster: &Roster,
-        own: Phase,
-    ) {
+    pub(crate) fn handle_view(&mut self, now: Instant, live: &[Sighting<'_>], roster: &Roster) {
         let is_live = |id: &NodeId| live.iter().any(|sighting| sighting.id == *id);
         self.seen.retain(|id, _| roster.members.contains_key(id) || is_live(id));
         for id in roster.members.keys().filter(|id| !is_live(id)) {
@@ -152,41 +146,34 @@ impl Census {
             }
         }
         for &Sighting { id, epoch, phase, data_center } in live {
-            let seen = self.seen.entry(id).or_insert_with(|| {
-                // A new id that is first seen as a voter has caught up unobserved.
-                let is_new = own == Phase::Voting && !roster.members.contains_key(&id);
-                Seen { phase, joining_since: is_new.then_some(now), ..Seen::unseen(now) }
-            });
+            let seen = self.seen.entry(id).or_insert(Seen { phase, ..Seen::unseen(now) });
             if seen.data_center.as_deref() != Some(data_center) {
                 seen.data_center = Some(data_center.into());
             }
             // Gossip that has not changed is older than any answer.
             let presence = Presence::Live { epoch, phase };
             if std::mem::replace(&mut seen.presence, presence) != presence {
-                self.handle_phase(now, id, phase);
+                self.handle_phase(id, phase);
             }
         }
     }
 
     /// Takes in the phase in which a replica has answered.
-    pub(crate) fn handle_phase(&mut self, now: Instant, id: NodeId, phase: Phase) {
+    pub(crate) fn handle_phase(&mut self, id: NodeId, phase: Phase) {
         if self.seen.get(&id).is_some_and(|seen| phase < seen.phase) {
             self.seen.values_mut().for_each(|seen| seen.is_outdated = true);
         }
-        let Some(seen) = self.seen.get_mut(&id) else { return };
-        (seen.phase, seen.is_outdated) = (phase, false);
-        if phase != Phase::Voting {
-            seen.joining_since.get_or_insert(now);
-        } else if let Some(since) = seen.joining_since.take() {
-            self.handle_arrival(since);
+        if let Some(seen) = self.seen.get_mut(&id) {
+            (seen.phase, seen.is_outdated) = (phase, false);
         }
     }
 
-    /// Takes in that a replica has caught up, which it began to do at `since`.
-    pub(crate) fn handle_arrival(&mut self, since: Instant) {
-        if self.arrivals.len() <= self.seen.len() {
-            self.arrivals.push(since);
-        }
+    /// Takes in that the local replica has caught up, which it began to do at `since`.
+    ///
+    /// Only the replica that has caught up removes a leaver for it, and the others take its word.
+    /// Observers would miss an arrival while they are down, or remove a second leaver for it.
+    pub(crate) const fn handle_arrival(&mut self, since: Instant) {
+        self.arrival = Some(since);
     }
 
     /// Returns what the roster is to record now (docs/protocol.md §6.3.12).
@@ -208,24 +195,27 @@ impl Census {
         }
         // A replica that caught up after a leave has put the leaver's writes on a majority again.
         // Exchanges do the same, given time and a live majority.
-        let mut after = std::mem::take(&mut self.arrivals);
+        let mut arrival = self.arrival.take();
+        if std::mem::replace(&mut self.waiting, waiting.len()) > waiting.len() {
+            // Another replica or an operator has removed one.
+            self.steady_since = None;
+        }
         let is_spreading = has_majority && self.has_source(own);
         self.steady_since = is_spreading.then(|| self.steady_since.unwrap_or(now));
         let steady_for = self.steady_since.map(|since| now.since(since));
-        let is_steady = steady_for.is_some_and(|time| time >= self.restart_max());
-        let mut is_hour_used = false;
+        let mut has_hour = steady_for.is_some_and(|time| time >= self.restart_max());
         for id in waiting {
             let last_live = match self.seen.get(&id).map(|seen| seen.presence) {
                 Some(Presence::Away { since, was_live: true }) => Some(since),
                 _ => None,
             };
-            if let Some(at) = after.iter().position(|since| last_live <= Some(*since)) {
-                after.remove(at);
-            } else if is_steady && !is_hour_used && self.away_for(now, id) >= self.restart_max() {
-                is_hour_used = true;
-            } else {
+            let is_replaced = arrival.take_if(|since| last_live <= Some(*since)).is_some();
+            let is_due = has_hour && self.away_for(now, id) >= self.restart_max();
+            if !is_replaced && !is_due {
                 continue;
             }
+            has_hour = false;
+            self.waiting -= 1;
             self.steady_since = is_spreading.then_some(now);
             changes.push((id, Change::Removed));
         }

@@ -8,7 +8,7 @@ use chinwag::{NodeId, Timestamp};
 
 use crate::model::limits::CLOCK_APART_MAX;
 use crate::roster::census::Reported;
-use crate::roster::{Absence, PeerRoster};
+use crate::roster::{Absence, Change, PeerRoster, Roster};
 
 /// The latest statement of each live replica. One replica has one vote, whatever it says.
 #[derive(Debug, Default)]
@@ -100,19 +100,27 @@ impl Votes {
         self.by_peer.values().filter(|heard| heard.members.contains_key(&node)).count()
     }
 
-    /// Returns how many of these say that it has left.
-    pub(crate) fn leaving(&self, node: NodeId) -> usize {
-        self.by_peer.values().filter(|heard| heard.left.contains(&node)).count()
-    }
-
-    /// Returns how many say that it is removed. A release without removals does not count those
-    /// that have left, so its word removes a node that `is_new` to the local roster.
-    pub(crate) fn removing(&self, node: NodeId, is_new: bool) -> usize {
-        let has_removed = |heard: &&PeerRoster| {
-            heard.left.contains(&node)
-                && heard.removed.as_ref().map_or(is_new, |it| it.contains(&node))
-        };
-        self.by_peer.values().filter(has_removed).count()
+    /// Returns what `roster` is to record of `node`, which is not live, by the word of `voters`
+    /// (docs/protocol.md §6.3.8, §6.3.12).
+    pub(crate) fn departure(
+        &self,
+        node: NodeId,
+        voters: &BTreeSet<NodeId>,
+        roster: &Roster,
+    ) -> Option<Change> {
+        // A replica that has never heard of the node cannot say whether it has left.
+        let may_know =
+            |peer| self.by_peer.get(peer).is_none_or(|heard| heard.members.contains_key(&node));
+        let needed = voters.iter().filter(|peer| **peer != node && may_know(peer)).count() / 2 + 1;
+        let saying = || self.by_peer.values().filter(|heard| heard.left.contains(&node));
+        let standing = roster.members.get(&node);
+        if saying().count() < needed && !standing.is_some_and(|it| it.has_left) {
+            return None;
+        }
+        // A release without removals counts no leaver, so its word removes one that is new here.
+        let is_removed = saying().flat_map(|heard| &heard.removed).any(|it| it.contains(&node))
+            || standing.is_none() && saying().filter(|it| it.removed.is_none()).count() >= needed;
+        Some(if is_removed { Change::Removed } else { Change::Left })
     }
 
     /// Returns the greatest generation that `needed` replicas have noted for `node` or exceeded,
@@ -241,18 +249,61 @@ mod tests {
                 PeerRoster { members: members.clone(), left, ..PeerRoster::default() },
             );
         }
-        assert_eq!((votes.naming(gone), votes.leaving(gone), votes.leaving(stays)), (3, 2, 0));
+        let voters = [1, 2, 3].map(NodeId::new).into();
+        let departure = |votes: &Votes, node| votes.departure(node, &voters, &Roster::default());
+        assert_eq!((votes.naming(gone), departure(&votes, stays)), (3, None));
         let reported = |votes: &Votes| votes.reported(&[1, 2, 3].map(NodeId::new), |_| true);
         assert_eq!(reported(&votes), Reported::from([(stays, false)]));
-        assert_eq!((votes.removing(gone, true), votes.removing(gone, false)), (2, 0));
+        assert_eq!(departure(&votes, gone), Some(Change::Removed));
         // A replica that tells leavers from removed ones still counts it.
         let (left, removed) = (BTreeSet::from([gone]), Some(BTreeSet::new()));
         votes.hear(NodeId::new(1), PeerRoster { members, left, removed, ..PeerRoster::default() });
         assert_eq!(reported(&votes), Reported::from([(gone, true), (stays, false)]));
-        assert_eq!(votes.removing(gone, true), 1);
+        assert_eq!(departure(&votes, gone), Some(Change::Left));
         // What was said before it came back holds no more, should it die now.
         votes.came_back(gone);
-        assert_eq!((votes.naming(gone), votes.leaving(gone)), (3, 0));
+        assert_eq!((votes.naming(gone), departure(&votes, gone)), (3, None));
+    }
+
+    /// docs/protocol.md §6.3.8, §6.3.12: whether the local roster has the leave, what each of the
+    /// others says, and what is recorded.
+    #[test]
+    fn most_decide_a_leave_and_one_a_removal() {
+        #[derive(Clone, Copy, Debug, PartialEq)]
+        enum Says {
+            Nothing,
+            Unknown,
+            Away,
+            Left,
+            Removed,
+        }
+        use Says::{Away, Left, Nothing, Removed, Unknown};
+        let rows: [(bool, &[Says], _); 9] = [
+            (false, &[Left], Some(Change::Left)),
+            (false, &[Left, Away], None),
+            (false, &[Removed, Nothing], None),
+            (false, &[Removed, Away, Away], None),
+            (false, &[Left, Unknown], Some(Change::Left)),
+            (false, &[Unknown, Unknown], None),
+            (false, &[Left, Removed, Away], Some(Change::Removed)),
+            (true, &[Left, Away], Some(Change::Left)),
+            (true, &[Removed, Left, Nothing], Some(Change::Removed)),
+        ];
+        let node = NodeId::new(7);
+        for (has_left, said, change) in rows {
+            let (mut votes, mut roster) = (Votes::default(), Roster::default());
+            roster.members.entry(node).or_default().has_left = has_left;
+            let voters: BTreeSet<_> = (1..=said.len() as u64).map(NodeId::new).collect();
+            for (peer, says) in voters.iter().zip(said).filter(|(_, says)| **says != Nothing) {
+                let list = |is_in: bool| is_in.then_some(node).into_iter().collect();
+                let (left, removed) = (matches!(says, Left | Removed), *says == Removed);
+                let named =
+                    if *says == Unknown { PeerRoster::default() } else { heard(absence(0, 0)) };
+                let heard = PeerRoster { left: list(left), removed: Some(list(removed)), ..named };
+                votes.hear(*peer, heard);
+            }
+            assert_eq!(votes.departure(node, &voters, &roster), change, "{has_left} {said:?}");
+        }
     }
 
     /// docs/protocol.md §6.5.8.

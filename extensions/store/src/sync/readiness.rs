@@ -8,9 +8,11 @@ use async_channel::{Receiver, Sender};
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, NodeId};
 
+use super::peers;
 use super::survey::Survey;
 use crate::model::{Logged, lock};
 use crate::replica::{Failure, Replica, members};
+use crate::roster::Standing;
 use crate::roster::count::{Count, Seat};
 use crate::roster::phase::Phase;
 
@@ -94,12 +96,28 @@ impl Readiness {
             return;
         }
         let is_ready = match self.verdict() {
-            Ok(Verdict::Joined) => self.replica.finish_joining(self.started).await.is_ok(),
+            Ok(Verdict::Joined) => self.finish_joining().await.is_ok(),
             verdict => matches!(verdict, Ok(Verdict::Ready)),
         };
         if is_ready {
             self.set_ready();
         }
+    }
+
+    /// The others hear at once which leaver this replica has replaced (docs/protocol.md §6.3.12).
+    async fn finish_joining(&self) -> Result<(), Failure> {
+        self.replica.finish_joining(self.started).await?;
+        if !self.replica.roster().members.values().any(Standing::is_removed) {
+            return Ok(());
+        }
+        let node = self.replica.node()?;
+        let until = node.now().mono + self.replica.config.timeout;
+        for peer in self.replica.peers() {
+            let replica = self.replica.clone();
+            // If it fails, the next exchange says the same.
+            node.spawn(async move { drop(peers::hail(&replica, peer, until).await) });
+        }
+        Ok(())
     }
 
     fn set_ready(&self) {

@@ -60,6 +60,32 @@ fn replicas_that_died_over_the_years_do_not_count() {
     });
 }
 
+/// The replica is down during the leave, or while the new one catches up.
+#[test]
+fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
+    for misses_leave in [true, false] {
+        check(0..2, |world| async move {
+            let fleet = Fleet::start(&world, 6, 5, plain).await;
+            if misses_leave {
+                fleet.stop(0, Stop::Crash, Some(secs(4))).await;
+            }
+            fleet.stop(1, Stop::Leave, None).await;
+            world.run_for(secs(1)).await;
+            if !misses_leave {
+                fleet.stop(0, Stop::Crash, Some(secs(3))).await;
+            }
+            fleet.add(5).await;
+            for host in [5, 0] {
+                fleet.ready(host).await;
+            }
+            world.run_for(secs(1)).await;
+            for host in [0, 2, 3, 4, 5] {
+                assert_eq!(fleet.store(host).roster()[&id_of(1)], Removed, "at host {host}");
+            }
+        });
+    }
+}
+
 #[test]
 fn hosts_are_replaced_in_quick_succession() {
     check(0..2, |world| async move {

@@ -10,6 +10,8 @@ enum Step {
     Is(u64, Phase),
     /// The local replica is in this phase.
     Own(Phase),
+    /// The local replica has caught up, which it began to do so many steps ago.
+    CaughtUp(u64),
     Answers(u64, Phase),
     Dies(u64),
     Leaves(u64),
@@ -20,7 +22,7 @@ enum Step {
 }
 
 use Phase::{Founding, Joining, Voting};
-use Step::{Answers, Dies, Forget, Is, Leaves, Own, Restart, Wait};
+use Step::{Answers, CaughtUp, Dies, Forget, Is, Leaves, Own, Restart, Wait};
 
 struct Bench {
     census: Census,
@@ -50,7 +52,12 @@ impl Bench {
                 self.roster.members.insert(id.into(), Standing::default());
             }
             Own(phase) => self.own = phase,
-            Answers(id, phase) => self.census.handle_phase(self.now, id.into(), phase),
+            Answers(id, phase) => self.census.handle_phase(id.into(), phase),
+            CaughtUp(ago) => {
+                self.own = Voting;
+                self.census
+                    .handle_arrival(Instant::from_nanos(self.now.as_nanos() - ago * 1_000_000_000));
+            }
             Dies(id) => _ = self.live.remove(&id),
             Leaves(id) => {
                 self.live.remove(&id);
@@ -74,7 +81,7 @@ impl Bench {
             data_center: "",
         };
         let live: Vec<_> = self.live.iter().map(sighting).collect();
-        self.census.handle_view(self.now, &live, &self.roster, self.own);
+        self.census.handle_view(self.now, &live, &self.roster);
     }
 
     fn count(&self, leavers: Leavers) -> Count {
@@ -87,7 +94,7 @@ impl Bench {
 #[test]
 fn replicas_are_removed_one_at_a_time() {
     type Row = (u64, &'static [Step], usize, usize, bool);
-    let rows: [Row; 26] = [
+    let rows: [Row; 28] = [
         (3, &[], 3, 3, true),
         (3, &[Dies(2)], 3, 3, false),
         (3, &[Dies(2), Wait(WEEK)], 2, 2, true),
@@ -110,10 +117,14 @@ fn replicas_are_removed_one_at_a_time() {
         // The hour begins when a majority is live.
         (5, &[Leaves(2), Leaves(3), Dies(4), Wait(HOUR), Is(4, Voting)], 4, 3, true),
         // A replica that catches up after a leave removes that leaver.
-        (3, &[Leaves(2), Is(4, Joining), Leaves(3)], 3, 2, false),
-        (3, &[Leaves(2), Is(4, Joining), Is(4, Voting), Leaves(3)], 2, 2, true),
-        (3, &[Leaves(2), Is(4, Voting), Leaves(3)], 2, 2, true),
-        (2, &[Is(3, Joining), Leaves(2), Is(3, Voting), Leaves(3)], 2, 1, false),
+        (4, &[Leaves(2), Own(Joining), Leaves(3)], 3, 2, false),
+        (4, &[Leaves(2), Own(Joining), CaughtUp(1), Leaves(3)], 2, 2, true),
+        (3, &[Own(Joining), Leaves(2), CaughtUp(2), Leaves(3)], 2, 1, false),
+        // It removes one only, and those who see it catch up remove none of their own.
+        (6, &[Leaves(2), Leaves(3), Leaves(4), Own(Joining), CaughtUp(1)], 4, 3, true),
+        (3, &[Leaves(2), Is(4, Joining), Is(4, Voting), Leaves(3)], 3, 2, false),
+        // The hour begins again when another replica has removed a leaver.
+        (7, &[Leaves(2), Leaves(3), Leaves(4), Wait(HOUR - 9), Forget(2), Wait(9)], 5, 4, true),
         // The last voter counts after its leave, for as long as the others are joining.
         (2, &[Own(Joining), Leaves(2)], 2, 1, false),
         (2, &[Own(Joining), Is(3, Joining), Leaves(2), Wait(HOUR)], 3, 2, true),
