@@ -48,7 +48,9 @@ impl Cluster {
 
     async fn start_node(&self, id: u64) -> Node {
         let node = Node::builder(id, "127.0.0.1:0".parse().expect("an address"));
-        let node = node.cluster("shop").config(Config::local()).data_center("eu");
+        // No test waits for a death by silence.
+        let config = Config { pause_forgiven: GENEROUS, ..Config::local() };
+        let node = node.cluster("shop").config(config).data_center("eu");
         let node = node.name(&format!("db-{id}")).metadata_entry("role", "db");
         let seeds = self.nodes.first().map(|first| first.local_addr().to_string());
         let mut node = node.seeds(seeds);
@@ -62,7 +64,7 @@ impl Cluster {
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = tool(args);
         let seed = self.nodes[0].local_addr().to_string();
-        command.args(["--seed", &seed, "--cluster", "shop"]);
+        command.args(["--seed", &seed, "--cluster", "shop", "--timeout", "50s"]);
         if let Some(file) = &self.secret {
             command.arg("--secret").arg(file);
         }

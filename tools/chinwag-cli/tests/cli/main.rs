@@ -61,9 +61,10 @@ async fn questions_are_answered() {
     let echo = methods.iter().find(|method| method["service"] == "echo").expect("it was called");
     assert_eq!((&echo["calls"], &echo["is_inbound"]), (&2.into(), &true.into()));
 
-    let seen = cluster.json(&["why", "1"]).await;
+    // Node 1 has had the extension since before node 3 started. The others may join before it.
+    let seen = cluster.json(&["why", "3"]).await;
     assert!(
-        seen.iter().any(|event| event["seen_by"] != 1 && event["event"] == "joined"),
+        seen.iter().any(|event| event["seen_by"] == 1 && event["event"] == "joined"),
         "{seen:?}"
     );
     assert!(cluster.prints(&["completions", "bash"]).await.contains("complete -F"));
@@ -189,7 +190,16 @@ async fn without_the_extension_the_cause_of_a_death_is_known() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_extension_the_members_are_seen_all_the_same() {
     let cluster = Cluster::start(false, None).await;
-    let members = cluster.prints(&["members"]).await;
+    // A node whose thread has no processor is suspected for a moment.
+    let unsuspected = async {
+        loop {
+            let members = cluster.prints(&["members"]).await;
+            if !members.contains("db-2  suspect") {
+                return members;
+            }
+        }
+    };
+    let members = timeout(GENEROUS, unsuspected).await.expect("it refutes");
     assert!(members.contains("db-2  alive") && members.contains("Admin"), "{members}");
     assert_eq!(cluster.prints(&["ping", "2", "-c", "1"]).await.lines().count(), 1);
     let not_added = "its program has not added the extension `chinwag_admin::Admin`";

@@ -44,7 +44,7 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     browser.shows("document.querySelectorAll('#members tr').length === 3").await;
     browser.shows("document.querySelectorAll('#ring .member.alive').length === 3").await;
     browser.shows("/^1 → 2: /.test(document.querySelector('#ring .call')?.textContent)").await;
-    assert_eq!(browser.evaluate("document.getElementById('status').textContent").await, "live");
+    browser.shows("document.getElementById('status').textContent === 'live'").await;
 
     cluster.nodes[0].evict(3).expect("it is there");
     browser.shows("document.getElementById('gone').innerText.includes('evicted')").await;
