@@ -50,10 +50,13 @@ pub(crate) async fn start_on(
     node.config(config).rpc(rpc).seeds(seeds).start_on(runtime).await.expect("starts")
 }
 
-/// Nodes 1 and 2, which see each other; 2 has the service.
+/// Nodes 1 and 2, which see each other; 2 has the service. Neither is declared dead while its task
+/// waits behind a flood of calls.
 pub(crate) async fn pair(rpc: rpc::Config) -> (Node, Node, Work) {
-    let one = start(1, &[], rpc.clone()).await;
-    let two = start(2, &[&one], rpc).await;
+    let runtime = || Arc::new(Tokio::new(tokio::runtime::Handle::current()));
+    let config = Config { pause_forgiven: PATIENCE, ..Config::local() };
+    let one = start_on(runtime(), config.clone(), 1, &[], rpc.clone()).await;
+    let two = start_on(runtime(), config, 2, &[&one], rpc).await;
     let work = Work::default();
     two.add_service(work.clone()).expect("added");
     sees(&one, 1).await;

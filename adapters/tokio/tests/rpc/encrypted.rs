@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chinwag_conformance::probe::{Echo, PATIENCE, Probe, sees};
+use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::time::Now;
@@ -315,17 +316,18 @@ async fn keys_change_under_load_and_no_call_fails() {
     }
     let mut watches: Vec<_> = nodes.iter().map(|node| node.watch()).collect();
     let is_over = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let mut callers = Vec::new();
+    let (mut callers, mut answered) = (Vec::new(), Vec::new());
     for (from, to) in [(&one, 2), (&two, 3), (&three, 1), (&two, 1)] {
-        let (client, is_over) = (from.client::<Probe>(to), is_over.clone());
+        let (client, is_over) = (from.client::<Probe>(to).timeout(PATIENCE), is_over.clone());
+        let calls = Arc::new(Tally::default());
+        answered.push(calls.clone());
         callers.push(tokio::spawn(async move {
-            let mut calls = 0;
             while !is_over.load(std::sync::atomic::Ordering::SeqCst) {
                 client.call(&Echo { text: "on".into() }).await.expect("no call fails");
-                calls += 1;
+                calls.add();
                 tokio::task::yield_now().await;
             }
-            calls
+            calls.count()
         }));
     }
     for round in 1..=10 {
@@ -339,6 +341,12 @@ async fn keys_change_under_load_and_no_call_fails() {
             let security = node.security().expect("encrypted");
             assert_eq!(security.remove(old), Err(RemoveKeyError::Key(KeyError::InUse(old))));
             security.use_key(new).expect("installed");
+        }
+        // A request that is unread on an old connection when its key is removed is refused. The
+        // second call from now is on a new connection.
+        for calls in &answered {
+            let wanted = calls.count() + 2;
+            eventually("calls go on", || calls.count() >= wanted).await;
         }
         for node in nodes {
             // Whoever has not spoken since is still waited for.

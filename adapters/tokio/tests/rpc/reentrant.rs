@@ -337,10 +337,12 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
                 for _ in 0..20 {
                     let chunk = Raw(nodes.bytes(60_000));
                     let send = echo.send(&chunk);
-                    // One that waits for room is given up too.
-                    drop(tokio::time::timeout(Duration::from_millis(2), send).await);
                     expected += 1;
-                    if !given_up {
+                    if given_up {
+                        // One that waits for room is given up too.
+                        drop(tokio::time::timeout(Duration::from_millis(2), send).await);
+                    } else {
+                        send.await.expect("sent");
                         echo.next().await.expect("a chunk").expect("well");
                     }
                 }

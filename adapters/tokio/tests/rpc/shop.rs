@@ -104,6 +104,12 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
         all.expect("they meet");
     }
 
+    // A balanced call passes over a member whose dial is slow.
+    for shop in [2, 3] {
+        let client = front.client::<Shop>(shop).timeout(Duration::from_secs(60));
+        client.call(&Buy { articles: 0 }).await.expect("it is there");
+    }
+
     // Only members with the role are called, and own keys.
     let shops = front.group(|member| member.has("role", "shop"));
     let client = front.balanced::<Shop>().among(&shops);
