@@ -150,15 +150,23 @@ impl Cluster {
             ("members".to_owned(), "\"alive\"", 3),
             (format!("ping {id} --count 1"), "round_trip_us", 1),
             (format!("stats {id}"), "chinwag_members", 1),
-            ("why 1".to_owned(), "\"event\"", 1),
+            // The others have seen it leave. A node may join before it records events.
+            (format!("why {id}"), "\"event\"", 1),
             ("keys list".to_owned(), "\"key\"", 1),
         ] {
-            let output = Command::new(&build.tool)
-                .args(["--json", "--cluster", "rolling", "--timeout", "60s", "--seed", &seed])
+            let mut ask = Command::new(&build.tool);
+            ask.args(["--json", "--cluster", "rolling", "--timeout", "60s", "--seed", &seed])
                 .arg("--secret")
                 .arg(self.folder.join("secret"))
-                .args(command.split(' '))
-                .output()?;
+                .args(command.split(' '));
+            let (mut output, began) = (ask.output()?, Instant::now());
+            // A process without a processor is suspected for a moment.
+            while command == "members"
+                && String::from_utf8_lossy(&output.stdout).contains("\"suspect\"")
+                && began.elapsed() < PATIENCE
+            {
+                output = ask.output()?;
+            }
             let [out, err] = [output.stdout, output.stderr].map(String::from_utf8);
             let (out, err) = (out?, err?);
             let lines = out.lines().filter(|line| line.contains(key)).count();
