@@ -49,7 +49,10 @@ fn a_write_outlives_a_kill_of_every_replica() {
     // A read waits for a leader that a majority confirms, and can be repeated.
     let absent = Command::new(PROGRAM).args(["get", &replicas[0].1, "colour"]).output();
     assert!(String::from_utf8_lossy(&absent.expect("it runs").stderr).contains("no such key"));
-    run(&["put", &replicas[0].1, "colour", "green"]);
+    // An election fails a write that is under way, and a replica stands for one when it starts.
+    let put = ["put", replicas[0].1.as_str(), "colour", "green"];
+    let is_written = |_| Command::new(PROGRAM).args(put).status().expect("it runs").success();
+    assert!((0..5).any(is_written), "no write is confirmed");
     drop(replicas);
     let replicas = serve(&["2", "3"], folder.path());
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
