@@ -20,7 +20,7 @@ use crate::process::{Agent, Program};
 use crate::runtime::Kind;
 use crate::story::{self, Shortfall, line};
 
-const STEP_MAX: Duration = Duration::from_secs(10);
+const STEP_MAX: Duration = Duration::from_secs(30);
 /// A suspicion with two observers lasts 9 s at most, after a probe that failed and with the scaling
 /// of a busy host.
 const DEATH_MAX: Duration = Duration::from_secs(20);
