@@ -36,8 +36,10 @@ impl Replica {
         lock(&self.votes).hear_clock(peer, now.mono, claim.wall.for_vote());
         let mut heard = self.checked(claim.check(&Bounds::at(now.wall)))?;
         heard.removed = headers.get(phase::HEADER).map(|it| phase::removed(it, &heard.left));
-        // The census is to see a new replica before the roster has it.
-        self.census(|_, _, _| ())?;
+        let stated = Phase::parse(headers.get(phase::HEADER).unwrap_or_default());
+        if stated != Phase::Voting || !self.roster().members.contains_key(&peer) {
+            lock(&self.votes).hear_newcomer(peer);
+        }
         self.must_meet(peer).await?;
         self.hear(peer, heard.clone()).await?;
         if headers.get(phase::HEADER).is_some_and(phase::is_blank) {
@@ -62,7 +64,7 @@ impl Replica {
             // Perhaps most of the others are not known yet, and a few would decide alone.
             now.since(votes.first_heard(now)) < self.config.exchange_interval
         };
-        if is_early && self.phase() != Phase::Voting {
+        if is_early && (self.phase() != Phase::Voting || !self.has_heard_all(&self.node()?)) {
             return Ok(());
         }
         let amended = self.amend(|roster| {
@@ -82,8 +84,8 @@ impl Replica {
                     roster.record(node, change);
                 }
             }
-            // A voter's own roster says who has a vote. It takes in leaves at once, so that it
-            // knows of those that it has missed by the time that it is ready (§6.3.8).
+            // A voter takes in leaves as soon as it has heard every live replica, so that it knows
+            // of those that it has missed before the next change (§6.3.8).
             if is_early {
                 return;
             }

@@ -21,6 +21,8 @@ pub(crate) struct Votes {
     clocks: BTreeMap<NodeId, (Instant, WallTime)>,
     /// When the first statement of this run came.
     first: Option<Instant>,
+    /// The replicas that were new or joining, and have been live since.
+    newcomers: BTreeSet<NodeId>,
 }
 
 impl Votes {
@@ -28,6 +30,12 @@ impl Votes {
     pub(crate) fn hear(&mut self, peer: NodeId, heard: PeerRoster) {
         self.before.values_mut().for_each(|peers| _ = peers.remove(&peer));
         self.by_peer.insert(peer, heard);
+    }
+
+    /// Notes that `peer` is new or joining. Its roster is fresh, so its word alone removes the
+    /// leaver that it replaces. That of a replica that was down may predate a leaver's return.
+    pub(crate) fn hear_newcomer(&mut self, peer: NodeId) {
+        self.newcomers.insert(peer);
     }
 
     /// Notes what the clock of `peer` reads.
@@ -43,6 +51,7 @@ impl Votes {
     /// Forgets what others than `peers` have said.
     pub(crate) fn retain(&mut self, peers: &[NodeId]) {
         self.by_peer.retain(|peer, _| peers.contains(peer));
+        self.newcomers.retain(|peer| peers.contains(peer));
         self.clocks.retain(|peer, _| peers.contains(peer));
         self.before.retain(|node, _| peers.contains(node));
         let said: BTreeSet<NodeId> = self.by_peer.keys().copied().collect();
@@ -54,6 +63,7 @@ impl Votes {
     /// Whatever was said of `node` until it is back is old then.
     pub(crate) fn went(&mut self, node: NodeId) {
         self.before.remove(&node);
+        self.newcomers.remove(&node);
     }
 
     /// Takes back what others have said about `node` before it came back: that it had left.
@@ -112,14 +122,18 @@ impl Votes {
         let may_know =
             |peer| self.by_peer.get(peer).is_none_or(|heard| heard.members.contains_key(&node));
         let needed = voters.iter().filter(|peer| **peer != node && may_know(peer)).count() / 2 + 1;
-        let saying = || self.by_peer.values().filter(|heard| heard.left.contains(&node));
+        let saying = || self.by_peer.iter().filter(|(_, heard)| heard.left.contains(&node));
         let standing = roster.members.get(&node);
         if saying().count() < needed && !standing.is_some_and(|it| it.has_left) {
             return None;
         }
         // A release without removals counts no leaver, so its word removes one that is new here.
-        let is_removed = saying().flat_map(|heard| &heard.removed).any(|it| it.contains(&node))
-            || standing.is_none() && saying().filter(|it| it.removed.is_none()).count() >= needed;
+        let has_removed = |heard: &PeerRoster| {
+            heard.removed.as_ref().map_or(standing.is_none(), |it| it.contains(&node))
+        };
+        let removing = || saying().filter(|(_, heard)| has_removed(heard));
+        let is_removed = removing().count() >= needed
+            || removing().any(|(id, it)| it.removed.is_some() && self.newcomers.contains(id));
         Some(if is_removed { Change::Removed } else { Change::Left })
     }
 
@@ -268,7 +282,7 @@ mod tests {
     /// docs/protocol.md §6.3.8, §6.3.12: whether the local roster has the leave, what each of the
     /// others says, and what is recorded.
     #[test]
-    fn most_decide_a_leave_and_one_a_removal() {
+    fn most_decide_a_leave_and_a_newcomer_a_removal() {
         #[derive(Clone, Copy, Debug, PartialEq)]
         enum Says {
             Nothing,
@@ -276,18 +290,23 @@ mod tests {
             Away,
             Left,
             Removed,
+            /// A newcomer says that it is removed.
+            Replaced,
         }
-        use Says::{Away, Left, Nothing, Removed, Unknown};
-        let rows: [(bool, &[Says], _); 9] = [
+        use Says::{Away, Left, Nothing, Removed, Replaced, Unknown};
+        let rows: [(bool, &[Says], _); 12] = [
             (false, &[Left], Some(Change::Left)),
             (false, &[Left, Away], None),
             (false, &[Removed, Nothing], None),
             (false, &[Removed, Away, Away], None),
             (false, &[Left, Unknown], Some(Change::Left)),
             (false, &[Unknown, Unknown], None),
-            (false, &[Left, Removed, Away], Some(Change::Removed)),
+            (false, &[Replaced, Away, Away], None),
+            (false, &[Left, Replaced, Away], Some(Change::Removed)),
             (true, &[Left, Away], Some(Change::Left)),
-            (true, &[Removed, Left, Nothing], Some(Change::Removed)),
+            (true, &[Removed, Left, Nothing], Some(Change::Left)),
+            (true, &[Removed, Removed, Left], Some(Change::Removed)),
+            (true, &[Replaced, Left, Nothing], Some(Change::Removed)),
         ];
         let node = NodeId::new(7);
         for (has_left, said, change) in rows {
@@ -296,7 +315,11 @@ mod tests {
             let voters: BTreeSet<_> = (1..=said.len() as u64).map(NodeId::new).collect();
             for (peer, says) in voters.iter().zip(said).filter(|(_, says)| **says != Nothing) {
                 let list = |is_in: bool| is_in.then_some(node).into_iter().collect();
-                let (left, removed) = (matches!(says, Left | Removed), *says == Removed);
+                let removed = matches!(says, Removed | Replaced);
+                let left = removed || *says == Left;
+                if *says == Replaced {
+                    votes.hear_newcomer(*peer);
+                }
                 let named =
                     if *says == Unknown { PeerRoster::default() } else { heard(absence(0, 0)) };
                 let heard = PeerRoster { left: list(left), removed: Some(list(removed)), ..named };
