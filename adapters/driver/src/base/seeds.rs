@@ -1,7 +1,6 @@
 //! What a node joins through: [`SeedList`], and [`SeedProvider`] for addresses that no name has.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -43,7 +42,8 @@ where
 }
 
 /// A seed that is not `host:port`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the seed {seed:?} is not `host:port`: {fault}")]
 pub struct SeedError {
     /// The seed as it was given.
     pub seed: String,
@@ -51,41 +51,16 @@ pub struct SeedError {
     pub fault: &'static str,
 }
 
-impl fmt::Display for SeedError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, fault } = self;
-        write!(f, "the seed {seed:?} is not `host:port`: {fault}")
-    }
-}
-
-impl std::error::Error for SeedError {}
-
 /// Why a running node did not take a seed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddSeedError {
     /// The seed is not `host:port`.
-    Malformed(SeedError),
+    #[error("{0}")]
+    Malformed(#[source] SeedError),
     /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
-}
-
-impl fmt::Display for AddSeedError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(error) => error.fmt(f),
-            Self::HasLeft => f.write_str("this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl std::error::Error for AddSeedError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Malformed(error) => Some(error),
-            Self::HasLeft => None,
-        }
-    }
 }
 
 /// Where the addresses of a seed come from.

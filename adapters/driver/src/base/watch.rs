@@ -305,30 +305,21 @@ impl fmt::Debug for Watch {
 }
 
 /// The reason why [`Node::wait_for`](crate::Node::wait_for) gave up.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WaitError {
     /// The time ran out.
+    #[error(
+        "the view did not satisfy the condition in time; if a member is missing, the log says \
+         what came of each seed"
+    )]
     TimedOut,
     /// The node ended.
+    #[error("the node ended: it was shut down, or its runtime has ended")]
     Closed,
 }
 
 debug_as_display!(WaitError);
-
-impl fmt::Display for WaitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::TimedOut => {
-                "the view did not satisfy the condition in time; if a member is missing, the log \
-                 says what came of each seed"
-            }
-            Self::Closed => "the node ended: it was shut down, or its runtime has ended",
-        })
-    }
-}
-
-impl std::error::Error for WaitError {}
 
 #[cfg(test)]
 mod tests;

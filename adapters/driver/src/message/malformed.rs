@@ -8,6 +8,8 @@ use crate::base::limits::DEPTH_MAX;
 /// Characters of a codec's error that are sent to the peer. The error may quote the whole body.
 const CODEC_ERROR_LEN_MAX: usize = 300;
 
+const NO_ARCHIVE: &str = "its bytes are no archive of the type that is expected";
+
 /// The bytes are not a body of the type asked for.
 ///
 /// What it prints says where and why decoding stopped. That text travels to the peer in a
@@ -19,26 +21,28 @@ pub struct Malformed {
     found: Option<rkyv::rancor::Error>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// Fewer bytes than the outermost type has.
-    Short {
-        len: usize,
-        len_min: usize,
-    },
+    #[error("{NO_ARCHIVE}, which has at least {len_min} bytes, and not {len}")]
+    Short { len: usize, len_min: usize },
+    #[error(
+        "it is nested too deeply: boxes, lists and maps may lie at most {} deep, so send a long \
+         chain as one list",
+        DEPTH_MAX.get() - 2
+    )]
     TooDeep,
     /// Validation stopped in the value that begins at byte `at`, behind `depth` pointers.
-    Invalid {
-        at: usize,
-        len: usize,
-        depth: usize,
-    },
+    #[error(
+        "{NO_ARCHIVE}: the value at byte {at} of {len}, at depth {depth}, has an invalid pointer, \
+         length, variant or text"
+    )]
+    Invalid { at: usize, len: usize, depth: usize },
     /// A chunk where there is to be none.
+    #[error("nothing is streamed in this direction")]
     Unexpected,
-    Undecodable {
-        codec: &'static str,
-        why: String,
-    },
+    #[error("its bytes are not the {codec} that is expected: {why}")]
+    Undecodable { codec: &'static str, why: String },
 }
 
 impl Malformed {
@@ -69,31 +73,3 @@ impl Error for Malformed {
         Some(self.found.as_ref().map_or(&self.fault, |found| found))
     }
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const NO_ARCHIVE: &str = "its bytes are no archive of the type that is expected";
-        match self {
-            Self::Short { len, len_min } => {
-                write!(f, "{NO_ARCHIVE}, which has at least {len_min} bytes, and not {len}")
-            }
-            Self::TooDeep => write!(
-                f,
-                "it is nested too deeply: boxes, lists and maps may lie at most {} deep, so send \
-                 a long chain as one list",
-                DEPTH_MAX.get() - 2
-            ),
-            Self::Invalid { at, len, depth } => write!(
-                f,
-                "{NO_ARCHIVE}: the value at byte {at} of {len}, at depth {depth}, has an invalid \
-                 pointer, length, variant or text"
-            ),
-            Self::Unexpected => f.write_str("nothing is streamed in this direction"),
-            Self::Undecodable { codec, why } => {
-                write!(f, "its bytes are not the {codec} that is expected: {why}")
-            }
-        }
-    }
-}
-
-impl Error for Fault {}

@@ -1,7 +1,6 @@
 //! [`Follower`]: how a guest knows who the members are. It follows the view of one of them, its
 //! source, and that of another one when the source is gone (`docs/protocol.md` §5.15).
 
-use std::fmt;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -218,41 +217,25 @@ async fn within<T>(
 }
 
 /// Why a guest did not connect. Nothing of it is left.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// The builder's settings are invalid.
+    #[error(transparent)]
     Start(StartError),
     /// No member answered: each that was asked, by its seed, address or id, and what came of it.
+    #[error("{}", attempts(.0))]
     Unreachable(Vec<(String, String)>),
 }
 
 debug_as_display!(ConnectError);
 
-impl fmt::Display for ConnectError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Start(error) => error.fmt(f),
-            Self::Unreachable(tried) if tried.is_empty() => {
-                f.write_str("the guest does not know of any member: give it a seed, as `host:port`")
-            }
-            Self::Unreachable(tried) => {
-                f.write_str("no member answered")?;
-                for (at, (place, why)) in tried.iter().enumerate() {
-                    write!(f, "{}{place}: {why}", if at == 0 { ": " } else { "; " })?;
-                }
-                Ok(())
-            }
-        }
+fn attempts(tried: &[(String, String)]) -> String {
+    if tried.is_empty() {
+        return "the guest does not know of any member: give it a seed, as `host:port`".into();
     }
-}
-
-impl std::error::Error for ConnectError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Start(error) => error.source(),
-            Self::Unreachable(_) => None,
-        }
-    }
+    let tried: Vec<_> = tried.iter().map(|(place, why)| format!("{place}: {why}")).collect();
+    format!("no member answered: {}", tried.join("; "))
 }
 
 #[cfg(test)]

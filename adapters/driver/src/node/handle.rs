@@ -361,18 +361,8 @@ impl fmt::Debug for Node {
 }
 
 /// The node ended before its leave was complete.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the node ended before its leave was complete: it was shut down, or its runtime has ended")]
 pub struct LeaveError;
 
 debug_as_display!(LeaveError);
-
-impl fmt::Display for LeaveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "the node ended before its leave was complete: it was shut down, or its runtime has \
-             ended",
-        )
-    }
-}
-
-impl std::error::Error for LeaveError {}

@@ -24,26 +24,31 @@ pub struct Security<'a> {
 }
 
 /// Why a key was not removed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoveKeyError {
     /// The keyring does not have it, or it is in use here.
-    Key(KeyError),
+    #[error("{0}")]
+    Key(#[source] KeyError),
     /// These live members still use it: they would not be heard any more.
+    #[error("key {0} is still used by {n} live members:{some}", some = some_of(.1), n = .1.len())]
     StillUsed(KeyId, Vec<NodeId>),
 }
 
 /// Why clear text is still heard: these live members do not encrypt with a key that this node has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} live members do not encrypt yet:{}", .0.len(), some_of(.0))]
 pub struct RequireError(pub Vec<NodeId>);
 
 /// Why connections may still rest on the secret alone.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequireCertificatesError {
     /// This node has no certificate.
+    #[error("the node was started without a certificate")]
     NoCertificate,
     /// These live members have none.
+    #[error("{} live members have no certificate yet:{}", .0.len(), some_of(.0))]
     Missing(Vec<NodeId>),
 }
 
@@ -276,51 +281,7 @@ impl fmt::Debug for Security<'_> {
     }
 }
 
-impl fmt::Display for RemoveKeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key(error) => error.fmt(f),
-            Self::StillUsed(id, users) => {
-                write!(f, "key {id} is still used by {} live members:", users.len())?;
-                write_some(f, users)
-            }
-        }
-    }
-}
-
-fn write_some(f: &mut fmt::Formatter<'_>, ids: &[NodeId]) -> fmt::Result {
-    ids.iter().take(8).try_for_each(|id| write!(f, " {id}"))?;
-    f.write_str(if ids.len() > 8 { ", and others" } else { "" })
-}
-
-impl fmt::Display for RequireError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} live members do not encrypt yet:", self.0.len())?;
-        write_some(f, &self.0)
-    }
-}
-
-impl std::error::Error for RequireError {}
-
-impl fmt::Display for RequireCertificatesError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoCertificate => f.write_str("the node was started without a certificate"),
-            Self::Missing(members) => {
-                write!(f, "{} live members have no certificate yet:", members.len())?;
-                write_some(f, members)
-            }
-        }
-    }
-}
-
-impl std::error::Error for RequireCertificatesError {}
-
-impl std::error::Error for RemoveKeyError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Key(error) => Some(error),
-            Self::StillUsed(..) => None,
-        }
-    }
+fn some_of(ids: &[NodeId]) -> String {
+    let some: String = ids.iter().take(8).map(|id| format!(" {id}")).collect();
+    some + if ids.len() > 8 { ", and others" } else { "" }
 }

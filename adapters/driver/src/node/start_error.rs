@@ -1,6 +1,5 @@
 //! [`StartError`]: why a node did not start.
 
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 
@@ -14,40 +13,56 @@ use crate::base::secure::{CertificateFault, SecretError};
 use crate::base::seeds::SeedError;
 
 /// Why a node did not start. Nothing of it is left.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// A socket could not be bound: the port is in use, say.
+    #[error("cannot listen on {addr}: {error}{}", advice(.error))]
     Bind {
         /// The address that could not be bound.
         addr: SocketAddr,
         /// The error from the operating system.
+        #[source]
         error: io::Error,
     },
     /// The address is not that of one host: the node listens on all interfaces, and was not told
     /// which address to [`advertise`](crate::Builder::advertise), or that is a multicast address.
+    #[error("others cannot reach {0}: say which address of this host they can, with `advertise`")]
     NoAddress(SocketAddr),
     /// A seed is not `host:port`. One that cannot be reached is no error.
-    Seed(SeedError),
+    #[error("{0}")]
+    Seed(#[source] SeedError),
     /// The node can be reached from other hosts at this address, and no cluster name was chosen
     /// ([`Builder::cluster`](crate::Builder::cluster)).
+    #[error(
+        "a node at {0}, which other hosts can reach, needs a cluster name: choose one with \
+         `cluster`, the same on every node"
+    )]
     NoClusterName(SocketAddr),
     /// A rule of the membership configuration is broken.
-    Config(membership::ConfigError),
+    #[error("{0}")]
+    Config(#[source] membership::ConfigError),
     /// A limit of the connections is out of its range.
-    RpcConfig(rpc::ConfigError),
+    #[error("{0}")]
+    RpcConfig(#[source] rpc::ConfigError),
     /// The metadata does not fit.
-    Metadata(MetadataError),
+    #[error("{0}")]
+    Metadata(#[source] MetadataError),
     /// Encryption could not be set up: the algorithms of the runtime lack one that is needed, or
     /// there are too many secrets.
+    #[error("encryption could not be set up: {0}")]
     Security(String),
     /// The certificates cannot be used.
     #[cfg(feature = "secure")]
-    Certificates(CertificateFault),
+    #[error("{0}")]
+    Certificates(#[source] CertificateFault),
     /// The [keyring file](crate::Builder::keyring_file) cannot be read or written.
     #[cfg(feature = "secure")]
-    Keyring(SecretError),
+    #[error("{0}")]
+    Keyring(#[source] SecretError),
     /// The caller is on no runtime of the builder's kind.
-    NoRuntime(io::Error),
+    #[error("the node has no runtime to start on: {0}")]
+    NoRuntime(#[source] io::Error),
 }
 
 impl StartError {
@@ -68,61 +83,6 @@ impl StartError {
 
 debug_as_display!(StartError);
 
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bind { addr, error } => {
-                write!(f, "cannot listen on {addr}: {error}")?;
-                f.write_str(match error.kind() {
-                    io::ErrorKind::AddrInUse => {
-                        "; stop the program that has this port, or choose another one"
-                    }
-                    io::ErrorKind::AddrNotAvailable => "; this host has no such address",
-                    io::ErrorKind::PermissionDenied => "; ports below 1024 need a privilege",
-                    _ => "",
-                })
-            }
-            Self::NoAddress(addr) => write!(
-                f,
-                "others cannot reach {addr}: say which address of this host they can, with \
-                 `advertise`"
-            ),
-            Self::Seed(error) => error.fmt(f),
-            Self::NoClusterName(addr) => write!(
-                f,
-                "a node at {addr}, which other hosts can reach, needs a cluster name: choose one \
-                 with `cluster`, the same on every node"
-            ),
-            Self::Config(error) => error.fmt(f),
-            Self::RpcConfig(error) => error.fmt(f),
-            Self::Metadata(error) => error.fmt(f),
-            Self::Security(why) => write!(f, "encryption could not be set up: {why}"),
-            #[cfg(feature = "secure")]
-            Self::Certificates(fault) => fault.fmt(f),
-            #[cfg(feature = "secure")]
-            Self::Keyring(error) => error.fmt(f),
-            Self::NoRuntime(error) => write!(f, "the node has no runtime to start on: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for StartError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Bind { error, .. } | Self::NoRuntime(error) => Some(error),
-            Self::Config(error) => Some(error),
-            Self::RpcConfig(error) => Some(error),
-            Self::Metadata(error) => Some(error),
-            Self::Seed(error) => Some(error),
-            #[cfg(feature = "secure")]
-            Self::Certificates(fault) => Some(fault),
-            #[cfg(feature = "secure")]
-            Self::Keyring(error) => Some(error),
-            Self::NoAddress(_) | Self::NoClusterName(_) | Self::Security(_) => None,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::error::Error as _;
@@ -136,5 +96,14 @@ mod tests {
             let cause = error.source().expect("the system's error");
             assert_eq!(cause.to_string(), "why");
         }
+    }
+}
+
+fn advice(bind_error: &io::Error) -> &'static str {
+    match bind_error.kind() {
+        io::ErrorKind::AddrInUse => "; stop the program that has this port, or choose another one",
+        io::ErrorKind::AddrNotAvailable => "; this host has no such address",
+        io::ErrorKind::PermissionDenied => "; ports below 1024 need a privilege",
+        _ => "",
     }
 }

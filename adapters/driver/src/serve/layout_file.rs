@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 use chinwag_core::rpc::CallPart;
 
@@ -92,10 +92,17 @@ fn differences(recorded: &str, current: &str) -> Vec<String> {
 }
 
 /// Why [`check_layouts`] failed.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum LayoutsError {
     /// The layouts are not those in the file.
     #[non_exhaustive]
+    #[error(
+        "the layouts differ from those in {path}:\n{}Deployed nodes cannot call a changed method: \
+         keep it, and add the new one under another name. A new method is harmless. To accept the \
+         layouts, run the test with {WRITE}=1.",
+        .differences.iter().map(|sentence| format!("  {sentence}\n")).collect::<String>()
+    )]
     Changed {
         /// The file.
         path: PathBuf,
@@ -104,6 +111,7 @@ pub enum LayoutsError {
     },
     /// The file could not be read or written.
     #[non_exhaustive]
+    #[error("{path}: {source} (run the test with {WRITE}=1 to write it)")]
     File {
         /// The file.
         path: PathBuf,
@@ -111,38 +119,8 @@ pub enum LayoutsError {
         source: io::Error,
     },
     /// The service lists its methods wrongly.
-    Service(AddServiceError),
+    #[error("{0}")]
+    Service(#[source] AddServiceError),
 }
 
 debug_as_display!(LayoutsError);
-
-impl fmt::Display for LayoutsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Changed { path, differences } => {
-                writeln!(f, "the layouts differ from those in {}:", path.display())?;
-                differences.iter().try_for_each(|sentence| writeln!(f, "  {sentence}"))?;
-                write!(
-                    f,
-                    "Deployed nodes cannot call a changed method: keep it, and add the new one \
-                     under another name. A new method is harmless. To accept the layouts, run the \
-                     test with {WRITE}=1."
-                )
-            }
-            Self::File { path, source } => {
-                write!(f, "{}: {source} (run the test with {WRITE}=1 to write it)", path.display())
-            }
-            Self::Service(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LayoutsError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Changed { .. } => None,
-            Self::File { source, .. } => Some(source),
-            Self::Service(error) => Some(error),
-        }
-    }
-}

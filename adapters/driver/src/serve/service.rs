@@ -189,39 +189,26 @@ fn is_name(name: &str) -> bool {
 }
 
 /// Why a service was not added. Nothing changed.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddServiceError {
     /// A service of that name is already there; remove it first.
+    #[error("the node has a service {0:?} already: remove that one first")]
     DuplicateService(&'static str),
     /// Two methods of the service have the same name.
+    #[error("the service has two methods {0:?}")]
     DuplicateMethod(&'static str),
     /// Two methods of the service have different names and the same fingerprint. Where it is
     /// derived, that is a collision of hashes, which another name for one of them undoes; where
     /// it is written down, it is written down twice.
+    #[error("the methods {0:?} and {1:?} have the same fingerprint")]
     FingerprintCollision(&'static str, &'static str),
     /// The service's or a method's name is empty or longer than 255 bytes.
+    #[error("{0:?} is no name: 1 to 255 bytes")]
     Name(&'static str),
     /// The node has ended.
+    #[error("the node has ended")]
     Closed,
 }
 
 debug_as_display!(AddServiceError);
-
-impl fmt::Display for AddServiceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::DuplicateService(name) => {
-                write!(f, "the node has a service {name:?} already: remove that one first")
-            }
-            Self::DuplicateMethod(name) => write!(f, "the service has two methods {name:?}"),
-            Self::FingerprintCollision(one, other) => {
-                write!(f, "the methods {one:?} and {other:?} have the same fingerprint")
-            }
-            Self::Name(name) => write!(f, "{name:?} is no name: 1 to 255 bytes"),
-            Self::Closed => f.write_str("the node has ended"),
-        }
-    }
-}
-
-impl std::error::Error for AddServiceError {}

@@ -117,19 +117,12 @@ impl fmt::Debug for Key {
 }
 
 /// Bytes that are no key: none, or more than [`KEY_LEN_MAX`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a key has 1 to {KEY_LEN_MAX} bytes, not {len}")]
 pub struct KeyError {
     /// The length of the rejected key, in bytes.
     pub len: usize,
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a key has 1 to {KEY_LEN_MAX} bytes, not {}", self.len)
-    }
-}
-
-impl std::error::Error for KeyError {}
 
 #[cfg(test)]
 mod tests {

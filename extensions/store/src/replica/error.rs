@@ -13,47 +13,33 @@ use crate::model::limits::{
 use crate::storage::any::StorageError;
 
 /// What was asked for is over a limit. Nothing was done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LimitError {
     /// Bytes that are no key.
+    #[error("{0}")]
     Key(KeyError),
     /// A value has more than [`VALUE_LEN_MAX`] bytes: this many.
+    #[error("a value has at most {VALUE_LEN_MAX} bytes, not {0}")]
     Value(usize),
     /// More than [`BATCH_MAX`] keys: this many.
+    #[error("a batch has at most {BATCH_MAX} keys, not {0}")]
     Batch(usize),
     /// Keys and values of more than [`BATCH_LEN_MAX`] bytes: this many.
+    #[error("a batch has at most {BATCH_LEN_MAX} bytes, not {0}")]
     BatchLen(usize),
     /// The name of a keyspace has not 1 to [`KEYSPACE_LEN_MAX`] bytes, but this many.
+    #[error("the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {0}")]
     Keyspace(usize),
     /// There are [`KEYSPACES_MAX`] keyspaces.
+    #[error("there are {KEYSPACES_MAX} keyspaces")]
     Keyspaces,
     /// Never returned: a full roster refuses no operation.
     #[doc(hidden)]
     #[deprecated(note = "never returned")]
+    #[error("the roster is full of live nodes")]
     Roster,
 }
-
-impl fmt::Display for LimitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key(error) => error.fmt(f),
-            Self::Value(len) => write!(f, "a value has at most {VALUE_LEN_MAX} bytes, not {len}"),
-            Self::Batch(count) => write!(f, "a batch has at most {BATCH_MAX} keys, not {count}"),
-            Self::BatchLen(len) => {
-                write!(f, "a batch has at most {BATCH_LEN_MAX} bytes, not {len}")
-            }
-            Self::Keyspace(len) => {
-                write!(f, "the name of a keyspace has 1 to {KEYSPACE_LEN_MAX} bytes, not {len}")
-            }
-            Self::Keyspaces => write!(f, "there are {KEYSPACES_MAX} keyspaces"),
-            #[expect(deprecated, reason = "every variant has a text")]
-            Self::Roster => f.write_str("the roster is full of live nodes"),
-        }
-    }
-}
-
-impl std::error::Error for LimitError {}
 
 impl From<KeyError> for LimitError {
     fn from(error: KeyError) -> Self {
@@ -168,7 +154,7 @@ impl fmt::Display for TooFew {
     }
 }
 
-impl TooFew {
+impl std::error::Error for TooFew {
     /// The first failure.
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.failures.first().map(|(_, status)| status as _)
@@ -176,56 +162,25 @@ impl TooFew {
 }
 
 /// The reason why a read failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
     /// The read exceeds a limit.
-    Limit(LimitError),
+    #[error("{0}")]
+    Limit(#[from] LimitError),
     /// There are fewer replicas than the level needs, or too few of them have caught up.
     /// [`Store::missing`](crate::Store::missing) names the others.
-    Select(SelectError),
+    #[error(fmt = too_few)]
+    Select(#[source] SelectError),
     /// The local storage failed.
-    Storage(StorageError),
+    #[error("{0}")]
+    Storage(#[from] StorageError),
     /// The node ended, or the store was closed.
+    #[error("the replica has ended")]
     Closed,
     /// Too few replicas answered.
+    #[error(transparent)]
     Replicas(TooFew),
-}
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Limit(error) => error.fmt(f),
-            Self::Select(error) => too_few(error, f),
-            Self::Storage(error) => error.fmt(f),
-            Self::Closed => f.write_str("the replica has ended"),
-            Self::Replicas(few) => few.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Limit(error) => Some(error),
-            Self::Select(error) => Some(error),
-            Self::Storage(error) => Some(error),
-            Self::Replicas(few) => few.source(),
-            Self::Closed => None,
-        }
-    }
-}
-
-impl From<LimitError> for ReadError {
-    fn from(error: LimitError) -> Self {
-        Self::Limit(error)
-    }
-}
-
-impl From<StorageError> for ReadError {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
 }
 
 /// Writes a [`SelectError`] with the advice that fits a store.
@@ -242,34 +197,21 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 }
 
 /// Why [`Store::forget`](crate::Store::forget) failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForgetError {
     /// The replica with this id is live, or it is the local one. Nothing has changed.
+    #[error("replica {0} is live: stop it before it is forgotten")]
     Live(NodeId),
     /// No replica with this id is known. Nothing has changed.
+    #[error("no replica with the id {0} is known here")]
     Unknown(NodeId),
     /// The local storage failed, and it is not known whether the removal was saved.
-    Storage(StorageError),
+    #[error("{0}")]
+    Storage(#[source] StorageError),
     /// The node ended, or the store was closed.
+    #[error("the replica has ended")]
     Closed,
-}
-
-impl fmt::Display for ForgetError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Live(id) => write!(f, "replica {id} is live: stop it before it is forgotten"),
-            Self::Unknown(id) => write!(f, "no replica with the id {id} is known here"),
-            Self::Storage(error) => error.fmt(f),
-            Self::Closed => f.write_str("the replica has ended"),
-        }
-    }
-}
-
-impl std::error::Error for ForgetError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        if let Self::Storage(error) = self { Some(error) } else { None }
-    }
 }
 
 impl From<Failure> for ForgetError {

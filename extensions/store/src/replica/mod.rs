@@ -428,38 +428,20 @@ impl Replica {
 }
 
 /// Why a store could not be opened.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The storage failed.
-    Storage(StorageError),
+    #[error("{0}")]
+    Storage(#[source] StorageError),
     /// What the store remembers of the cluster is there and cannot be read. Without it deleted keys
     /// could come back: put the storage back in order, or start with an empty one.
+    #[error("what the store remembers of the cluster cannot be read")]
     Mark,
     /// The node has a store, or another service of its name.
-    Service(chinwag::AddServiceError),
+    #[error("{0}")]
+    Service(#[source] chinwag::AddServiceError),
     /// The node's metadata has no room for the entry `store`.
-    Metadata(chinwag::MetadataError),
-}
-
-impl std::fmt::Display for OpenError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Storage(error) => error.fmt(f),
-            Self::Mark => f.write_str("what the store remembers of the cluster cannot be read"),
-            Self::Service(error) => error.fmt(f),
-            Self::Metadata(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Storage(error) => Some(error),
-            Self::Service(error) => Some(error),
-            Self::Metadata(error) => Some(error),
-            Self::Mark => None,
-        }
-    }
+    #[error("{0}")]
+    Metadata(#[source] chinwag::MetadataError),
 }

@@ -2,16 +2,14 @@
 
 use std::any::Any;
 use std::fmt;
-use std::future::poll_fn;
 use std::ops::Deref;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::task::Poll;
 
 use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
 use chinwag::runtime::BoxFuture;
+use futures_util::FutureExt as _;
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
@@ -89,17 +87,10 @@ fn guarded<T, E>(
 where
     E: std::error::Error + Send + Sync + 'static,
 {
-    Box::pin(async move {
-        let mut work = pin!(work);
-        poll_fn(|cx| {
-            match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
-                Ok(polled) => polled.map_err(StorageError::new),
-                // It is not polled again.
-                Err(panic) => Poll::Ready(Err(StorageError::new(Panicked(words_of(&*panic))))),
-            }
-        })
-        .await
-    })
+    Box::pin(AssertUnwindSafe(work).catch_unwind().map(|done| match done {
+        Ok(result) => result.map_err(StorageError::new),
+        Err(panic) => Err(StorageError::new(Panicked(words_of(&*panic)))),
+    }))
 }
 
 fn words_of(panic: &(dyn Any + Send)) -> String {
@@ -153,37 +144,16 @@ impl<S: Storage> AnyStorage for Arc<S> {
 }
 
 /// A storage panicked, with these words.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("it panicked: {0}")]
 struct Panicked(String);
 
-impl fmt::Display for Panicked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "it panicked: {}", self.0)
-    }
-}
-
-impl std::error::Error for Panicked {}
-
 /// The store was closed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the store was closed")]
 pub(crate) struct Closed;
 
-impl fmt::Display for Closed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the store was closed")
-    }
-}
-
-impl std::error::Error for Closed {}
-
 /// A storage gave another number of documents than it was asked for keys.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("it gave another number of documents than it was asked for keys")]
 struct WrongCount;
-
-impl fmt::Display for WrongCount {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("it gave another number of documents than it was asked for keys")
-    }
-}
-
-impl std::error::Error for WrongCount {}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chinwag::protocol::time::{Instant, Now, WallTime, nanos};
 use chinwag::{NodeId, Status, Timestamp};
+use futures_util::future::join_all;
 
 use crate::model::config::Config;
 use crate::model::document::Version;
@@ -12,7 +13,6 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, ROSTER_MAX};
 use crate::replica::wire::{ArchivedTicket, Confirm, Named, OriginClaim, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
-use crate::sync::join::join_all;
 use crate::sync::service::StoreService;
 
 /// What the replica with the lowest id does.

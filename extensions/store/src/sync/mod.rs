@@ -4,10 +4,11 @@ pub(crate) mod exchange;
 pub(crate) mod exchanger;
 pub(crate) mod gather;
 pub(crate) mod janitor;
-mod join;
 pub(crate) mod peers;
 mod readiness;
 pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod spread;
 pub(crate) mod survey;
+
+use futures_util::future as join;

@@ -58,30 +58,21 @@ impl<T> fmt::Debug for JoinHandle<T> {
 }
 
 /// The reason why a task has no result.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
     /// [`JoinHandle::abort`] was called.
+    #[error("the task was aborted")]
     Aborted,
     /// The task panicked.
+    #[error("the task panicked")]
     Panicked,
     /// The node ended first.
+    #[error("the node ended before the task did")]
     NodeEnded,
 }
 
 debug_as_display!(JoinError);
-
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Aborted => "the task was aborted",
-            Self::Panicked => "the task panicked",
-            Self::NodeEnded => "the node ended before the task did",
-        })
-    }
-}
-
-impl std::error::Error for JoinError {}
 
 /// Returns the task that runs `future`, and the handle for its result.
 pub(super) fn joinable<F: Future>(future: F) -> (Task<F>, JoinHandle<F::Output>) {

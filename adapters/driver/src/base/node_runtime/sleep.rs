@@ -82,16 +82,9 @@ impl<F> fmt::Debug for Timeout<F> {
 }
 
 /// The time of a [`Timeout`] ran out.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[error("the time ran out")]
 pub struct Elapsed;
 
 debug_as_display!(Elapsed);
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the time ran out")
-    }
-}
-
-impl std::error::Error for Elapsed {}

@@ -24,16 +24,23 @@ const FILE_LEN_MAX: usize = 64 << 10;
 pub struct Secret(Zeroizing<[u8; LEN]>);
 
 /// The reason why a secret could not be obtained.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
     /// The file could not be read or written, is empty or too large, or is of another kind.
+    #[error("the secret in {path}: {error}")]
     File {
         /// The path of the file.
         path: PathBuf,
         /// The error from the operating system.
+        #[source]
         error: io::Error,
     },
     /// Others than its owner can read the file, or its group can write it.
+    #[error(
+        "the secret in {path} is open to others (mode {mode:03o}): chmod 600 it, and make a new \
+         secret if somebody may have read it"
+    )]
     Permissions {
         /// The path of the file.
         path: PathBuf,
@@ -41,8 +48,10 @@ pub enum SecretError {
         mode: u32,
     },
     /// The text is not 64 hexadecimal digits. A passphrase is no secret.
+    #[error("a secret is one line of 64 hexadecimal digits, as `Secret::write_new` writes it")]
     Format,
     /// The operating system gave no random bytes.
+    #[error("the operating system gave no random bytes")]
     NoRandomness,
 }
 
@@ -178,30 +187,3 @@ fn check_mode(path: &Path) -> Result<(), SecretError> {
 }
 
 debug_as_display!(SecretError);
-
-impl fmt::Display for SecretError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File { path, error } => write!(f, "the secret in {}: {error}", path.display()),
-            Self::Permissions { path, mode } => write!(
-                f,
-                "the secret in {} is open to others (mode {mode:03o}): chmod 600 it, and make a \
-                 new secret if somebody may have read it",
-                path.display()
-            ),
-            Self::Format => f.write_str(
-                "a secret is one line of 64 hexadecimal digits, as `Secret::write_new` writes it",
-            ),
-            Self::NoRandomness => f.write_str("the operating system gave no random bytes"),
-        }
-    }
-}
-
-impl std::error::Error for SecretError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::File { error, .. } => Some(error),
-            Self::Permissions { .. } | Self::Format | Self::NoRandomness => None,
-        }
-    }
-}

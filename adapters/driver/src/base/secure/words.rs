@@ -7,8 +7,8 @@ use webpki::{Error, KeyUsage};
 const SUPPORTED: &str = "use Ed25519, ECDSA on P-256 or P-384, or RSA of 2,048 to 4,096 bits";
 
 /// An error of webpki, which prints only the names of its variants.
-#[derive(Debug)]
-pub(super) struct Flaw(pub(super) Error);
+#[derive(Debug, thiserror::Error)]
+pub(super) struct Flaw(#[source] pub(super) Error);
 
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -57,12 +57,6 @@ impl fmt::Display for Flaw {
             }
             _ => "it is damaged, or breaks a rule of X.509",
         })
-    }
-}
-
-impl std::error::Error for Flaw {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        Some(&self.0)
     }
 }
 
