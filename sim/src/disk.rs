@@ -30,8 +30,6 @@
 //!
 //! Operations take no time unless the disk is [slow](crate::fault::DiskFault::Slow).
 
-pub(crate) mod files;
-
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -40,7 +38,7 @@ use std::sync::Arc;
 use chinwag::protocol::time::Instant;
 use chinwag::runtime::Timer as _;
 
-use self::files::{FileId, Files};
+use crate::node::files::{FileId, Files};
 use crate::node::{Access, Inner, VirtualTimer};
 
 /// The disk of one host, as one process of that host sees it: from

@@ -11,11 +11,15 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const DRIVER: &[&str] = &["base", "stats", "message", "link", "serve", "call", "node"];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
+const SIM: &[&str] = &[
+    "base", "fault", "network", "checker", "protocol", "node", "disk", "history", "check",
+    "search", "lab", "cli",
+];
 
 /// The sources that have layers, and those layers, lowest first. A file imports its own layer and
 /// those before it.
 pub(crate) const LAYERED: &[(&str, &[&str])] =
-    &[("adapters/driver/src", DRIVER), ("extensions/store/src", STORE)];
+    &[("adapters/driver/src", DRIVER), ("extensions/store/src", STORE), ("sim/src", SIM)];
 
 /// The files of one crate and what each of them imports, by module path such as `link::task`.
 pub(crate) struct Imports {

@@ -10,10 +10,9 @@ use std::time::Duration;
 use super::seeds::variable;
 use super::story::{Ask, Failed, StoryOutcome};
 use super::token::Chance;
-use crate::case::{write_timeline, write_trace};
-use crate::repeat::{CAUSES, difference};
-use crate::trace::short_digest;
-use crate::trace::timeline::Heading;
+use crate::base::repeat::{CAUSES, difference};
+use crate::base::trace::timeline::Heading;
+use crate::base::trace::{short_digest, write_timeline, write_trace};
 
 const TAKES_ALL: &str = "strings take all";
 

@@ -15,10 +15,10 @@ use super::small::make_small;
 use super::story::{Ask, Failed, StoryOutcome, run_story, run_story_with};
 use super::token::Token;
 use super::world::World;
-use crate::choices::Bytes;
+use crate::base::choices::Bytes;
+use crate::base::progress::Progress;
+use crate::base::repeat::Twice;
 use crate::node::lock;
-use crate::progress::Progress;
-use crate::repeat::Twice;
 
 /// So many times a failing seed is repeated, each time with the same trace and the same failure,
 /// before it is made small.
@@ -148,7 +148,7 @@ fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
 }
 
 /// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
-/// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
+/// ([`choices::Bytes`](crate::base::choices::Bytes)); past their end all is calm. It is the body of a
 /// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an
 /// input has reached finds the schedules that seeds meet by luck.
 ///

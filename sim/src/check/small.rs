@@ -14,8 +14,8 @@ use super::seeds::ask;
 use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, run_story};
 use super::token::{Chance, KeptFault, Token};
 use super::world::World;
+use crate::base::minimise::{Parts, minimise};
 use crate::fault::Scheduled;
-use crate::minimise::{Parts, minimise};
 
 /// Runs that making a failing seed small takes at most: some seconds. Those of the seed that passes
 /// come on top, at most one for each.

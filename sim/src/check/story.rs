@@ -11,14 +11,14 @@ use super::hosts::no_host;
 use super::panics::{Caught, caught, place};
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, Look, World};
+use crate::base::choices::{Choices, Seeded};
+use crate::base::clock::nanos;
+use crate::base::trace::TraceHash;
+use crate::base::trace::record::{Record, RecordKind};
 use crate::checker::{Check, Violation};
-use crate::choices::{Choices, Seeded};
-use crate::clock::nanos;
+use crate::fault::swarm;
 use crate::fault::{Fault, Plan, Scheduled, Timed};
 use crate::node::{Cluster, Setup, Unended, message};
-use crate::swarm;
-use crate::trace::TraceHash;
-use crate::trace::record::{Record, RecordKind};
 
 /// A story that waits for something waits in vain if nothing has woken it for so long: an hour of
 /// virtual time.

@@ -1,9 +1,8 @@
 //! Which run of a story: its seed, and how much of what the story asks for and of chance is left in
 //! it.
 
-use crate::case::weaker;
-use crate::choices::{Choices, Key, Odds, Site};
-use crate::fault::Scheduled;
+use crate::base::choices::{Choices, Key, Odds, Site};
+use crate::fault::{Scheduled, weaker};
 
 /// A fault whose span is no longer than this is not made shorter, nanoseconds.
 const SHORTEST: u64 = 20_000_000;
@@ -186,7 +185,7 @@ impl Token {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::choices::Seeded;
+    use crate::base::choices::Seeded;
     use crate::fault::{Fault, Quality, Timed};
 
     #[test]

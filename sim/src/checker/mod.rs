@@ -28,7 +28,9 @@ pub mod clocks;
 pub mod deaths;
 pub mod groups;
 pub mod machine;
+pub mod mutant;
 pub mod suspicions;
+pub mod tally;
 pub mod views;
 
 use std::fmt;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Fault, MILD_PAUSE_MAX, Plan, Quality, Timed};
-use crate::clock::nanos;
+use crate::base::clock::nanos;
 
 impl Timed {
     const fn is_endless(&self) -> bool {

@@ -48,7 +48,8 @@ fn what_makes_no_sense_is_said() {
 #[test]
 fn every_plan_of_the_swarm_is_the_same_after_writing_and_reading() {
     for seed in 0..200 {
-        let plan = crate::swarm::plan(&mut crate::choices::Seeded::new(seed), 5, 60 * SECOND);
+        let plan =
+            crate::fault::swarm::plan(&mut crate::base::choices::Seeded::new(seed), 5, 60 * SECOND);
         let json = serde_json::to_string(&plan).expect("plans are JSON");
         assert_eq!(Plan::parse(&json, 5), Ok(plan), "{json}");
     }

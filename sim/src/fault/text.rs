@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Fault, Timed};
-use crate::clock::nanos;
+use crate::base::clock::nanos;
 
 /// Whether a field need not be written.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -41,26 +41,17 @@ impl From<Timed> for TimedText {
     }
 }
 
-/// A span as it is written: the largest unit that says it exactly.
-pub(crate) fn span_text(span: Duration) -> String {
-    let count = span.as_nanos();
-    let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];
-    let (of, unit) =
-        units.into_iter().find(|(of, _)| count.is_multiple_of(*of)).unwrap_or((1, "ns"));
-    format!("{}{unit}", count / of)
-}
-
 pub(crate) mod span {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     pub(crate) fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&super::span_text(*span))
+        to.serialize_str(&crate::base::span::span_text(*span))
     }
 
     pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Duration, D::Error> {
-        crate::args::span(&String::deserialize(from)?).map_err(D::Error::custom)
+        crate::base::span::span(&String::deserialize(from)?).map_err(D::Error::custom)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use super::{Addresses, Answers, Fault, Nodes, text};
+use super::{Addresses, Answers, Fault, Nodes};
+use crate::base::span::span_text;
 
 /// Nodes as people write them: 0-3,7; all if there are none.
 fn side(nodes: &Nodes) -> String {
@@ -39,13 +40,13 @@ impl fmt::Display for Fault {
                 write!(f, "{} {} {}", side(from), arrow(one_way), side(to))
             }
             Self::Flap { from, to, one_way, every } => {
-                let every = text::span_text(*every);
+                let every = span_text(*every);
                 write!(f, "{} {} {} on and off every {every}", side(from), arrow(one_way), side(to))
             }
             Self::FullPause(node) => write!(f, "node {node} paused"),
             Self::IoBlock(node) => write!(f, "node {node} I/O blocked"),
             Self::SlowReader { node, every } => {
-                write!(f, "node {node} reads once in {}", text::span_text(*every))
+                write!(f, "node {node} reads once in {}", span_text(*every))
             }
             Self::Crash { node, moves, keeps_clock } => {
                 let moves = if *moves { ", back elsewhere" } else { "" };
@@ -56,7 +57,7 @@ impl fmt::Display for Fault {
                 )
             }
             Self::RestartBehind { node, behind } => {
-                let behind = text::span_text(*behind);
+                let behind = span_text(*behind);
                 write!(f, "node {node} crashed, back elsewhere with a clock {behind} behind")
             }
             Self::Twin { node, of } => {
@@ -96,7 +97,7 @@ impl fmt::Display for Answers {
             Self::Partial => write!(f, "finds every second name"),
             Self::Changing => write!(f, "finds other addresses every time"),
             Self::Foreign => write!(f, "finds its own address and nobody's"),
-            Self::Slow(after) => write!(f, "finds names after {}", text::span_text(*after)),
+            Self::Slow(after) => write!(f, "finds names after {}", span_text(*after)),
             Self::Never => write!(f, "waits for names for ever"),
         }
     }
@@ -107,7 +108,7 @@ impl fmt::Display for Addresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nat(every) => {
-                write!(f, "sends from a new address every {}", text::span_text(*every))
+                write!(f, "sends from a new address every {}", span_text(*every))
             }
             Self::Other => write!(f, "sends from its other address"),
             Self::Mapped => write!(f, "sees IPv4-mapped sources"),

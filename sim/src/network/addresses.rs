@@ -9,9 +9,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use crate::clock::nanos;
+use super::FIRST_PORT;
+use crate::base::clock::nanos;
 use crate::fault::{Addresses, Fault};
-use crate::host::addr;
 
 /// Addresses that a translator gives one host, in turn.
 const NAT_ADDRESSES: u64 = 16;
@@ -166,6 +166,28 @@ impl AddressBook {
             }
             _ => None,
         })
+    }
+}
+
+/// Where node `node` is while it uses `port`.
+pub(crate) fn addr(node: u32, port: u16) -> SocketAddr {
+    let [_, high, middle, low] = node.to_be_bytes();
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), port)
+}
+
+/// Where a node starts.
+pub(crate) fn first_addr(node: u32) -> SocketAddr {
+    addr(node, FIRST_PORT)
+}
+
+/// Which node has this address, if one could.
+pub(crate) fn node_at(addr: SocketAddr) -> Option<u32> {
+    match addr.ip() {
+        IpAddr::V4(ip) => {
+            let [ten, high, middle, low] = ip.octets();
+            (ten == 10).then(|| u32::from_be_bytes([0, high, middle, low]))
+        }
+        IpAddr::V6(_) => None,
     }
 }
 

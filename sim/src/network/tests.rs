@@ -1,5 +1,5 @@
 use super::*;
-use crate::choices::{Seeded, Tape};
+use crate::base::choices::{Seeded, Tape};
 
 const CALM: u64 = 250_000;
 

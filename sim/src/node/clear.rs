@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::clock::nanos;
+use crate::base::clock::nanos;
 use crate::fault::{Fault, Timed};
 
 /// After a fault, calls are held to be undisturbed once so much time has passed: a connection that

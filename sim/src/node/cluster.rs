@@ -17,17 +17,17 @@ use super::engine::{Engine, EngineStep};
 use super::ledger::Ledger;
 use super::state::{HostEvent, Step};
 use super::tasks::lock;
+use crate::base::choices::{Choices, Odds, Site};
+use crate::base::clock::nanos;
+use crate::base::trace::Story;
+use crate::base::trace::record::{RecordKind, Trace};
 use crate::checker::deaths::{Deaths, Truth};
+use crate::checker::mutant::{Mutant, Mutation};
+use crate::checker::tally::Tally;
 use crate::checker::views::{Views, id};
 use crate::checker::{Check, Violation};
-use crate::choices::{Choices, Odds, Site};
-use crate::clock::nanos;
 use crate::fault::{Fault, HostFault, Plan, Return, Timed};
-use crate::host::FIRST_PORT;
-use crate::mutant::{Mutant, Mutation};
-use crate::trace::Story;
-use crate::trace::record::{RecordKind, Trace};
-use crate::world::Tally;
+use crate::network::FIRST_PORT;
 
 /// Names of hosts that every node is given as seeds: the first so many.
 const SEEDS: u32 = 8;

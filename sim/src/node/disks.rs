@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::state::{State, Step};
-use crate::choices::{Odds, Site};
-use crate::clock::nanos;
-use crate::disk::files::Files;
+use crate::base::choices::{Odds, Site};
+use crate::base::clock::nanos;
+use crate::base::trace::record::RecordKind;
 use crate::fault::DiskFault;
-use crate::trace::record::RecordKind;
+use crate::node::files::Files;
 
 /// Bytes that a disk still takes at most once it is full, so that a write may be cut short.
 const ROOM_MAX: u32 = 64;

@@ -13,8 +13,8 @@ use chinwag::runtime::BoxFuture;
 use super::runtime::Virtual;
 use super::state::State;
 use super::tasks::{Bells, Running, Unended, lock};
+use crate::base::choices::Choices;
 use crate::checker::{Check, Violation};
-use crate::choices::Choices;
 
 /// What everybody in a world shares.
 pub(crate) struct Inner {
@@ -72,7 +72,7 @@ impl Engine {
 
     /// Where host `host` is, with port 0.
     pub fn addr(&self, host: u32) -> std::net::SocketAddr {
-        crate::host::addr(host, 0)
+        crate::network::addr(host, 0)
     }
 
     /// Runs `story` to its end, and the world meanwhile. When nothing in the world can happen any

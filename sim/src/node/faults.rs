@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use super::engine::Engine;
 use super::state::{HostEvent, HostState, State};
-use crate::choices::{Odds, Site};
+use crate::base::choices::{Odds, Site};
+use crate::base::trace::TraceHash;
 use crate::fault::{Addresses, Fault};
-use crate::trace::TraceHash;
 
 /// How often a host whose timers fire early has them do so, in nanoseconds.
 const EARLY_EVERY: u64 = 500_000_000;
@@ -76,7 +76,7 @@ impl Engine {
     }
 
     /// What was chosen other than 0, if the choices are recorded.
-    pub fn take_tape(&self) -> Option<crate::choices::Tape> {
+    pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
         self.with(State::take_tape)
     }
 }

@@ -145,7 +145,7 @@ impl Ledger {
     }
 
     /// The first violation, if there was one.
-    pub(super) fn check(&self) -> Check {
+    pub(crate) fn check(&self) -> Check {
         lock(&self.books).violation.clone().map_or(Ok(()), Err)
     }
 
@@ -159,7 +159,7 @@ impl Ledger {
     }
 
     /// Nobody on these hosts waits for a call any more, and no handler runs on them.
-    pub(super) fn is_quiet(&self, hosts: &[u32]) -> Check {
+    pub(crate) fn is_quiet(&self, hosts: &[u32]) -> Check {
         let books = lock(&self.books);
         let waiting: Vec<_> = books.open.iter().filter(|(_, from)| hosts.contains(from)).collect();
         ensure(waiting.is_empty(), "rpc_pending", || {
@@ -172,7 +172,7 @@ impl Ledger {
     }
 
     /// How calls have ended so far.
-    pub(super) fn calls(&self) -> Calls {
+    pub(crate) fn calls(&self) -> Calls {
         lock(&self.books).calls
     }
 }

@@ -2,7 +2,6 @@
 //! and a virtual network.
 //!
 //! ```text
-//!   run         one run under the standard workload
 //!   workload, streams, oddities, ledger   what users do, calls with chunks, users that are no
 //!               help, and the books of all calls
 //!   cluster     processes, the plan, the oracles that watch
@@ -28,19 +27,17 @@ mod crypto;
 mod disks;
 mod engine;
 mod faults;
-mod ledger;
+pub(crate) mod files;
+pub(crate) mod ledger;
 mod moment;
 mod names;
-mod oddities;
 mod recording;
-mod run;
 mod runtime;
 mod state;
-mod streams;
 mod tasks;
 mod tcp;
 mod udp;
-mod workload;
+pub(crate) mod workload;
 
 pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
 pub(crate) use disks::Access;
@@ -48,7 +45,6 @@ pub use engine::Engine;
 pub(crate) use engine::{Inner, message};
 pub use ledger::Calls;
 pub use moment::Moment;
-pub use run::{run, run_with};
 pub(crate) use runtime::{Virtual, VirtualTimer};
 pub(crate) use tasks::{Unended, lock};
 pub use udp::Captured;

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::state::State;
 use crate::fault::Answers;
-use crate::host::{FIRST_PORT, addr};
+use crate::network::{FIRST_PORT, addr};
 
 impl State {
     /// From now on `name` is the address of host `host`.

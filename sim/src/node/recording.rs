@@ -3,9 +3,9 @@
 use chinwag::{Member, State as Life};
 
 use super::state::State;
-use crate::clock::WALL_START;
+use crate::base::clock::WALL_START;
+use crate::base::trace::record::{Belief, RecordKind};
 use crate::fault::Fault;
-use crate::trace::record::{Belief, RecordKind};
 
 impl State {
     pub(super) fn record_fault(&mut self, number: usize, fault: &Fault) {

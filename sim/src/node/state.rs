@@ -15,15 +15,15 @@ use super::moment::Moment;
 use super::tasks::{Bells, PICKED_FROM_MAX, Running, Tasks, Woken};
 use super::tcp::{Conn, Listening};
 use super::udp::{Datagram, Udp};
-use crate::choices::{Choices, Key, Odds, Site};
-use crate::clock::HostClock;
-use crate::conditions::Conditions;
+use crate::base::choices::{Choices, Key, Odds, Site};
+use crate::base::clock::HostClock;
+use crate::base::queue::Queue;
+use crate::base::trace::frames::{Frame, words};
+use crate::base::trace::record::says;
+use crate::base::trace::record::{RecordKind, Trace, Way};
+use crate::base::trace::{TraceHash, short_digest};
+use crate::fault::conditions::Conditions;
 use crate::network::Network;
-use crate::queue::Queue;
-use crate::trace::frames::{Frame, words};
-use crate::trace::record::{RecordKind, Trace, Way};
-use crate::trace::{TraceHash, short_digest};
-use crate::world::recording::says;
 
 /// Ports that a host gives out by itself begin here (IANA's dynamic range).
 const PORT_DYNAMIC_MIN: u16 = 49_152;
@@ -247,7 +247,7 @@ impl State {
         (&mut self.network, &mut *self.choices)
     }
 
-    pub(crate) fn take_tape(&mut self) -> Option<crate::choices::Tape> {
+    pub(crate) fn take_tape(&mut self) -> Option<crate::base::choices::Tape> {
         self.choices.take_tape()
     }
 

@@ -14,10 +14,10 @@ use std::net::SocketAddr;
 use std::task::Waker;
 
 use super::state::{HostEvent, State};
-use crate::choices::{Odds, Site};
-use crate::trace::digest;
-use crate::trace::frames::Frames;
-use crate::trace::record::Way;
+use crate::base::choices::{Odds, Site};
+use crate::base::trace::digest;
+use crate::base::trace::frames::Frames;
+use crate::base::trace::record::Way;
 
 /// Bytes of one direction that are under way or unread at most: what holds a writer back.
 pub(super) const WINDOW: usize = 128 * 1024;

@@ -15,7 +15,7 @@ mod odd;
 
 use super::Engine;
 use super::tcp::WINDOW;
-use crate::choices::{Seeded, Tape};
+use crate::base::choices::{Seeded, Tape};
 use crate::fault::Fault;
 
 const LONG: Duration = Duration::from_secs(1_000);

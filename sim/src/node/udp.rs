@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::task::Waker;
 
 use super::state::{HostEvent, Port, State};
-use crate::host::INBOX_LEN_MAX;
-use crate::trace::digest;
-use crate::trace::record::{RecordKind, Way};
+use crate::base::trace::digest;
+use crate::base::trace::record::{RecordKind, Way};
+use crate::network::INBOX_LEN_MAX;
 
 /// The largest payload of a datagram over IPv4.
 const DATAGRAM_LEN_MAX: usize = 65_507;

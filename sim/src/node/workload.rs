@@ -1,6 +1,9 @@
 //! What users do in a run of the standard workload: calls of every kind between all nodes, and a
 //! service that comes and goes.
 
+mod oddities;
+mod streams;
+
 use std::future::{Future as _, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,24 +17,24 @@ use chinwag::{
     View,
 };
 
+pub(crate) use self::oddities::Square;
+use self::streams::{Chat, Download, Upload, unless_after};
 use super::engine::Inner;
 use super::ledger::{Ledger, Ticket};
-use super::oddities::Square;
 use super::runtime::Virtual;
-use super::streams::{Chat, Download, Upload, unless_after};
+use crate::base::choices::{Odds, Site};
+use crate::checker::mutant::{Defect, Mutant};
 use crate::checker::views::id;
 use crate::checker::{Check, ensure};
-use crate::choices::{Odds, Site};
-use crate::mutant::{Defect, Mutant};
 
 /// Calls of one node that are open at once at most; more would only wait for each other.
 const OPEN_MAX: usize = 24;
 /// The longest wait between two calls of a node.
 const GAP_MAX_MS: u32 = 400;
 /// How long a call that a user is in no hurry with may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(5);
 /// A user who is in a hurry gives a call this long.
-pub(super) const HURRY: Duration = Duration::from_millis(30);
+const HURRY: Duration = Duration::from_millis(30);
 
 /// In stamps, by how much a node with a defect is ahead: far enough to be seen, near enough to be
 /// believed.
@@ -39,7 +42,7 @@ const TOMORROW: u64 = 100_000 << 12;
 
 /// How a request is to be handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+enum Manner {
     /// At once.
     AtOnce,
     /// After a moment, as a task of its own.
@@ -61,27 +64,27 @@ impl Manner {
 
 /// What a call is to be.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CallPlan {
-    pub(super) manner: Manner,
+struct CallPlan {
+    manner: Manner,
     /// Bytes that go there and come back.
-    pub(super) len: usize,
+    len: usize,
     /// How often a handler that nests asks back.
-    pub(super) depth: u8,
+    depth: u8,
     /// Without one it has no deadline.
-    pub(super) patience: Option<Duration>,
+    patience: Option<Duration>,
     /// So long it is held and not polled, once it has begun.
-    pub(super) unpolled: Option<Duration>,
+    unpolled: Option<Duration>,
 }
 
 impl CallPlan {
-    pub(super) const fn new(manner: Manner, len: usize, patience: Duration) -> Self {
+    const fn new(manner: Manner, len: usize, patience: Duration) -> Self {
         Self { manner, len, depth: 0, patience: Some(patience), unpolled: None }
     }
 }
 
 /// A request of the workload.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-pub(super) struct Ask {
+struct Ask {
     id: u64,
     /// The caller's clock before it called.
     stamp: u64,
@@ -92,7 +95,7 @@ pub(super) struct Ask {
 
 /// Its answer.
 #[derive(rkyv::Archive, rkyv::Serialize)]
-pub(super) struct Answer {
+struct Answer {
     id: u64,
     /// The handler's clock.
     stamp: u64,
@@ -105,15 +108,15 @@ impl Message for Ask {
 }
 
 /// The service that is always there.
-pub(super) struct Work(pub(super) Here);
+struct Work(Here);
 
 /// The one that comes and goes.
-pub(super) struct Guest(pub(super) Here);
+struct Guest(Here);
 
 /// What a service knows of where it is.
 #[derive(Clone)]
-pub(super) struct Here {
-    pub(super) user: User,
+struct Here {
+    user: User,
     /// Cleared before the service is removed.
     is_offered: Arc<AtomicBool>,
 }
@@ -165,7 +168,7 @@ impl Handler<Ask> for Stranger {
 }
 
 impl Here {
-    pub(super) fn is_offered(&self) -> bool {
+    fn is_offered(&self) -> bool {
         self.is_offered.load(Ordering::SeqCst)
     }
 
@@ -209,7 +212,7 @@ impl Here {
 
 /// A stamp that `node` gives now is later than `heard`, unless that was too far ahead to be
 /// believed when it came, at most so long `ago`.
-pub(super) fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
+fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
     let wall = node.now().wall;
     let now = node.clock().now();
     let is_far = heard.micros() > (wall + DRIFT_MAX_DEFAULT.saturating_sub(ago)).as_micros();
@@ -220,20 +223,20 @@ pub(super) fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration)
 
 /// A user of one node.
 #[derive(Clone)]
-pub(super) struct User {
-    pub(super) world: Arc<Inner>,
-    pub(super) ledger: Ledger,
-    pub(super) host: u32,
-    pub(super) hosts: u32,
-    pub(super) mutant: Option<Mutant>,
+pub(crate) struct User {
+    pub(crate) world: Arc<Inner>,
+    pub(crate) ledger: Ledger,
+    pub(crate) host: u32,
+    pub(crate) hosts: u32,
+    pub(crate) mutant: Option<Mutant>,
     /// Set when users are to begin nothing more.
-    pub(super) is_over: Arc<AtomicBool>,
-    pub(super) square: Arc<Square>,
+    pub(crate) is_over: Arc<AtomicBool>,
+    pub(crate) square: Arc<Square>,
 }
 
 impl User {
     /// Offers the services, and begins to call.
-    pub(super) fn boot(&self, node: &Node) -> Result<(), String> {
+    pub(crate) fn boot(&self, node: &Node) -> Result<(), String> {
         let always = Here { user: self.clone(), is_offered: Arc::new(AtomicBool::new(true)) };
         node.add_service(Work(always)).map_err(|error| error.to_string())?;
         self.square.enter(self.host, node);
@@ -246,12 +249,12 @@ impl User {
     }
 
     /// `node` has the id of another one, which runs, too.
-    pub(super) fn stands_in(&self, node: &Node) -> Result<(), String> {
+    pub(crate) fn stands_in(&self, node: &Node) -> Result<(), String> {
         node.add_service(Stranger(self.ledger.clone())).map_err(|error| error.to_string())
     }
 
     /// Whether its node has this defect, put in on purpose, now.
-    pub(super) fn has(&self, defect: Defect) -> bool {
+    fn has(&self, defect: Defect) -> bool {
         self.mutant.is_some_and(|mutant| mutant.has(self.host, self.world.state().now, defect))
     }
 
@@ -273,16 +276,16 @@ impl User {
         Ok(())
     }
 
-    pub(super) fn choose(&self, what: u32, odds: Odds) -> u32 {
+    fn choose(&self, what: u32, odds: Odds) -> u32 {
         self.world.state().choose(Site::Call, self.host, what, odds)
     }
 
     /// How long ago what its tasks see now may have come to its process.
-    pub(super) fn stalled_for(&self) -> Duration {
+    fn stalled_for(&self) -> Duration {
         Duration::from_nanos(self.world.state().stalled_for(self.host))
     }
 
-    pub(super) fn pauses_so_far(&self) -> u32 {
+    fn pauses_so_far(&self) -> u32 {
         self.world.state().host_state(self.host).pauses_begun
     }
 
@@ -333,7 +336,7 @@ impl User {
         }
     }
 
-    pub(super) fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
+    fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
         node.spawn(async move {
             let _held = held;
@@ -356,7 +359,7 @@ impl User {
         });
     }
 
-    pub(super) fn one_way(&self, node: &Node, to: u32, len: usize) {
+    fn one_way(&self, node: &Node, to: u32, len: usize) {
         let ticket = self.ledger.begin(self.host, to);
         let ask = self.question(node, &ticket, CallPlan::new(Manner::Later, len, PATIENCE));
         match node.client::<Work>(id(to)).one_way(&ask) {
@@ -378,7 +381,7 @@ impl User {
     }
 
     /// One call, in the books.
-    pub(super) async fn call<S: Handler<Ask>>(
+    async fn call<S: Handler<Ask>>(
         &self,
         node: &Node,
         client: &Client<S>,
@@ -463,7 +466,7 @@ impl User {
     }
 
     /// Whether a call to `to` is answered now.
-    pub(super) async fn reaches(&self, node: &Node, to: u32) -> bool {
+    pub(crate) async fn reaches(&self, node: &Node, to: u32) -> bool {
         let client = node.client::<Work>(id(to));
         self.call(node, &client, to, CallPlan::new(Manner::AtOnce, 100, PATIENCE)).await.is_ok()
     }

@@ -7,7 +7,7 @@ use chinwag::{Node, State};
 use super::{Cluster, SEEDS};
 use crate::checker::groups::groups;
 use crate::checker::views::{id, rank};
-use crate::host::FIRST_PORT;
+use crate::network::FIRST_PORT;
 
 impl Cluster {
     /// Why the views of the well are not the truth, if they are not.

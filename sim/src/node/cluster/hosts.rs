@@ -1,10 +1,10 @@
 //! What stories do to single hosts: they start and restart them, and choose how they die.
 
 use super::Cluster;
+use crate::base::trace::record::RecordKind;
 use crate::checker::Check;
 use crate::fault::{DiskFault, HostFault, Scheduled};
 use crate::node::state::{HostEvent, Step};
-use crate::trace::record::RecordKind;
 
 /// Nanoseconds for which a power cut waits for a write.
 const WAITS_FOR_WRITE: u64 = 1_000_000_000;

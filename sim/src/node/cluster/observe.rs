@@ -5,14 +5,14 @@ use chinwag::protocol::rng::mix;
 use chinwag::{Event, Node, State};
 
 use super::{Cluster, Post, Process};
+use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
+use crate::checker::mutant::Defect;
+use crate::checker::tally::event_index;
 use crate::checker::views::{Word, id, rank};
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Fault, Return};
-use crate::mutant::Defect;
 use crate::node::tasks::lock;
-use crate::trace::record::RecordKind;
-use crate::world::event_index;
 
 /// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
 const SLACK_MICROS: u64 = 1_000;

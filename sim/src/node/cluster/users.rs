@@ -3,9 +3,9 @@
 use chinwag::Metadata;
 
 use super::Cluster;
+use crate::checker::mutant::Defect;
 use crate::checker::{Check, ensure};
 use crate::fault::Fault;
-use crate::mutant::Defect;
 use crate::node::tasks::lock;
 
 impl Cluster {

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use super::{Conn, Packet, Phase};
+use crate::base::trace::record::RecordKind;
 use crate::node::state::{HostEvent, State};
 use crate::node::udp::LOOPBACK;
-use crate::trace::record::RecordKind;
 
 /// Connections that wait to be accepted at most (Linux's `SOMAXCONN` was as many for long).
 const BACKLOG_MAX: usize = 128;

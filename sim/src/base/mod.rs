@@ -1,0 +1,10 @@
+//! What every layer builds on: chance, time, the order of events, traces, and shrinking.
+
+pub mod choices;
+pub mod clock;
+pub mod minimise;
+pub mod progress;
+pub mod queue;
+pub mod repeat;
+pub(crate) mod span;
+pub mod trace;

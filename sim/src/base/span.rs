@@ -1,0 +1,33 @@
+//! Spans of time as users write them.
+
+use std::time::Duration;
+
+/// A span such as `120s`, `1.5s`, `250ms` or `2m`.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn span(text: &str) -> Result<Duration, String> {
+    let wrong = || format!("`{text}` is not a span of time such as 120s, 250ms or 2m");
+    let at = text.find(|letter: char| letter.is_ascii_alphabetic()).ok_or_else(wrong)?;
+    let (number, unit) = text.split_at(at);
+    let unit = match unit {
+        "ns" => 1e-9,
+        "us" => 1e-6,
+        "ms" => 0.001,
+        "s" => 1.0,
+        "m" => 60.0,
+        "h" => 3_600.0,
+        _ => return Err(wrong()),
+    };
+    let number: f64 = number.parse().map_err(|_| wrong())?;
+    Duration::try_from_secs_f64(number * unit).map_err(|_| wrong())
+}
+
+/// A span as it is written: the largest unit that says it exactly.
+pub(crate) fn span_text(span: Duration) -> String {
+    let count = span.as_nanos();
+    let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];
+    let (of, unit) =
+        units.into_iter().find(|(of, _)| count.is_multiple_of(*of)).unwrap_or((1, "ns"));
+    format!("{}{unit}", count / of)
+}

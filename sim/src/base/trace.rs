@@ -1,0 +1,163 @@
+//! The trace of a run: a rolling hash over everything that happens, and the last lines of it in
+//! words.
+
+pub mod frames;
+pub mod record;
+pub mod timeline;
+
+use std::collections::VecDeque;
+use std::io::{self, BufWriter};
+use std::path::Path;
+use std::{fmt, fs};
+
+use chinwag_core::rng::mix;
+
+use self::record::{Record, write_lines};
+use self::timeline::{Heading, page};
+
+/// A rolling 128-bit hash over every event of a run, in order. Two runs with the same hash did the
+/// same.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TraceHash {
+    lanes: [u64; 2],
+    count: u64,
+}
+
+impl TraceHash {
+    /// Adds one event: when, what for and whom, and a digest of its contents.
+    pub fn add(&mut self, at: u64, what: u64, contents: u64) {
+        let word = mix(at ^ mix(what)).wrapping_add(contents);
+        self.lanes[0] = mix(self.lanes[0] ^ word);
+        self.lanes[1] = (self.lanes[1].rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.count += 1;
+    }
+
+    /// Returns the number of events added to the hash.
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+}
+
+impl fmt::Display for TraceHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:016x}", self.lanes[0], mix(self.lanes[1] ^ self.count))
+    }
+}
+
+/// A digest of bytes, eight at a time: the same on every platform, and not against an adversary.
+pub fn digest(bytes: &[u8]) -> u64 {
+    const fn add(hash: u64, word: &[u8; 8]) -> u64 {
+        (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
+    }
+    let (words, rest) = bytes.as_chunks::<8>();
+    let (rows, words) = words.as_chunks::<4>();
+    // Four side by side: each has to wait for its own last product alone.
+    let mut lanes = [1, 2, 3, 4];
+    for row in rows {
+        lanes = core::array::from_fn(|at| add(lanes[at], &row[at]));
+    }
+    let hash = lanes.iter().fold(mix(bytes.len() as u64), |hash, lane| mix(hash ^ lane));
+    let hash = words.iter().fold(hash, add);
+    let mut last = [0; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    mix(hash ^ u64::from_le_bytes(last))
+}
+
+/// 32 bits of [`digest`].
+pub(crate) fn short_digest(bytes: &[u8]) -> u32 {
+    let [a, b, c, d, ..] = digest(bytes).to_le_bytes();
+    u32::from_le_bytes([a, b, c, d])
+}
+
+/// The last lines of a run in words, kept only if asked for: what a failure shows.
+#[derive(Debug, Default)]
+pub struct Story {
+    lines: VecDeque<String>,
+    lines_max: usize,
+}
+
+impl Story {
+    /// Keeps the last `lines_max` lines; 0 keeps none and costs nothing.
+    pub const fn of_last(lines_max: usize) -> Self {
+        Self { lines: VecDeque::new(), lines_max }
+    }
+
+    /// Adds a line, written only if lines are kept.
+    pub fn record(&mut self, line: impl FnOnce() -> String) {
+        if self.lines_max == 0 {
+            return;
+        }
+        if self.lines.len() == self.lines_max {
+            self.lines.pop_front();
+        }
+        self.lines.push_back(line());
+    }
+
+    /// The lines that are left.
+    pub fn into_lines(self) -> Vec<String> {
+        self.lines.into()
+    }
+}
+
+/// Writes a trace as JSON lines.
+///
+/// # Errors
+/// Those of the file system.
+pub fn write_trace(records: &[Record], path: &Path) -> io::Result<()> {
+    write_lines(records, &mut BufWriter::new(fs::File::create(path)?))
+}
+
+/// Writes a timeline.
+///
+/// # Errors
+/// Those of the file system.
+pub fn write_timeline(heading: &Heading, records: &[Record], path: &Path) -> io::Result<()> {
+    fs::write(path, page(heading, records))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn order_and_contents_show() {
+        let of = |events: &[(u64, u64, u64)]| {
+            let mut hash = TraceHash::default();
+            events.iter().for_each(|&(at, what, contents)| hash.add(at, what, contents));
+            hash.to_string()
+        };
+        let base = of(&[(1, 2, 3), (4, 5, 6)]);
+        assert_eq!(base, of(&[(1, 2, 3), (4, 5, 6)]));
+        assert_eq!(base.len(), 32);
+        for other in [
+            &[(4, 5, 6), (1, 2, 3)][..],
+            &[(1, 2, 3)],
+            &[(1, 2, 3), (4, 5, 7)],
+            &[(1, 2, 3), (4, 5, 6), (0, 0, 0)],
+        ] {
+            assert_ne!(base, of(other));
+        }
+    }
+
+    #[test]
+    fn a_digest_sees_every_byte_and_the_length() {
+        let bytes: Vec<u8> = (0..101).collect();
+        for at in 0..bytes.len() {
+            let mut other = bytes.clone();
+            other[at] ^= 1;
+            assert_ne!(digest(&bytes), digest(&other), "byte {at}");
+        }
+        assert_ne!(digest(&[0; 8]), digest(&[0; 9]));
+        assert_ne!(digest(&[]), digest(&[0]));
+    }
+
+    #[test]
+    fn a_story_keeps_its_end() {
+        let mut story = Story::of_last(2);
+        (0..5).for_each(|line| story.record(|| format!("{line}")));
+        assert_eq!(story.into_lines(), ["3", "4"]);
+        let mut none = Story::of_last(0);
+        none.record(|| unreachable!("not written"));
+        assert!(none.into_lines().is_empty());
+    }
+}

@@ -1,0 +1,45 @@
+//! What a run counts, at either level.
+
+use chinwag_core::membership::Event;
+
+/// What a run has come to so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Inputs that a machine has handled: datagrams, stream payloads and their failures, timers,
+    /// seeds. Not what was lost, what came to a process that was gone, or what the plan did.
+    pub events: u64,
+    /// The number of datagrams sent.
+    pub datagrams: u64,
+    /// The total length of the datagrams sent, in bytes.
+    pub datagram_bytes: u64,
+    /// The number of stream payloads sent.
+    pub streams: u64,
+    /// The total length of the stream payloads sent, in bytes.
+    pub stream_bytes: u64,
+    /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
+    /// conflict, isolated.
+    pub emitted: [u64; 8],
+    /// Refutations, of all nodes.
+    pub refutations: u64,
+    /// The number of broadcasts given out.
+    pub broadcasts: u64,
+}
+
+/// The names of [`Tally::emitted`].
+pub const EVENT_NAMES: [&str; 8] =
+    ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
+
+/// Which of [`EVENT_NAMES`] an event counts as, if any.
+pub(crate) fn event_index(event: &Event) -> Option<usize> {
+    Some(match event {
+        Event::Joined(_) => 0,
+        Event::Suspected(_) => 1,
+        Event::Recovered(_) => 2,
+        Event::Died(_) => 3,
+        Event::Left(_) => 4,
+        Event::Updated(_) => 5,
+        Event::Conflict { .. } => 6,
+        Event::Isolated => 7,
+        _ => return None,
+    })
+}

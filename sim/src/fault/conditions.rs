@@ -1,0 +1,137 @@
+//! [`Conditions`]: the faults under way on one host. Both levels of the simulator use it, as both
+//! use [`Network`](crate::network::Network) for the faults between hosts.
+
+use crate::base::clock::{HostClock, nanos};
+use crate::fault::{Answers, Fault};
+
+/// What is wrong with a host at present. Faults may overlap, so each kind is counted or listed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Conditions {
+    pauses: u32,
+    io_blocks: u32,
+    early_timers: u32,
+    failing_lookups: u32,
+    answers: Vec<Answers>,
+    /// Nanoseconds between two reads, for each fault that makes the host read slowly.
+    read_intervals: Vec<u64>,
+}
+
+impl Conditions {
+    /// Applies `fault` to the host and its clock at the true nanosecond `now`. Returns whether the
+    /// clock has changed, so that timers have to be set again.
+    pub(crate) fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+        if let Some(count) = self.count_of(fault) {
+            *count += 1;
+        }
+        match *fault {
+            Fault::SlowReader { every, .. } => self.read_intervals.push(nanos(every)),
+            Fault::Names { answers, .. } => self.answers.push(answers),
+            Fault::Suspend { wall_stops, .. } => clock.stop(now, wall_stops),
+            Fault::Clock { step_ms, drift_ppm, .. } => {
+                clock.drift(now, drift_ppm);
+                clock.step(step_ms);
+            }
+            _ => {}
+        }
+        changes_clock(fault)
+    }
+
+    /// Ends a fault that has begun. Returns whether the clock has changed.
+    pub(crate) fn end(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+        if let Some(count) = self.count_of(fault) {
+            *count -= 1;
+        }
+        match *fault {
+            Fault::SlowReader { every, .. } => remove_one(&mut self.read_intervals, &nanos(every)),
+            Fault::Names { answers, .. } => remove_one(&mut self.answers, &answers),
+            Fault::Suspend { .. } => clock.go_on(now),
+            Fault::Clock { .. } => clock.drift(now, 0),
+            _ => {}
+        }
+        changes_clock(fault)
+    }
+
+    fn count_of(&mut self, fault: &Fault) -> Option<&mut u32> {
+        match fault {
+            Fault::FullPause(_) | Fault::Suspend { .. } => Some(&mut self.pauses),
+            Fault::IoBlock(_) => Some(&mut self.io_blocks),
+            Fault::EarlyTimers(_) => Some(&mut self.early_timers),
+            Fault::LookupFails(_) => Some(&mut self.failing_lookups),
+            _ => None,
+        }
+    }
+
+    /// Whether the process stands still.
+    pub(crate) const fn is_paused(&self) -> bool {
+        self.pauses > 0
+    }
+
+    /// Whether the process can neither send nor receive.
+    pub(crate) const fn is_blocked(&self) -> bool {
+        self.io_blocks > 0
+    }
+
+    /// Whether the process runs and can receive.
+    pub(crate) const fn can_read(&self) -> bool {
+        !self.is_paused() && !self.is_blocked()
+    }
+
+    pub(crate) const fn has_early_timers(&self) -> bool {
+        self.early_timers > 0
+    }
+
+    pub(crate) const fn fails_lookups(&self) -> bool {
+        self.failing_lookups > 0
+    }
+
+    /// Returns how look-ups are answered, if oddly. The latest fault counts.
+    pub(crate) fn answers(&self) -> Option<Answers> {
+        self.answers.last().copied()
+    }
+
+    /// Returns the nanoseconds between two reads, if the host is slow. The worst fault counts.
+    pub(crate) fn read_interval(&self) -> Option<u64> {
+        self.read_intervals.iter().max().copied()
+    }
+}
+
+fn changes_clock(fault: &Fault) -> bool {
+    matches!(fault, Fault::Suspend { .. } | Fault::Clock { .. })
+}
+
+fn remove_one<T: PartialEq>(list: &mut Vec<T>, item: &T) {
+    if let Some(at) = list.iter().position(|other| other == item) {
+        list.remove(at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn of_two_faults_that_overlap_the_later_end_counts() {
+        type Holds = fn(&Conditions) -> bool;
+        let slow = Fault::SlowReader { node: 0, every: Duration::from_nanos(5) };
+        let rows: [(Fault, Holds); 6] = [
+            (Fault::FullPause(0), Conditions::is_paused),
+            (Fault::Suspend { node: 0, wall_stops: true }, Conditions::is_paused),
+            (Fault::IoBlock(0), Conditions::is_blocked),
+            (Fault::EarlyTimers(0), Conditions::has_early_timers),
+            (Fault::LookupFails(0), Conditions::fails_lookups),
+            (slow, |conditions| conditions.read_interval() == Some(5)),
+        ];
+        for (fault, holds) in rows {
+            let (mut conditions, mut clock) = (Conditions::default(), HostClock::right());
+            assert!(!holds(&conditions), "{fault:?}");
+            conditions.begin(&fault, &mut clock, 1);
+            conditions.begin(&fault, &mut clock, 2);
+            conditions.end(&fault, &mut clock, 3);
+            assert!(holds(&conditions), "{fault:?}");
+            conditions.end(&fault, &mut clock, 4);
+            assert_eq!(conditions, Conditions::default(), "{fault:?}");
+        }
+    }
+}

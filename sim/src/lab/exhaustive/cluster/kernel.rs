@@ -1,0 +1,61 @@
+//! What kernels say of a process that was killed (`docs/protocol.md` §4.15). Each notice is a step
+//! of its own, so it may arrive after anything else, also after the process has started again.
+
+use std::net::SocketAddr;
+
+use chinwag_core::membership::{Cause, Dialed, Member, StreamPeer};
+
+use super::Cluster;
+use crate::checker::{Check, ensure};
+use crate::network::node_at;
+
+/// What a node learns of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Notice {
+    Lost(StreamPeer),
+    Dialed(SocketAddr, Dialed),
+}
+
+impl Cluster {
+    /// Returns what the process of `node` says of itself, if one runs.
+    fn running(&self, node: u32) -> Option<Member> {
+        Some(self.processes.get(node as usize)?.machine.as_ref()?.local())
+    }
+
+    /// The process of `node` is about to end.
+    pub(super) fn close_connections(&mut self, node: u32) {
+        self.notices.retain(|(to, _)| *to != node);
+        let Some(Member { id, epoch, addr, .. }) = self.running(node) else { return };
+        for other in 0..self.count() {
+            if self.kills && other != node && self.running(other).is_some() {
+                self.notices.push((other, Notice::Lost(StreamPeer { id, epoch, addr })));
+            }
+        }
+    }
+
+    pub(super) fn dial(&mut self, node: u32, addr: SocketAddr) {
+        let is_up = node_at(addr).and_then(|there| self.running(there)).is_some();
+        let dialed = if is_up { Dialed::Connected } else { Dialed::Refused };
+        self.notices.push((node, Notice::Dialed(addr, dialed)));
+    }
+
+    pub(super) fn notify(&mut self, at: usize) -> Check {
+        let (node, notice) = self.notices.remove(at);
+        self.record(|| format!("{node}: {notice:?}"));
+        let process = &mut self.processes[node as usize];
+        let now = process.now();
+        match (&mut process.machine, notice) {
+            (Some(machine), Notice::Lost(peer)) => machine.handle_lost(now, peer),
+            (Some(machine), Notice::Dialed(addr, how)) => machine.handle_dialed(now, addr, how),
+            (None, _) => {}
+        }
+        self.settle(node)
+    }
+
+    /// Fails if `member` is reported as dead by refusal, although that run of `node` goes on.
+    pub(super) fn check_refusal(&self, node: u32, member: &Member) -> Check {
+        let is_refused = member.death.as_ref().is_some_and(|death| death.cause == Cause::Refused);
+        let runs = || self.running(node).is_some_and(|own| own.epoch == member.epoch);
+        ensure(!(is_refused && runs()), "accuracy", || format!("node {node} runs, and is refused"))
+    }
+}

@@ -1,0 +1,371 @@
+//! Two machines, their applications, and the bytes between them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::Bytes;
+use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
+use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::rpc::{
+    Body, CallId, Connection, Event, Fingerprint, Flush, Headers, Held, Hello, InboundId, Receiver,
+    Request, Shape, Side, StreamError, StreamRef, Transmit,
+};
+use chinwag_core::time::Now;
+
+use super::super::digest::Digest;
+use super::Search;
+use super::stories::{Ask, Ends, Story};
+use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
+use crate::base::clock::HostClock;
+
+/// How often a stubborn caller asks: more often than its calls can have waited for room until then.
+const ASKS_MAX: u8 = 6;
+
+/// What an application has under way at one end.
+#[derive(Debug, Default)]
+struct App {
+    /// Calls of its own, with what they ask, and the number of the attempt.
+    own: BTreeMap<CallId, (Ask, u8)>,
+    /// Calls of handlers: whose, and the request that the handler holds.
+    nested: BTreeMap<CallId, (InboundId, Bytes)>,
+    /// Handlers that need nothing more to answer: the request that each holds, and its answer.
+    running: VecDeque<(InboundId, Bytes, usize)>,
+    /// Chunks that are to be sent, in order, of the streams here, and whether the end follows.
+    sending: BTreeMap<StreamRef, (VecDeque<Bytes>, bool)>,
+    /// Answers that wait to be taken, and those that nobody takes.
+    held: VecDeque<(CallId, Held)>,
+    untaken: Vec<(CallId, Held)>,
+    drops_left: u32,
+    /// One-way messages that have arrived and not begun, and those that handlers hold.
+    letters: VecDeque<Bytes>,
+    kept: VecDeque<Bytes>,
+    /// One-way messages that were sent, and that have arrived.
+    told: u8,
+    heard: u8,
+    /// A message was dropped, of which nothing tells the task of the connection.
+    is_asleep: bool,
+    /// Nothing may be refused, lost or reordered; and whether something was.
+    is_strict: bool,
+    has_failed: bool,
+}
+
+struct End {
+    machine: Connection,
+    receiver: Receiver,
+    app: App,
+    /// Bytes on their way here.
+    pipe: Vec<u8>,
+}
+
+/// See the [module](self).
+pub(super) struct Pair {
+    ends: [End; 2],
+    now: Now,
+}
+
+fn body(first: u8, len: usize) -> Bytes {
+    let mut body = vec![b'.'; len];
+    body[0] = first;
+    body.into()
+}
+
+fn request(body: Bytes) -> Request<'static> {
+    Request {
+        service: "s",
+        method: "m",
+        fingerprint: Fingerprint::new(9),
+        headers: Headers::new(),
+        deadline: None,
+        body: body.into(),
+        attachments: &[],
+        shape: Shape::UNARY,
+        chunk_len_max: 0,
+        depth: 0,
+        caller: 0,
+    }
+}
+
+impl End {
+    fn new(at: usize, story: &Story, search: &Search, now: Now) -> Self {
+        let (side, id) = [(Side::Dialer, 1), (Side::Acceptor, 2)][at];
+        let addr = crate::network::first_addr(id);
+        let id = NodeId::new(id.into());
+        let hello = Hello { cluster: "c".into(), id, epoch: Epoch::new(7), addr, is_guest: false };
+        let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
+        let config = Arc::new(story.config.clone());
+        let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
+        machine.stop_stamps();
+        search.defect.into_iter().for_each(|defect| machine.make_mutant(defect));
+        let is_strict = story.ends == Ends::Both;
+        if is_strict || story.ends == Ends::Dialer && side == Side::Dialer {
+            machine.report_room();
+        }
+        let app = App { drops_left: search.drops, is_strict, ..App::default() };
+        Self { machine, receiver, app, pipe: Vec::new() }
+    }
+
+    fn read(&mut self, now: Now) {
+        let buffer = self.receiver.buffer();
+        let len = buffer.len().min(self.pipe.len());
+        buffer[..len].copy_from_slice(&self.pipe[..len]);
+        self.pipe.drain(..len);
+        self.machine.handle_received(now, &mut self.receiver, len);
+    }
+
+    fn write(&mut self, now: Now, to: &mut Vec<u8>) {
+        let mut out = Transmit::new();
+        self.machine.poll_transmit(now, &mut out);
+        while !out.is_empty() {
+            let before = to.len();
+            out.slices().for_each(|slice| to.extend_from_slice(slice));
+            out.advance(to.len() - before);
+        }
+    }
+
+    fn ask(&mut self, now: Now, ask: Ask, nth: u8) {
+        let (bytes, shape, declared) = match ask {
+            Ask::Hops { count, len } => (body(count, len), Shape::UNARY, 0),
+            Ask::Stubborn { len } => (body(0, len), Shape::UNARY, 0),
+            // How long the answer is to be.
+            Ask::Fetch { thousands, .. } => (vec![0, thousands].into(), Shape::UNARY, 0),
+            Ask::Echo { declared, .. } => (body(0, 1), Shape::BIDIRECTIONAL, declared),
+            Ask::Tell { len } => {
+                let message = request(body(self.app.told, len));
+                self.app.has_failed |= self.machine.one_way(now, message).is_err();
+                return self.app.told += 1;
+            }
+        };
+        let request = Request { shape, chunk_len_max: declared, ..request(bytes) };
+        let Ok(call) = self.machine.request(now, request) else { return };
+        self.app.own.insert(call, (ask, nth));
+        if let Ask::Echo { chunks, len, .. } = ask {
+            let chunks = (0..chunks).map(|_| body(b'.', len)).collect();
+            self.app.sending.insert(StreamRef::Call(call), (chunks, true));
+            self.send(now, StreamRef::Call(call));
+        }
+    }
+
+    fn hear(&mut self, now: Now) {
+        let Some(event) = self.machine.poll_event() else { return };
+        match event {
+            Event::Request { shape, .. } if shape.is_streaming() => {}
+            Event::Request { id, body, depth, .. } => self.handle(now, id, body, depth),
+            Event::Response { call, result, held, .. } => {
+                self.answered(now, call, result.is_ok(), held);
+            }
+            Event::OneWay { body, .. } => {
+                self.app.has_failed |= body[0] != self.app.heard;
+                self.app.heard += 1;
+                self.app.letters.push_back(body);
+            }
+            Event::Chunk { stream, body, held, .. } => {
+                self.machine.release(now, held);
+                // The handler gives it back; the caller has had what it sent.
+                if matches!(stream, StreamRef::Inbound(_)) {
+                    self.app.sending.entry(stream).or_default().0.push_back(body);
+                    self.send(now, stream);
+                }
+            }
+            Event::Finished(stream @ StreamRef::Inbound(_)) => {
+                self.app.sending.entry(stream).or_default().1 = true;
+                self.send(now, stream);
+            }
+            Event::Cancelled(id) => {
+                self.app.running.retain(|(of, ..)| *of != id);
+                self.app.sending.remove(&StreamRef::Inbound(id));
+                // The calls of a handler end with it.
+                let mine = |of: &(&CallId, &(InboundId, Bytes))| of.1.0 == id;
+                let calls: Vec<_> = self.app.nested.iter().filter(mine).map(|of| *of.0).collect();
+                for call in calls {
+                    self.app.nested.remove(&call);
+                    self.machine.cancel(now, call);
+                }
+            }
+            Event::Sendable(stream) => self.send(now, stream),
+            _ => {}
+        }
+    }
+
+    fn handle(&mut self, now: Now, id: InboundId, bytes: Bytes, depth: u8) {
+        if bytes[0] == 0 {
+            let len = if bytes.len() == 2 { usize::from(bytes[1]) * 1_000 } else { 1 };
+            return self.app.running.push_back((id, bytes, len));
+        }
+        let further = body(bytes[0] - 1, bytes.len());
+        match self.machine.request(now, Request { depth: depth + 1, ..request(further) }) {
+            Ok(call) => drop(self.app.nested.insert(call, (id, bytes))),
+            Err(_) => self.app.running.push_back((id, bytes, 1)),
+        }
+    }
+
+    fn answered(&mut self, now: Now, call: CallId, is_ok: bool, held: Held) {
+        self.app.has_failed |= !is_ok && self.app.is_strict;
+        self.app.sending.remove(&StreamRef::Call(call));
+        if let Some((id, bytes)) = self.app.nested.remove(&call) {
+            self.machine.release(now, held);
+            return self.app.running.push_back((id, bytes, 1));
+        }
+        match self.app.own.remove(&call) {
+            Some((Ask::Fetch { is_taken: false, .. }, _)) if is_ok => {
+                self.app.untaken.push((call, held));
+            }
+            Some((ask @ Ask::Stubborn { .. }, nth)) if !is_ok && nth < ASKS_MAX => {
+                self.ask(now, ask, nth + 1);
+            }
+            _ if held.is_nothing() => {}
+            _ => self.app.held.push_back((call, held)),
+        }
+    }
+
+    fn take(&mut self, now: Now) {
+        if let Some((_, held)) = self.app.held.pop_front() {
+            return self.machine.release(now, held);
+        }
+        self.app.is_asleep = !self.can_write();
+        self.app.kept.pop_front();
+    }
+
+    fn can_write(&self) -> bool {
+        !self.app.is_asleep && self.machine.flush() != Flush::Nothing
+    }
+
+    fn answer(&mut self, now: Now) {
+        if let Some(letter) = self.app.letters.pop_front() {
+            self.app.kept.push_back(letter);
+            return self.machine.settle_one_ways(now, 1, 0);
+        }
+        let Some((id, _request, len)) = self.app.running.pop_front() else { return };
+        let _ = self.machine.respond(now, id, Ok(Body::Owned(body(b'.', len))));
+    }
+
+    /// Sends what a stream may send now. A chunk that is too large ends its call.
+    fn send(&mut self, now: Now, stream: StreamRef) {
+        let Some((chunks, is_last)) = self.app.sending.get_mut(&stream) else { return };
+        while let Some(chunk) = chunks.front() {
+            match self.machine.send(now, stream, Body::Owned(chunk.clone()), &[]) {
+                Ok(()) => drop(chunks.pop_front()),
+                Err(StreamError::Blocked) => return,
+                Err(_) => {
+                    self.app.sending.remove(&stream);
+                    if let StreamRef::Call(call) = stream {
+                        self.machine.cancel(now, call);
+                        self.app.own.remove(&call);
+                    }
+                    return;
+                }
+            }
+        }
+        if std::mem::take(is_last) {
+            let _ = match stream {
+                StreamRef::Call(_) => self.machine.finish(now, stream).is_ok(),
+                StreamRef::Inbound(id) => self.machine.respond(now, id, Ok(Body::EMPTY)).is_ok(),
+            };
+        }
+    }
+
+    fn give_up(&mut self, now: Now) {
+        let Some((call, _)) = self.app.own.pop_first() else { return };
+        self.app.drops_left -= 1;
+        self.app.sending.remove(&StreamRef::Call(call));
+        self.machine.cancel(now, call);
+    }
+
+    fn has_ended(&self) -> bool {
+        let App { own, nested, running, held, is_strict, has_failed, .. } = &self.app;
+        let has_lost = *is_strict && self.machine.mailbox().lost > 0;
+        !(*has_failed || has_lost || self.machine.has_one_ways())
+            && own.is_empty()
+            && nested.is_empty()
+            && running.is_empty()
+            && held.is_empty()
+            && self.machine.calls_open() + self.machine.inbound_open() == 0
+            && !self.machine.is_closed()
+    }
+}
+
+impl Pair {
+    /// Both have said hello, and each has asked all that it asks.
+    pub(super) fn new(story: &Story, search: &Search) -> Self {
+        let now = HostClock::right().read(0);
+        let ends = [0, 1].map(|at| End::new(at, story, search, now));
+        let mut pair = Self { ends, now };
+        for at in [0, 1, 0, 1] {
+            pair.act(Act::Write(at));
+            while !pair.ends[1 - at].pipe.is_empty() {
+                pair.act(Act::Read(1 - at));
+            }
+            pair.act(Act::Hear(1 - at));
+        }
+        for (end, asks) in pair.ends.iter_mut().zip(story.asks) {
+            asks.iter().for_each(|&ask| end.ask(now, ask, 1));
+            drop(end.machine.take_trash());
+        }
+        pair
+    }
+
+    pub(super) fn act(&mut self, act: Act) {
+        let now = self.now;
+        if let Act::Read(at) | Act::Hear(at) | Act::Answer(at) | Act::Drop(at) = act {
+            self.ends[at].app.is_asleep = false;
+        }
+        match act {
+            Act::Write(at) => {
+                let [one, other] = &mut self.ends;
+                let (from, to) = if at == 0 { (one, other) } else { (other, one) };
+                from.write(now, &mut to.pipe);
+            }
+            Act::Read(at) => self.ends[at].read(now),
+            Act::Hear(at) => self.ends[at].hear(now),
+            Act::Answer(at) => self.ends[at].answer(now),
+            Act::Take(at) => self.ends[at].take(now),
+            Act::Drop(at) => self.ends[at].give_up(now),
+            Act::Pass => {
+                let timers = self.ends.each_ref().map(|end| end.machine.poll_timeout());
+                let by =
+                    next_timer(timers, now.mono).map_or(Duration::ZERO, |at| at.since(now.mono));
+                self.now = Now { mono: now.mono + by, wall: now.wall + by };
+                let now = self.now;
+                for end in &mut self.ends {
+                    end.app.is_asleep &= end.machine.poll_timeout().is_none_or(|at| at > now.mono);
+                    end.machine.handle_timeout(now);
+                }
+            }
+        }
+        for end in &mut self.ends {
+            drop(end.machine.take_trash());
+        }
+    }
+
+    /// Returns what a search needs to know of the whole pair.
+    pub(super) fn summary(&self, hurries_left: u32) -> Summary {
+        Summary {
+            ends: [0, 1].map(|at| self.end(at)),
+            pipes: [0, 1].map(|at| self.pipe(at)),
+            now: self.now.mono,
+            hurries_left,
+        }
+    }
+
+    pub(super) fn end(&self, at: usize) -> EndSummary {
+        let end @ End { machine, receiver, app, .. } = &self.ends[at];
+        let mut digest = Digest::default();
+        digest.add(&format_args!("{at}|{:?}|{:?}|{app:?}", machine.state(), receiver.state()));
+        EndSummary {
+            digest: digest.value(),
+            timer: machine.poll_timeout(),
+            can_write: end.can_write(),
+            can_hear: machine.has_events(),
+            can_answer: !app.running.is_empty() || !app.letters.is_empty(),
+            can_take: !app.held.is_empty() || !app.kept.is_empty(),
+            can_drop: app.drops_left > 0 && !app.own.is_empty(),
+            has_ended: end.has_ended(),
+        }
+    }
+
+    /// Returns the summary of the bytes on their way to the end `at`.
+    pub(super) fn pipe(&self, at: usize) -> PipeSummary {
+        let pipe = &self.ends[at].pipe;
+        PipeSummary { digest: crate::base::trace::digest(pipe), len: pipe.len() }
+    }
+}

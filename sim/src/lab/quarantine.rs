@@ -1,0 +1,232 @@
+//! What becomes of a few members whose links are bad (`docs/protocol.md` §4.16): how soon they are
+//! out, whether they come back while the links are bad, and how long after that. And whether
+//! members stay that are no worse than the others, whatever befalls them (`chinwag-sim
+//! quarantine`).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chinwag_core::membership::Config;
+
+use crate::base::choices::Seeded;
+use crate::base::clock::nanos;
+use crate::fault::{Fault, Nodes, Plan, Quality};
+use crate::protocol::{Setup, World};
+
+/// From the start until the links go bad.
+const SETTLES_FOR: Duration = Duration::from_secs(30);
+/// How often the views are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Half the period of links that go bad and good by turns.
+const FLIPS_EVERY: Duration = Duration::from_secs(20);
+
+/// What is wrong with the links between some members and all others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Link {
+    /// So much gets lost each way.
+    Loses(u32),
+    /// By turns nothing comes in for 20 s.
+    Deaf,
+    /// By turns nothing goes out for 20 s.
+    Mute,
+    /// By turns nothing crosses for 20 s.
+    Cut,
+}
+
+/// The links that the table compares, with their names.
+pub const LINKS: [(&str, Link); 4] = [
+    ("80 % of all packets get lost", Link::Loses(800_000)),
+    ("hears nothing, for 20 s in every 40", Link::Deaf),
+    ("is not heard, for 20 s in every 40", Link::Mute),
+    ("is cut off, for 20 s in every 40", Link::Cut),
+];
+
+/// What befalls members that are no worse than the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// So much gets lost between all of them.
+    Loses(u32),
+    /// One after another stands still for as long as a pause is forgiven.
+    Pauses,
+    /// The halves are cut off from each other, for 30 s.
+    Halves,
+    /// The second half crashes, is back after 5 s, and crashes again after 20 s.
+    Restarts,
+    /// Half of the hosts refuse all new connections.
+    Refuses,
+}
+
+/// The troubles that the table compares, with their names.
+pub const TROUBLES: [(&str, Trouble); 10] = [
+    ("nothing", Trouble::Loses(0)),
+    ("10 % loss everywhere", Trouble::Loses(100_000)),
+    ("20 % loss everywhere", Trouble::Loses(200_000)),
+    ("30 % loss everywhere", Trouble::Loses(300_000)),
+    ("40 % loss everywhere", Trouble::Loses(400_000)),
+    ("50 % loss everywhere", Trouble::Loses(500_000)),
+    ("pauses, one after another", Trouble::Pauses),
+    ("halves that are cut off", Trouble::Halves),
+    ("half of all restart, twice", Trouble::Restarts),
+    ("half of all refuse connections", Trouble::Refuses),
+];
+
+/// What has become of the members, in nanoseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// From the beginning until no well member saw the bad one; of those that were out at all.
+    pub out: Vec<u64>,
+    /// Times that one of them was seen again while its link was bad.
+    pub returns: usize,
+    /// From the end until all well members saw the bad one; of those that came back.
+    pub back: Vec<u64>,
+    /// Well members that another well one has declared dead.
+    pub well_dead: usize,
+}
+
+fn plan(link: Link, bad: Nodes, members: u32, span: Duration) -> Plan {
+    let all: Nodes = (0..members).collect();
+    let flap = |from: &Nodes, to: &Nodes, one_way| Fault::Flap {
+        from: from.clone(),
+        to: to.clone(),
+        one_way,
+        every: FLIPS_EVERY,
+    };
+    let plan = Plan::default();
+    let lossy = |loss| Quality { loss, ..Quality::default() };
+    match link {
+        Link::Loses(loss) => plan
+            .with(
+                SETTLES_FOR,
+                span,
+                Fault::Link { from: bad.clone(), to: Vec::new(), quality: lossy(loss) },
+            )
+            .with(
+                SETTLES_FOR,
+                span,
+                Fault::Link { from: Vec::new(), to: bad, quality: lossy(loss) },
+            ),
+        Link::Deaf => plan.with(SETTLES_FOR, span, flap(&all, &bad, true)),
+        Link::Mute => plan.with(SETTLES_FOR, span, flap(&bad, &all, true)),
+        Link::Cut => plan.with(SETTLES_FOR, span, flap(&bad, &all, false)),
+    }
+}
+
+/// Runs `members`, of which the last `bad` have a bad link for `span`, and good ones for as long
+/// after it.
+pub fn measure(
+    config: &Config,
+    (members, bad): (u32, u32),
+    link: Link,
+    span: Duration,
+    seed: u64,
+) -> Report {
+    let well = members - bad;
+    let plan = plan(link, (well..members).collect(), members, span);
+    let mut world = world(config, members, plan, seed);
+    world.record_deaths();
+    let (begins, ends) = (nanos(SETTLES_FOR), nanos(SETTLES_FOR + span));
+    let mut report = Report::default();
+    let mut states = vec![(false, false, false); bad as usize];
+    let mut now = begins;
+    while now <= ends + nanos(span) {
+        world.run_until(now).expect("nothing is checked");
+        for (subject, (was_out, is_out, is_back)) in (well..).zip(&mut states) {
+            let seen = world.seen_by(well, subject);
+            if now < ends && (seen == 0) != *is_out {
+                *is_out = seen == 0;
+                if !*is_out {
+                    report.returns += 1;
+                } else if !std::mem::replace(was_out, true) {
+                    report.out.push(now - begins);
+                }
+            } else if now >= ends && seen == well as usize && !*is_back {
+                *is_back = true;
+                report.back.push(now - ends);
+            }
+        }
+        now += nanos(LOOK_EVERY);
+    }
+    let dead = world.take_deaths().into_iter();
+    let well_dead = dead.filter(|death| death.observer < well && death.subject < well);
+    report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
+    report.out.sort_unstable();
+    report.back.sort_unstable();
+    report
+}
+
+fn trouble_plan(config: &Config, trouble: Trouble, members: u32, span: Duration) -> Plan {
+    let (first, second): (Nodes, Nodes) = (0..members).partition(|&node| node < members / 2);
+    let link = |to: Nodes, quality| Fault::Link { from: Vec::new(), to, quality };
+    let mut plan = Plan::default();
+    match trouble {
+        Trouble::Loses(0) => plan,
+        Trouble::Loses(loss) => {
+            plan.with(SETTLES_FOR, span, link(Vec::new(), Quality { loss, ..Quality::default() }))
+        }
+        Trouble::Pauses => {
+            let (lasts, mut at) = (config.pause_forgiven, SETTLES_FOR);
+            for node in (0..members).cycle() {
+                if at + lasts > SETTLES_FOR + span {
+                    break;
+                }
+                plan = plan.with(at, lasts, Fault::FullPause(node));
+                at += lasts * 2;
+            }
+            plan
+        }
+        Trouble::Halves => {
+            let cut = Fault::Cut { from: first, to: second, one_way: false };
+            plan.with(SETTLES_FOR, Duration::from_secs(30), cut)
+        }
+        Trouble::Restarts => {
+            for after in [0, 20].map(Duration::from_secs) {
+                for &node in &second {
+                    let crash = Fault::Crash { node, moves: false, keeps_clock: false };
+                    plan = plan.with(SETTLES_FOR + after, Duration::from_secs(5), crash);
+                }
+            }
+            plan
+        }
+        Trouble::Refuses => {
+            let quality = Quality { opens_refused: true, ..Quality::default() };
+            plan.with(SETTLES_FOR, span, link(second, quality))
+        }
+    }
+}
+
+/// How many of `members` were in quarantine while they had this trouble for `span`, or as long
+/// after it.
+pub fn wronged(
+    config: &Config,
+    members: u32,
+    trouble: Trouble,
+    span: Duration,
+    seed: u64,
+) -> usize {
+    let plan = trouble_plan(config, trouble, members, span);
+    let mut world = world(config, members, plan, seed);
+    let (mut out, mut now) = (BTreeSet::new(), 0);
+    while now < nanos(SETTLES_FOR + span * 2) {
+        // No quarantine is shorter in any preset.
+        now += nanos(Duration::from_secs(10));
+        world.run_until(now).expect("nothing is checked");
+        out.extend(world.quarantined());
+    }
+    out.len()
+}
+
+fn world(config: &Config, members: u32, plan: Plan, seed: u64) -> World {
+    let mut config = config.clone();
+    config.quarantine = true;
+    let setup = Setup {
+        nodes: members as usize,
+        config,
+        start_every: 1_000_000,
+        checks: false,
+        ..Setup::default()
+    };
+    World::new(setup, plan, seed, Box::new(Seeded::new(seed)))
+}
+
+#[cfg(test)]
+mod tests;

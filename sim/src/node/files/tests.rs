@@ -1,0 +1,97 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::base::choices::{Choices as _, Key, Seeded, Site};
+
+fn create(files: &mut Files, path: &str, bytes: &[u8]) -> FileId {
+    let id = files.open_or_create(Path::new(path)).expect("created");
+    assert_eq!(files.write(id, 0, bytes).expect("written"), bytes.len());
+    id
+}
+
+/// What `path` may hold after `work` and a power cut, over many seeds.
+fn outcomes(path: &str, work: impl Fn(&mut Files)) -> BTreeSet<Option<Vec<u8>>> {
+    let outcome = |seed| {
+        let (mut files, mut choices, mut nth) = (Files::default(), Seeded::new(seed), 0);
+        work(&mut files);
+        files.close_all();
+        files.cut_power(|odds| {
+            nth += 1;
+            choices.choose(Key { site: Site::Disk, who: 0, whom: 0, nth }, odds)
+        });
+        let losses = files.cut_power(|_| panic!("what is left is durable"));
+        assert!(losses.is_empty());
+        files.find(Path::new(path)).ok().map(|id| files.contents(id).to_vec())
+    };
+    (0..300).map(outcome).collect()
+}
+
+fn set<const N: usize>(all: [Option<&[u8]>; N]) -> BTreeSet<Option<Vec<u8>>> {
+    all.into_iter().map(|bytes| bytes.map(<[u8]>::to_vec)).collect()
+}
+
+#[test]
+fn what_was_synced_stays_and_the_rest_is_kept_lost_torn_or_zero() {
+    let found = outcomes("log", |files| {
+        let id = create(files, "log", b"ab");
+        files.sync(id);
+        files.write(id, 2, b"cd").expect("written");
+    });
+    assert_eq!(found, set([Some(b"ab"), Some(b"abc"), Some(b"abcd"), Some(b"ab\0\0")]));
+}
+
+#[test]
+fn a_later_sector_may_be_kept_without_an_earlier_one() {
+    let found = outcomes("big", |files| _ = create(files, "big", &[1; 2 * SECTOR_LEN]));
+    assert!(found.contains(&Some([[0; SECTOR_LEN], [1; SECTOR_LEN]].concat())));
+    assert!(found.contains(&None), "its name was not synced either");
+}
+
+#[test]
+fn a_file_is_replaced_safely_only_with_both_syncs() {
+    let replace = |syncs_file: bool, syncs_dir: bool| {
+        outcomes("db/state", |files| {
+            let old = create(files, "db/state", b"o");
+            files.sync(old);
+            let new = create(files, "db/state.new", b"n");
+            if syncs_file {
+                files.sync(new);
+            }
+            files.rename(Path::new("db/state.new"), Path::new("/db/./state")).expect("renamed");
+            files.sync_dir(Path::new(if syncs_dir { "db" } else { "other" }));
+        })
+    };
+    assert_eq!(replace(true, true), set([Some(b"n")]));
+    assert_eq!(replace(true, false), set([Some(b"n"), Some(b"o")]));
+    assert_eq!(replace(false, true), set([Some(b"n"), Some(b""), Some(b"\0")]));
+}
+
+#[test]
+fn a_full_disk_takes_what_fits_and_has_room_again_after_a_removal() {
+    let mut files = Files::default();
+    let (id, _) = (create(&mut files, "log", b"abc"), create(&mut files, "old", b"12"));
+    files.set_room(Some(1));
+    assert_eq!(files.write(id, 3, b"de").expect("a part"), 1);
+    assert_eq!(files.write(id, 4, b"e").expect_err("full").kind(), ErrorKind::StorageFull);
+    assert_eq!(files.set_len(id, 5).expect_err("full").kind(), ErrorKind::StorageFull);
+    assert_eq!(files.write(id, 0, b"ABCD").expect("it does not grow"), 4);
+    files.remove(Path::new("old")).expect("removed");
+    assert_eq!(files.write(id, 4, b"EFG").expect("a part"), 2);
+    assert_eq!(files.contents(id), b"ABCDEF");
+}
+
+#[test]
+fn bad_input_is_an_error_and_a_file_that_nobody_can_reach_is_forgotten() {
+    let mut files = Files::default();
+    let id = create(&mut files, "log", b"abc");
+    assert_eq!(files.write(id, u64::MAX, b"x").expect_err("far").kind(), ErrorKind::FileTooLarge);
+    assert_eq!(files.read(id, u64::MAX, &mut [0]), 0);
+    assert_eq!(files.open(Path::new("none")).expect_err("none").kind(), ErrorKind::NotFound);
+    let nameless = files.open_or_create(Path::new("/")).expect_err("no name");
+    assert_eq!(nameless.kind(), ErrorKind::InvalidInput);
+    files.remove(Path::new("log")).expect("removed");
+    files.sync_dir(Path::new("."));
+    assert_eq!(files.contents(id), b"abc", "it is still open");
+    files.close(id, false);
+    assert!(files.files.is_empty());
+}

@@ -1,0 +1,299 @@
+//! Beginning and ending what the plan says.
+
+use std::sync::Arc;
+
+use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
+use chinwag_core::membership::{Local, Membership, Metadata};
+use chinwag_core::rng::mix;
+
+use super::{World, WorldEvent};
+use crate::base::choices::{Odds, Site};
+use crate::base::clock::nanos;
+use crate::base::trace::record::RecordKind;
+use crate::checker::Check;
+use crate::checker::deaths::Truth;
+use crate::checker::views::id;
+use crate::fault::{Fault, Impostor, Return, Timed};
+use crate::protocol::host::Payload;
+
+impl World {
+    /// The process of `node` starts.
+    pub(super) fn start(&mut self, node: u32) -> Check {
+        let host = &mut self.hosts[node as usize];
+        if host.machine.is_some() {
+            return Ok(());
+        }
+        host.generation += 1;
+        host.is_off = false;
+        host.started_at = self.now;
+        (host.version, host.own_version) = (u64::MAX, u64::MAX);
+        let now = host.now(self.now);
+        let metadata =
+            Metadata::new().with("dc", ["eu", "us"][node as usize % 2]).unwrap_or_default();
+        let (impostor, mut config) = (host.impostor, self.setup.config.clone());
+        if impostor == Some(Impostor::Foreign) {
+            config.cluster = Impostor::CLUSTER.into();
+        }
+        let local = Local {
+            id: id(impostor.map_or(node, |impostor| impostor.id_of(node))),
+            epoch: host.epoch(self.now),
+            addr: self.network.addresses.home(node, host.port),
+            metadata,
+        };
+        let seed = mix(self.seed ^ mix(u64::from(node) << 32 | u64::from(host.generation)));
+        let machine = Membership::new(config, local, Arc::clone(&host.hlc), seed, now);
+        let mut machine = machine.expect("the configuration is checked, and ports are not 0");
+        machine.join(now);
+        host.machine = Some(machine);
+        let epoch = host.epoch(self.now).get();
+        self.trace.record(self.now, node, || RecordKind::Start { epoch });
+        self.record_clock(node);
+        if impostor.is_none() {
+            if self.setup.checks {
+                self.views.started(node);
+                self.suspicions.started(node);
+            }
+            self.deaths.is(node, Truth::Up);
+        }
+        self.settle(node).map(|_| ())
+    }
+
+    pub(super) fn begin(&mut self, number: usize) -> Check {
+        let fault = self.plan.faults[number].fault.clone();
+        let at = self.now;
+        self.story.record(|| {
+            format!("{:>12.6} begins: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
+        });
+        self.record_fault(number, &fault);
+        self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
+        self.network.begin(number, &fault);
+        if let Fault::Flap { every, .. } = fault {
+            self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
+        }
+        let Some(node) = fault.node() else { return Ok(()) };
+        let host = &mut self.hosts[node as usize];
+        if host.conditions.begin(&fault, &mut host.clock, at) {
+            self.record_clock(node);
+            self.rearm(node);
+        }
+        let host = &mut self.hosts[node as usize];
+        let is_up = host.machine.is_some();
+        match fault {
+            Fault::FullPause(_) => self.rearm(node),
+            Fault::Crash { .. }
+            | Fault::RestartBehind { .. }
+            | Fault::Twin { .. }
+            | Fault::Foreign(_)
+                if is_up =>
+            {
+                host.crashed_by = Some(number);
+                let is_off = self.loses_power(node);
+                self.crash(node, is_off);
+            }
+            Fault::Leave(_) | Fault::Metadata(_) | Fault::Broadcast(_) => {
+                if host.conditions.is_paused() {
+                    host.commands.push(number);
+                } else {
+                    return self.command(number);
+                }
+            }
+            Fault::TakeOver { .. } => self.count_fault("take_over"),
+            _ => {}
+        }
+        if is_up && fault.applies_at_once() {
+            self.count_fault(fault.family());
+        }
+        if is_up { self.put_in(node, &fault) } else { Ok(()) }
+    }
+
+    /// Ends the process of `node` now. With `is_off` its host is gone too, so that nobody closes or
+    /// refuses connections there.
+    pub fn crash(&mut self, node: u32, is_off: bool) {
+        self.hosts[node as usize].is_off = is_off;
+        self.close_connections(node);
+        let host = &mut self.hosts[node as usize];
+        self.tally.refutations +=
+            host.machine.as_ref().map(Membership::stats).unwrap_or_default().refutations;
+        host.stop();
+        self.timers.clear(node);
+        self.deaths.is(node, Truth::Down(self.now));
+        self.trace.record(self.now, node, || RecordKind::Stop { why: "crash".into() });
+    }
+
+    /// A cut that comes and goes turns, until its fault has ended.
+    pub(super) fn flap(&mut self, number: usize) {
+        let Timed { until, fault: Fault::Flap { every, .. }, .. } = self.plan.faults[number] else {
+            return;
+        };
+        if self.now < until {
+            self.network.flap(number);
+            self.queue.push(self.now + nanos(every).max(1), WorldEvent::Flap(number));
+        }
+    }
+
+    pub(super) fn end(&mut self, number: usize) -> Check {
+        let fault = self.plan.faults[number].fault.clone();
+        let at = self.now;
+        self.story.record(|| {
+            format!("{:>12.6} ends: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
+        });
+        self.trace.record(at, fault.node(), || RecordKind::End {
+            fault: u32::try_from(number).unwrap_or(u32::MAX),
+        });
+        self.network.end(number);
+        let Some(node) = fault.node() else { return Ok(()) };
+        let host = &mut self.hosts[node as usize];
+        let has_crashed = host.crashed_by == Some(number);
+        if host.conditions.end(&fault, &mut host.clock, at) {
+            self.record_clock(node);
+        }
+        match fault {
+            Fault::FullPause(_) | Fault::Suspend { .. } => self.resume(node),
+            Fault::IoBlock(_) => self.unblock(node),
+            Fault::SlowReader { .. } => self.read_inbox(node),
+            Fault::Clock { .. } => {
+                self.rearm(node);
+                Ok(())
+            }
+            _ => match fault.comes_back() {
+                Some(how) if has_crashed => self.come_back(node, how),
+                _ => Ok(()),
+            },
+        }
+    }
+
+    /// The process of `node`, which has died, starts again.
+    fn come_back(&mut self, node: u32, how: Return) -> Check {
+        self.put_out(node);
+        let host = &mut self.hosts[node as usize];
+        host.crashed_by = None;
+        host.port += u16::from(how.moves);
+        host.clock.step(-how.behind_ms);
+        let bound = if how.keeps_clock { host.persisted } else { Timestamp::default() };
+        host.hlc = Arc::new(SharedHlc::resume(bound, DRIFT_MAX_DEFAULT));
+        self.clocks.started(node, how.keeps_clock);
+        self.start(node)
+    }
+
+    /// What a user of the node does.
+    fn command(&mut self, number: usize) -> Check {
+        let fault = self.plan.faults[number].fault.clone();
+        let Some(node) = fault.node() else { return Ok(()) };
+        let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
+        let own = host.machine.as_mut().filter(|_| host.impostor.is_none());
+        let Some(machine) = own else { return Ok(()) };
+        let family = fault.family();
+        match fault {
+            Fault::Leave(_) => machine.leave(now),
+            Fault::Metadata(_) => {
+                let changed = machine.local().metadata.with("edit", &number.to_string());
+                // A node that has left refuses; there is nobody to notify.
+                let _ = machine.set_metadata(now, changed.unwrap_or_default());
+            }
+            Fault::Broadcast(_) => {
+                let payload = (number as u64).to_le_bytes();
+                if machine.broadcast(now, &payload).is_ok() {
+                    self.views.broadcast(&payload);
+                }
+            }
+            _ => {}
+        }
+        self.count_fault(family);
+        self.settle(node).map(|_| ())
+    }
+
+    /// A process that stood still runs again: its timers first, or what waits in its sockets.
+    fn resume(&mut self, node: u32) -> Check {
+        if self.hosts[node as usize].conditions.is_paused() {
+            return Ok(());
+        }
+        let nth = self.hosts[node as usize].wakes;
+        let reads_first =
+            self.choose(Site::ReadFirst, node, nth, Odds { per_million: 500_000, most: 1 }) > 0;
+        if reads_first {
+            self.read_inbox(node)?;
+        }
+        let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
+        if let Some(machine) = &mut host.machine {
+            self.tally.events += 1;
+            machine.handle_timeout(now);
+        }
+        self.settle(node)?;
+        for number in std::mem::take(&mut self.hosts[node as usize].commands) {
+            self.command(number)?;
+        }
+        self.read_inbox(node)
+    }
+
+    fn unblock(&mut self, node: u32) -> Check {
+        let host = &mut self.hosts[node as usize];
+        if host.conditions.is_blocked() {
+            return Ok(());
+        }
+        for payload in std::mem::take(&mut host.unsent) {
+            self.carry(node, payload);
+        }
+        self.read_inbox(node)
+    }
+
+    fn read_inbox(&mut self, node: u32) -> Check {
+        if !self.hosts[node as usize].conditions.can_read() {
+            return Ok(());
+        }
+        if self.hosts[node as usize].conditions.read_interval().is_some() {
+            self.read_later(node);
+            return Ok(());
+        }
+        for payload in self.hosts[node as usize].take_inbox() {
+            self.receive(node, &payload)?;
+            self.spares.give(payload);
+        }
+        Ok(())
+    }
+
+    /// A payload waits in the sockets of `node`.
+    pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
+        let host = &mut self.hosts[node as usize];
+        let is_slow = host.conditions.read_interval().is_some();
+        let (from, to, number) = (payload.from, node, payload.number);
+        if !host.hold(payload) {
+            self.trace.record(self.now, from, || RecordKind::Drop {
+                peer: to,
+                id: number,
+                why: "buffer full".into(),
+            });
+        }
+        if is_slow {
+            self.count_fault("slow_reader");
+            self.read_later(node);
+        }
+    }
+
+    /// A slow reader comes to its next payload in a while.
+    fn read_later(&mut self, node: u32) {
+        let host = &mut self.hosts[node as usize];
+        let Some(every) =
+            host.conditions.read_interval().filter(|_| host.has_waiting() && !host.is_reading)
+        else {
+            return;
+        };
+        host.is_reading = true;
+        self.queue.push(self.now + every, WorldEvent::Read(node));
+    }
+
+    pub(super) fn read_one(&mut self, node: u32) -> Check {
+        let host = &mut self.hosts[node as usize];
+        host.is_reading = false;
+        if !host.conditions.can_read() {
+            return Ok(());
+        }
+        if let Some(payload) = host.take_one() {
+            self.receive(node, &payload)?;
+            self.spares.give(payload);
+        }
+        self.read_later(node);
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! Processes that run in the place of a node and are not its own: a second node of another one's
+//! id, and a node of another cluster. No oracle follows what they believe; what the others believe
+//! of them is held to the truth.
+
+use std::sync::Arc;
+
+use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
+
+use super::World;
+use crate::base::trace::record::RecordKind;
+use crate::checker::Check;
+use crate::fault::{Fault, Impostor};
+use crate::protocol::host::Payload;
+
+impl World {
+    /// Another process begins to run in the place of `node`, which has just died, if the fault is
+    /// of that kind.
+    pub(super) fn put_in(&mut self, node: u32, fault: &Fault) -> Check {
+        let Some(impostor) = fault.puts_in() else { return Ok(()) };
+        let host = &mut self.hosts[node as usize];
+        host.impostor = Some(impostor);
+        host.hlc = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
+        self.clocks.started(node, false);
+        self.start(node)
+    }
+
+    /// That process ends, if there is one.
+    pub(super) fn put_out(&mut self, node: u32) {
+        if self.hosts[node as usize].impostor.is_none() {
+            return;
+        }
+        self.close_connections(node);
+        self.hosts[node as usize].stop();
+        self.timers.clear(node);
+        self.trace
+            .record(self.now, node, || RecordKind::Stop { why: "not its own process".into() });
+    }
+
+    /// What the process that runs on the host of `node` says of itself, for those who hear it.
+    /// Returns false if that is the node's own process, which has oracles for it.
+    pub(super) fn hears_impostor(&mut self, node: u32) -> bool {
+        let host = &self.hosts[node as usize];
+        let (Some(impostor), Some(machine)) = (host.impostor, &host.machine) else { return false };
+        // Nobody is ever to believe that a node of another cluster is a member.
+        if let Impostor::Twin(of) = impostor {
+            self.views.twin(of, &machine.local());
+        }
+        true
+    }
+
+    /// Whether the process on the host of `node` does not take this from a connection: the hello
+    /// was of another cluster, or meant for another node.
+    pub(super) fn turns_away(&mut self, node: u32, payload: &Payload) -> bool {
+        let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
+        let (from, own) = (is_foreign(payload.from), is_foreign(node));
+        let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
+        let Some(machine) = &mut host.machine else { return false };
+        if from != own {
+            let own = self.setup.config.cluster.as_str();
+            let cluster = if from { Impostor::CLUSTER } else { own };
+            machine.handle_foreign_hello(now, payload.peer.addr, cluster);
+            return true;
+        }
+        let wanted = payload.transmit.to.id;
+        host.impostor.is_some() && wanted.is_some_and(|wanted| wanted != machine.local().id)
+    }
+}

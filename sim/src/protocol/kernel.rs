@@ -1,0 +1,141 @@
+//! What hosts say of processes: a kernel closes the connections of one that has ended and refuses
+//! new ones; it does neither for one that stands still (`docs/protocol.md` §4.15).
+
+use std::net::SocketAddr;
+
+use chinwag_core::membership::{Dialed, StreamPeer};
+
+use super::{World, WorldEvent};
+use crate::base::choices::{Odds, Site};
+use crate::base::clock::nanos;
+use crate::checker::Check;
+use crate::checker::views::id;
+use crate::network::LATENCY_MIN;
+
+/// A dial that nobody answers is given up after this long, as the driver does.
+const DIAL_TIMEOUT: u64 = 1_500_000_000;
+/// What a process that stands still has not read is looked at again after this long.
+const LATER: u64 = 20_000_000;
+
+/// What a node learns of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Notice {
+    node: u32,
+    /// Of which run of it.
+    generation: u32,
+    said: KernelNotice,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum KernelNotice {
+    /// The connection with this peer has ended without a goodbye.
+    Broken(StreamPeer),
+    /// What came of dialling this address.
+    Dialed(SocketAddr, Dialed),
+}
+
+impl World {
+    /// Does the dials that the machine of `node` wants.
+    pub(super) fn dial_wanted(&mut self, node: u32) {
+        while let Some(machine) = &mut self.hosts[node as usize].machine
+            && let Some(addr) = machine.poll_dial()
+        {
+            let dialed = self.dial(node, addr);
+            let takes =
+                if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * nanos(LATENCY_MIN) };
+            self.notify(node, takes, KernelNotice::Dialed(addr, dialed));
+        }
+    }
+
+    /// What comes of dialling `to` from `node`.
+    fn dial(&mut self, node: u32, to: SocketAddr) -> Dialed {
+        let Some(there) = self.network.addresses.host_at(self.now, to) else {
+            return Dialed::Failed;
+        };
+        if self.network.descriptor(node).is_err() {
+            return Dialed::Failed;
+        }
+        if self.network.refuses(node, there) {
+            return Dialed::Refused;
+        }
+        let host = &self.hosts[there as usize];
+        let (is_off, is_up) = (host.is_off, host.machine.is_some() && host.port == to.port());
+        if is_off || self.network.stops_stream(node, there, true) {
+            return Dialed::Failed;
+        }
+        if is_up || self.network.is_proxied(node, there) {
+            return Dialed::Connected;
+        }
+        Dialed::Refused
+    }
+
+    /// The process of `node` has just ended: its host closes its connections, unless the host is
+    /// gone as well.
+    pub(super) fn close_connections(&mut self, node: u32) {
+        let others = 0..self.count();
+        for other in others.filter(|&other| other != node) {
+            if self.are_connected(node, other) {
+                self.break_connection(node, other);
+            }
+        }
+    }
+
+    /// Whether one of the two keeps a connection with the other.
+    fn are_connected(&self, node: u32, other: u32) -> bool {
+        let keeps = |one: u32, other: u32| {
+            let machine = self.hosts[one as usize].machine.as_ref();
+            let mut lifelines = machine.into_iter().flat_map(|machine| machine.lifelines());
+            lifelines.any(|to| to.id == Some(id(other)))
+        };
+        self.hosts[other as usize].machine.is_some() && (keeps(node, other) || keeps(other, node))
+    }
+
+    /// `other` learns that its connection with `node` has ended, if anything crosses between them.
+    pub(super) fn break_connection(&mut self, node: u32, other: u32) {
+        let host = &self.hosts[node as usize];
+        let Some(machine) = &host.machine else { return };
+        if host.is_off || self.network.is_stream_cut(node, other, false) {
+            return;
+        }
+        let addr = self.network.addresses.home(node, host.port);
+        let local = machine.local();
+        let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
+        self.notify(other, nanos(LATENCY_MIN), KernelNotice::Broken(peer));
+    }
+
+    fn notify(&mut self, node: u32, takes: u64, said: KernelNotice) {
+        let generation = self.hosts[node as usize].generation;
+        let notice = Notice { node, generation, said };
+        self.queue.push(self.now + takes, WorldEvent::Notice(Box::new(notice)));
+    }
+
+    pub(super) fn take_notice(&mut self, notice: Box<Notice>) -> Check {
+        let Notice { node, generation, said } = *notice;
+        let host = &mut self.hosts[node as usize];
+        if host.generation != generation || host.machine.is_none() {
+            return Ok(());
+        }
+        if !host.conditions.can_read() {
+            self.queue.push(self.now + LATER, WorldEvent::Notice(notice));
+            return Ok(());
+        }
+        self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
+        let now = host.now(self.now);
+        let Some(machine) = &mut host.machine else { return Ok(()) };
+        self.tally.events += 1;
+        match said {
+            KernelNotice::Broken(peer) => machine.handle_lost(now, peer),
+            KernelNotice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
+        }
+        self.settle(node).map(|_| ())
+    }
+
+    /// Whether the host of a process that dies is gone as well, so that nobody refuses there.
+    pub(super) fn loses_power(&mut self, node: u32) -> bool {
+        let nth = self.hosts[node as usize].generation;
+        self.choose(Site::PowerCut, node, nth, Odds::chance(POWER_CUT_ODDS)) > 0
+    }
+}
+
+/// One process in so many millionths dies with its host.
+const POWER_CUT_ODDS: u32 = 300_000;
