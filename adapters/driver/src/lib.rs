@@ -65,6 +65,7 @@
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
 //! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
 //! | a runtime of your own | [`Runtime`], [`runtime`] |
+//! | a driver of your own | [`protocol`], [`secure`] |
 //!
 //! Guides: [services and calls][rpc], [running nodes][operations],
 //! [what error messages mean][troubleshooting], [extensions], [testing under faults][simulation],
@@ -118,6 +119,8 @@ mod stats;
 
 #[cfg(feature = "fuzzing")]
 pub use base::secure::fuzzing;
+#[cfg(feature = "secure")]
+pub use base::secure::public as secure;
 pub use base::{limits, runtime, text};
 pub use bytes::Bytes;
 pub use chinwag_core as protocol;

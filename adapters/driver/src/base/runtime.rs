@@ -139,7 +139,7 @@ pub trait Runtime: Send + Sync + 'static {
 /// The algorithms that streams use unless a runtime has others: TLS 1.3 with AES-128-GCM or
 /// ChaCha20-Poly1305, and X25519.
 #[allow(deprecated, reason = "rustls 0.23.49 says so of ring: it has no ML-KEM")]
-fn provider() -> rustls::crypto::CryptoProvider {
+pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
     use rustls::crypto::CryptoProvider;
     use rustls::crypto::ring::{cipher_suite, default_provider, kx_group};
     CryptoProvider {

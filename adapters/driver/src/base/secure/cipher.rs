@@ -6,8 +6,14 @@ use ring::digest::{Context, SHA256};
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 use zeroize::Zeroizing;
 
-#[derive(Debug)]
-pub(crate) struct Ring;
+/// The cipher of datagrams, for [`Seal`](chinwag_core::seal::Seal): HKDF, SHA-256 and AES-256-GCM
+/// by the crate `ring`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Ring;
+
+// These two keep the types of `ring` out of the public API.
+pub struct Root(Prk);
+pub struct Key(LessSafeKey);
 
 struct Len(usize);
 
@@ -18,41 +24,35 @@ impl KeyType for Len {
 }
 
 impl Cryptography for Ring {
-    type Root = Prk;
-    type Key = LessSafeKey;
+    type Root = Root;
+    type Key = Key;
 
-    fn extract(&self, salt: &[u8], secret: &[u8]) -> Prk {
-        Salt::new(HKDF_SHA256, salt).extract(secret)
+    fn extract(&self, salt: &[u8], secret: &[u8]) -> Root {
+        Root(Salt::new(HKDF_SHA256, salt).extract(secret))
     }
 
-    fn expand(&self, root: &Prk, info: &[&[u8]], out: &mut [u8]) {
-        let filled = root.expand(info, Len(out.len())).and_then(|okm| okm.fill(out));
+    fn expand(&self, root: &Root, info: &[&[u8]], out: &mut [u8]) {
+        let filled = root.0.expand(info, Len(out.len())).and_then(|okm| okm.fill(out));
         filled.expect("HKDF gives as many bytes as core asks for");
     }
 
-    fn key(&self, root: &Prk, info: &[&[u8]]) -> LessSafeKey {
+    fn key(&self, root: &Root, info: &[&[u8]]) -> Key {
         let mut bytes = Zeroizing::new([0; 32]);
         self.expand(root, info, &mut *bytes);
-        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*bytes).expect("a key has 32 bytes"))
+        Key(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*bytes).expect("a key has 32 bytes")))
     }
 
-    fn seal(
-        &self,
-        key: &LessSafeKey,
-        nonce: &[u8; 12],
-        aad: &[u8],
-        body: &mut [u8],
-    ) -> [u8; TAG_LEN] {
+    fn seal(&self, key: &Key, nonce: &[u8; 12], aad: &[u8], body: &mut [u8]) -> [u8; TAG_LEN] {
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(aad), body);
+        let tag = key.0.seal_in_place_separate_tag(nonce, Aad::from(aad), body);
         let mut bytes = [0; TAG_LEN];
         bytes.copy_from_slice(tag.expect("a datagram is short enough").as_ref());
         bytes
     }
 
-    fn open(&self, key: &LessSafeKey, nonce: &[u8; 12], aad: &[u8], body: &mut [u8]) -> bool {
+    fn open(&self, key: &Key, nonce: &[u8; 12], aad: &[u8], body: &mut [u8]) -> bool {
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        key.open_in_place(nonce, Aad::from(aad), body).is_ok()
+        key.0.open_in_place(nonce, Aad::from(aad), body).is_ok()
     }
 
     fn hash(&self, parts: &[&[u8]]) -> [u8; 32] {

@@ -4,7 +4,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,8 +12,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::membership::Certified;
 use chinwag_core::rpc::Distrust;
 use chinwag_core::seal::Mode;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConnection, ServerConnection};
+use rustls::pki_types::CertificateDer;
 use webpki::KeyUsage;
 
 use super::Security;
@@ -51,13 +50,12 @@ impl Security {
         let usage = if is_dialed { KeyUsage::server_auth() } else { KeyUsage::client_auth() };
         let now = unix_time(self.runtime.now().wall.as_nanos());
         let set_up = self.set_up.load();
-        let (configs, checks) =
-            set_up.of(if is_raw_key(shown) { Basis::Secret } else { Basis::Own });
-        let Err(error) = configs.verify.check(shown, intermediates, now, usage) else {
+        let tls = set_up.of(if is_raw_key(shown) { Basis::Secret } else { Basis::Own });
+        let Err(error) = tls.verify.check(shown, intermediates, now, usage) else {
             return Ok(());
         };
         let (reason, why) = match RefusalReason::of_certificate(&error) {
-            _ if checks.is_none() => return Err(Distrust::KeyRemoved),
+            _ if tls.checks.is_none() => return Err(Distrust::KeyRemoved),
             Some(reason @ RefusalReason::PeerRevoked) => (reason, Distrust::Revoked),
             Some(reason @ RefusalReason::PeerExpired) => (reason, Distrust::Expired),
             _ => return Err(Distrust::Other),
@@ -101,7 +99,7 @@ impl Security {
                 let Err(error) = poll_fn(|cx| tls.poll_handshake(cx)).await else {
                     return Ok(Box::new(tls) as _);
                 };
-                let is_wanted = |other: &Basis| tls.wanted() == Some(*other);
+                let is_wanted = |other: &Basis| tls.session.wanted() == Some(*other);
                 let Some(at) = others.iter().position(is_wanted) else { return Err(error) };
                 (basis, others) = (others[at], &others[at + 1..]);
                 connecting = security.runtime.connect(addr);
@@ -133,13 +131,7 @@ impl Security {
 
     /// The stream that this node has dialled, encrypted.
     pub(super) fn dial(&self, stream: Box<dyn Stream>, basis: Basis) -> io::Result<TlsStream> {
-        // A name is demanded; it is neither sent nor looked at.
-        let name = ServerName::IpAddress(IpAddr::from([0, 0, 0, 0]).into());
-        let set_up = self.set_up.load();
-        let (configs, checks) = set_up.of(basis);
-        let tls = ClientConnection::new(configs.dialer.clone(), name);
-        let tls = tls.map_err(io::Error::other)?;
-        Ok(TlsStream::new(stream, tls, self.refusals.clone(), checks))
+        Ok(TlsStream::new(stream, self.set_up.load().of(basis).dial()?, self.refusals.clone()))
     }
 
     /// The stream that a peer has dialled, encrypted, unless its first bytes say that it is not,
@@ -148,10 +140,7 @@ impl Security {
         let (set_up, refusals) = (self.set_up.load_full(), self.refusals.clone());
         let (takes_plain, takes_secret) = (self.is_transitional(), set_up.of_secret.is_some());
         let over_tls = move |basis, stream| {
-            let (configs, checks) = set_up.of(basis);
-            let tls = ServerConnection::new(configs.acceptor.clone());
-            let tls = tls.expect("it was tried when it was set up");
-            Box::new(TlsStream::new(stream, tls, refusals, checks)) as Box<dyn Stream>
+            Box::new(TlsStream::new(stream, set_up.of(basis).accept(), refusals)) as Box<dyn Stream>
         };
         if !takes_plain && !takes_secret {
             return over_tls(Basis::Own, stream);

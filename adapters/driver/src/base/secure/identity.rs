@@ -1,5 +1,4 @@
-//! [`Identities`]: the keys that streams are opened with, and TLS 1.3 set up for them
-//! (`docs/protocol.md` §5.13).
+//! [`Identities`]: the keys that streams are opened with (`docs/protocol.md` §5.13).
 //!
 //! From each secret of the keyring follows one Ed25519 key pair, which all who have the secret
 //! share. Both ends prove by a raw public key (RFC 7250) that they have one. Each end lists the ids
@@ -10,27 +9,18 @@ use std::sync::Arc;
 
 use chinwag_core::seal::{Cryptography as _, KeyId};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
-use rustls::client::{ResolvesClientCert, Resumption};
+use rustls::client::ResolvesClientCert;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::time_provider::TimeProvider;
-use rustls::version::TLS13;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
-    ServerConnection, SignatureScheme,
-};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use webpki::KeyUsage;
 use zeroize::Zeroizing;
 
-use super::certificates::Credentials;
 use super::cipher::Ring;
 use super::secret::Secret;
-use super::verifier::{Verified, Verifier, Verify};
-
-/// The application protocol that both ends agree on (ALPN).
-const PROTOCOL: &[u8] = b"chinwag/1";
+use super::verifier::{Verified, Verify};
 
 /// What stands before the 32 bytes of an Ed25519 public key, as a SubjectPublicKeyInfo (RFC 8410).
 const PUBLIC_PREFIX: [u8; 12] =
@@ -51,10 +41,9 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The identity of `secret` in `cluster`, whose key is called `id`.
+    /// The identity of `secret` in `cluster`.
     pub(crate) fn new(
         cluster: &str,
-        id: KeyId,
         secret: &Secret,
         provider: &CryptoProvider,
     ) -> Result<Self, Error> {
@@ -69,6 +58,7 @@ impl Identity {
         let private = PrivatePkcs8KeyDer::from(&private[..]).clone_key();
         let key = provider.key_provider.load_private_key(private.into())?;
         let certified = CertifiedKey::new(vec![CertificateDer::from(public.clone())], key);
+        let id = secret.key_id(cluster);
         Ok(Self { id, secret: secret.clone(), public, certified: Arc::new(certified) })
     }
 
@@ -87,13 +77,17 @@ pub(super) fn is_raw_key(shown: &[u8]) -> bool {
 
 /// Every identity of a node; the first one is that of the key in use.
 #[derive(Debug)]
-struct Identities {
+pub(super) struct Identities {
     all: Vec<Identity>,
     names: Vec<DistinguishedName>,
     provider: Arc<CryptoProvider>,
 }
 
 impl Identities {
+    pub(super) fn new(all: Vec<Identity>, provider: Arc<CryptoProvider>) -> Self {
+        Self { names: all.iter().map(Identity::name).collect(), all, provider }
+    }
+
     /// The one in use if the peer names it, else the first that it names.
     fn choose<'a>(&self, named: impl Iterator<Item = &'a [u8]>) -> Option<Arc<CertifiedKey>> {
         let named: Vec<&[u8]> = named.collect();
@@ -161,69 +155,5 @@ impl ResolvesClientCert for Identities {
 
     fn has_certs(&self) -> bool {
         true
-    }
-}
-
-/// TLS for both ends of a node's connections.
-#[derive(Clone)]
-pub(crate) struct Configs {
-    pub(crate) dialer: Arc<ClientConfig>,
-    pub(crate) acceptor: Arc<ServerConfig>,
-    /// The check of the peer that both of them make.
-    pub(super) verify: Arc<dyn Verify>,
-}
-
-impl Configs {
-    /// For these identities, of which the first one is in use (`docs/protocol.md` §5.13.1). Nothing
-    /// is taken from the process: algorithms and time are arguments.
-    pub(crate) fn of_secrets(
-        all: Vec<Identity>,
-        provider: &Arc<CryptoProvider>,
-        time: &Arc<dyn TimeProvider>,
-    ) -> Result<Self, Error> {
-        let names = all.iter().map(Identity::name).collect();
-        let identities = Arc::new(Identities { all, names, provider: provider.clone() });
-        Self::new(provider, time, identities.clone(), &identities)
-    }
-
-    /// For certificates (`docs/protocol.md` §5.14.1).
-    pub(crate) fn of_certificates(
-        credentials: &Credentials,
-        provider: &Arc<CryptoProvider>,
-        time: &Arc<dyn TimeProvider>,
-    ) -> Result<Self, Error> {
-        let shown = Arc::new(SingleCertAndKey::from(credentials.certified.clone()));
-        Self::new(provider, time, credentials.checks.clone(), &shown)
-    }
-
-    fn new<S>(
-        provider: &Arc<CryptoProvider>,
-        time: &Arc<dyn TimeProvider>,
-        verify: Arc<dyn Verify>,
-        shown: &Arc<S>,
-    ) -> Result<Self, Error>
-    where
-        S: ResolvesServerCert + ResolvesClientCert + 'static,
-    {
-        let verifier = Arc::new(Verifier(verify.clone()));
-        let mut dialer = ClientConfig::builder_with_details(provider.clone(), time.clone())
-            .with_protocol_versions(&[&TLS13])?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier.clone())
-            .with_client_cert_resolver(shown.clone());
-        dialer.alpn_protocols = vec![PROTOCOL.to_vec()];
-        dialer.resumption = Resumption::disabled();
-        dialer.enable_sni = false;
-        let mut acceptor = ServerConfig::builder_with_details(provider.clone(), time.clone())
-            .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(verifier)
-            .with_cert_resolver(shown.clone());
-        acceptor.alpn_protocols = vec![PROTOCOL.to_vec()];
-        acceptor.send_tls13_tickets = 0;
-        acceptor.session_storage = Arc::new(NoServerSessionStorage {});
-        let acceptor = Arc::new(acceptor);
-        // What is wrong with it is reported here, and not when the first peer connects.
-        ServerConnection::new(acceptor.clone())?;
-        Ok(Self { dialer: Arc::new(dialer), acceptor, verify })
     }
 }

@@ -8,8 +8,8 @@ use chinwag_core::membership::Certified;
 use chinwag_core::seal::{KEYS_MAX, KeyError, KeyId, Seal};
 
 use super::cipher::Ring;
-use super::identity::{Configs, Identity};
-use super::{Secret, Security, SetUp};
+use super::identity::Identity;
+use super::{Secret, Security, SetUp, Tls};
 use crate::base::sync::lock;
 
 impl Security {
@@ -17,7 +17,7 @@ impl Security {
         let id = lock(&self.seal).key_id(secret.bytes());
         let add = |all: &mut Vec<Identity>| {
             if all.len() < KEYS_MAX && all.iter().all(|identity| identity.id != id) {
-                let identity = Identity::new(&self.cluster, id, secret, &self.provider);
+                let identity = Identity::new(&self.cluster, secret, &self.provider);
                 all.push(identity.expect("a second key is made as the first one was"));
             }
         };
@@ -77,14 +77,14 @@ impl Security {
         if before.trust.is_some() && before.of_secret.is_none() {
             return;
         }
-        let configs = Configs::of_secrets(identities.to_vec(), &self.provider, &self.time);
-        let new = configs.expect("they are set up as the first one was");
+        let tls = Tls::of_secrets(identities.to_vec(), &self.provider, &self.time);
+        let new = tls.expect("they are set up as the first one was");
         let trust = before.trust.clone();
-        let (configs, of_secret) = match trust {
-            Some(_) => (before.configs.clone(), Some(new)),
+        let (tls, of_secret) = match trust {
+            Some(_) => (before.tls.clone(), Some(new)),
             None => (new, None),
         };
-        self.set_up.store(Arc::new(SetUp { configs, of_secret, trust }));
+        self.set_up.store(Arc::new(SetUp { tls, of_secret, trust }));
     }
 
     pub(crate) fn key_in_use(&self) -> KeyId {

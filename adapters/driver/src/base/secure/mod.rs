@@ -12,11 +12,14 @@ mod identity;
 mod keyring_file;
 mod keys;
 mod pem;
+pub mod public;
 mod read_ahead;
 mod refusal;
 mod revocation;
 mod secret;
+mod session;
 mod stream;
+mod tls;
 mod transition;
 mod trust;
 mod verifier;
@@ -40,14 +43,15 @@ use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
 pub use self::certificates::Certificates;
-use self::certificates::{Checks, unix_time};
-use self::cipher::Ring;
+use self::certificates::unix_time;
+pub(crate) use self::cipher::Ring;
 pub use self::fault::CertificateFault;
-use self::identity::{Configs, Identity};
+use self::identity::Identity;
 use self::keyring_file::KeyringFile;
 pub use self::refusal::RefusalReason;
 use self::refusal::Refusals;
 pub use self::secret::{Secret, SecretError};
+use self::tls::Tls;
 use self::transition::Basis;
 use self::trust::Trust;
 use crate::base::runtime::Runtime;
@@ -85,21 +89,18 @@ pub(crate) struct Security {
 
 /// How streams are encrypted now.
 struct SetUp {
-    configs: Configs,
+    tls: Tls,
     /// By the secret, while the node has a certificate and others may not (docs/protocol.md
     /// §5.14.5).
-    of_secret: Option<Configs>,
+    of_secret: Option<Tls>,
     /// Where there are certificates.
     trust: Option<Arc<Trust>>,
 }
 
 impl SetUp {
-    /// What streams that rest on `basis` are set up with, and held against.
-    fn of(&self, basis: Basis) -> (&Configs, Option<Arc<Checks>>) {
-        match &self.of_secret {
-            Some(configs) if basis == Basis::Secret => (configs, None),
-            _ => (&self.configs, self.trust.as_ref().map(|trust| trust.credentials.checks.clone())),
-        }
+    /// What streams that rest on `basis` are set up with.
+    fn of(&self, basis: Basis) -> &Tls {
+        self.of_secret.as_ref().filter(|_| basis == Basis::Secret).unwrap_or(&self.tls)
     }
 }
 
@@ -147,7 +148,7 @@ pub(crate) fn start(
     }
     let mut file = None;
     if let Some(path) = keyring_file {
-        let id_of = |it: &Secret| Seal::new(Ring, cluster, id, it.bytes(), started).key_in_use();
+        let id_of = |secret: &Secret| secret.key_id(cluster);
         let opened = KeyringFile::open(path, &secrets, id_of).map_err(Fault::Keyring)?;
         (file, secrets) = (Some(opened.0), opened.1);
     }
@@ -190,24 +191,24 @@ impl Security {
         let mut seal = Seal::new(Ring, &cluster, id, secret.bytes(), started);
         seal.set_mode(mode);
         let lacks = |error: rustls::Error| Fault::Algorithms(error.to_string());
-        let identity = Identity::new(&cluster, seal.key_in_use(), &secret, &provider);
+        let identity = Identity::new(&cluster, &secret, &provider);
         let identity = identity.map_err(lacks)?;
         let set_up = match &certificates {
             None => {
-                let configs = Configs::of_secrets(vec![identity.clone()], &provider, &time);
-                SetUp { configs: configs.map_err(lacks)?, of_secret: None, trust: None }
+                let tls = Tls::of_secrets(vec![identity.clone()], &provider, &time);
+                SetUp { tls: tls.map_err(lacks)?, of_secret: None, trust: None }
             }
             Some(certificates) => {
                 let credentials = certificates.read(&cluster, &time, &provider);
                 let credentials = credentials.map_err(Fault::Certificates)?;
                 certificates.check_own(&credentials, id).map_err(Fault::Certificates)?;
                 certificates.warn_of_open_key();
-                let configs = Configs::of_certificates(&credentials, &provider, &time);
+                let tls = Tls::of_certificates(&credentials, &provider, &time);
                 let of_secret = certificates.is_transitional.then(|| {
-                    Configs::of_secrets(vec![identity.clone()], &provider, &time).map_err(lacks)
+                    Tls::of_secrets(vec![identity.clone()], &provider, &time).map_err(lacks)
                 });
                 SetUp {
-                    configs: configs.map_err(lacks)?,
+                    tls: tls.map_err(lacks)?,
                     of_secret: of_secret.transpose()?,
                     trust: Some(Trust::new(credentials)),
                 }
@@ -301,8 +302,8 @@ impl Security {
     /// Connections rest on certificates alone from now on.
     pub(crate) fn require_certificates(&self) {
         let _no_other_change = lock(&self.identities);
-        let SetUp { configs, trust, .. } = &**self.set_up.load();
-        let set_up = SetUp { configs: configs.clone(), of_secret: None, trust: trust.clone() };
+        let SetUp { tls, trust, .. } = &**self.set_up.load();
+        let set_up = SetUp { tls: tls.clone(), of_secret: None, trust: trust.clone() };
         self.set_up.store(Arc::new(set_up));
         self.trust_changes.fetch_add(1, Ordering::SeqCst);
     }

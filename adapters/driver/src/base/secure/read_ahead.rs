@@ -20,6 +20,10 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
+    pub(super) fn has_unread(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
     /// Fills the front of `out` from the buffer or by `read`, and returns the number of bytes.
     pub(super) fn read(
         &mut self,

@@ -5,9 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use chinwag_core::clock::Timestamp;
+use chinwag_core::id::NodeId;
+use chinwag_core::seal::{KeyId, Seal};
 use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::{Zeroize, Zeroizing};
 
+use super::cipher::Ring;
 use crate::base::{debug_as_display, text};
 
 /// Bytes of a secret.
@@ -109,8 +113,14 @@ impl Secret {
         line
     }
 
-    pub(crate) fn bytes(&self) -> &[u8; LEN] {
+    /// Returns the secret itself, for [`Seal`]. A copy of it is not overwritten when it is dropped.
+    pub fn bytes(&self) -> &[u8; LEN] {
         &self.0
+    }
+
+    /// The id of its key in `cluster`, which is the same at every node and time.
+    pub(super) fn key_id(&self, cluster: &str) -> KeyId {
+        Seal::new(Ring, cluster, NodeId::new(0), self.bytes(), Timestamp::default()).key_in_use()
     }
 }
 

@@ -4,6 +4,7 @@
 pub(crate) mod certificates;
 mod files;
 mod keyring;
+mod session;
 mod transition;
 
 use std::collections::VecDeque;

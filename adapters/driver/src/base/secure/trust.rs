@@ -11,8 +11,7 @@ use chinwag_core::time::{Instant, Now};
 use super::certificates::{Credentials, unix_time};
 use super::dates::date;
 use super::fault::CertificateFault;
-use super::identity::Configs;
-use super::{Security, SetUp};
+use super::{Security, SetUp, Tls};
 use crate::base::sync::lock;
 
 /// How often the lifetimes are looked at.
@@ -60,13 +59,13 @@ impl Security {
         certificates.check_own(&credentials, self.id)?;
         let has_changed = before.credentials.files != credentials.files;
         if has_changed {
-            let configs = Configs::of_certificates(&credentials, &self.provider, &self.time);
-            let configs = configs.map_err(|error| CertificateFault::Refused(error.to_string()))?;
+            let tls = Tls::of_certificates(&credentials, &self.provider, &self.time);
+            let tls = tls.map_err(|error| CertificateFault::Refused(error.to_string()))?;
             let is_renewed = *shown != credentials.certified.cert;
             let _no_other_change = lock(&self.identities);
             let (of_secret, trust) =
                 (self.set_up.load().of_secret.clone(), Trust::new(credentials));
-            self.set_up.store(Arc::new(SetUp { configs, of_secret, trust: Some(trust) }));
+            self.set_up.store(Arc::new(SetUp { tls, of_secret, trust: Some(trust) }));
             self.trust_changes.fetch_add(1, Ordering::SeqCst);
             self.renewals.fetch_add(is_renewed.into(), Ordering::SeqCst);
         }

@@ -1,0 +1,307 @@
+//! [`Session`]: one end of TLS 1.3, with bytes in and bytes out (`docs/protocol.md` §5.13).
+
+use std::fmt;
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::sync::Arc;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc;
+use rustls::pki_types::CertificateDer;
+use rustls::{AlertDescription, Connection, Error};
+
+use super::certificates::Checks;
+use super::read_ahead::ReadAhead;
+use super::refusal::{MAGIC_FIRST, RefusalReason};
+use super::transition::Basis;
+
+/// One end of an encrypted stream, made by [`Tls`](super::Tls). It has no socket.
+///
+/// | direction | in | out |
+/// |---|---|---|
+/// | from the peer | [`read_tls`](Self::read_tls) | [`read`](Self::read) |
+/// | to the peer | [`write`](Self::write) | [`write_tls`](Self::write_tls) |
+///
+/// [`over`](Self::over) makes these calls in the right order on a socket.
+pub struct Session {
+    tls: Connection,
+    ahead: ReadAhead,
+    /// The verifier that finds which node a certificate names, where there are certificates.
+    checks: Option<Arc<Checks>>,
+    /// The first byte that came.
+    first: Option<u8>,
+    /// Why TLS has failed.
+    failure: Option<String>,
+    refusal: Option<RefusalReason>,
+    /// The peer shows and accepts another kind of certificate.
+    is_other_kind: bool,
+    /// The peer has said something inside. Until then it may still refuse this end's certificate:
+    /// in TLS 1.3 it looks at it after the dialler's handshake is done.
+    has_heard: bool,
+}
+
+impl Session {
+    pub(super) fn new(mut tls: Connection, checks: Option<Arc<Checks>>) -> Self {
+        // What a connection transmits at once then takes one system call, as without encryption.
+        tls.set_buffer_limit(Some(rpc::Config::default().transmit_len_max));
+        Self {
+            tls,
+            ahead: ReadAhead::default(),
+            checks,
+            first: None,
+            failure: None,
+            refusal: None,
+            is_other_kind: false,
+            has_heard: false,
+        }
+    }
+
+    /// Reads encrypted bytes from `input`, once, and returns their number. An `input` that gives 0
+    /// has ended. Call it only after [`read`](Self::read) has returned `WouldBlock`.
+    ///
+    /// # Errors
+    /// Those of `input`. `InvalidData` if TLS has failed for good; then
+    /// [`write_tls`](Self::write_tls) gives the alert that tells the peer why.
+    pub fn read_tls(&mut self, input: &mut dyn Read) -> io::Result<usize> {
+        self.check()?;
+        // A peer gets no buffer before it has proved who it is.
+        let ahead = self.has_heard.then_some(&mut self.ahead);
+        let len = self.tls.read_tls(&mut Input { input, first: &mut self.first, ahead })?;
+        let is_beginning = self.tls.is_handshaking() || !self.has_heard;
+        if let Err(error) = self.tls.process_new_packets() {
+            self.fail(&error, is_beginning);
+        }
+        self.check().map(|()| len)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        let Some(why) = &self.failure else { return Ok(()) };
+        Err(io::Error::new(ErrorKind::InvalidData, why.as_str()))
+    }
+
+    fn fail(&mut self, error: &Error, is_beginning: bool) {
+        let reason = RefusalReason::of(error, self.first, self.checks.is_some());
+        self.refusal = is_beginning.then_some(reason);
+        // TLS has one alert for a certificate that has expired and one that is not valid yet.
+        self.failure = Some(match &self.checks {
+            Some(checks)
+                if reason == RefusalReason::OwnExpired
+                    && checks.own.contains(checks.now().as_secs()) =>
+            {
+                "the peer refuses this node's certificate as expired or not valid yet, although \
+                 it is valid by this host's clock: the clocks differ"
+                    .into()
+            }
+            _ => reason.explain(error),
+        });
+        // So a node with a secret alone answers who shows no key that follows from it.
+        self.is_other_kind = matches!(
+            error,
+            Error::AlertReceived(
+                AlertDescription::AccessDenied | AlertDescription::HandshakeFailure
+            )
+        );
+    }
+
+    /// Decrypts into `buf` all records that have come and fit, and returns the number of bytes. It
+    /// returns 0 once the peer has closed the session.
+    ///
+    /// # Errors
+    /// `WouldBlock` if [`read_tls`](Self::read_tls) has to take in more. `UnexpectedEof` if the
+    /// stream has ended and the peer has not closed the session. `InvalidData` as for `read_tls`.
+    pub fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buf.len() {
+            match self.read_record(&mut buf[filled..]) {
+                Ok(len @ 1..) => filled += len,
+                Err(error) if filled == 0 => return Err(error),
+                // The next call finds the same end, or the same error.
+                _ => break,
+            }
+        }
+        Ok(filled)
+    }
+
+    fn read_record(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        self.check()?;
+        loop {
+            match self.tls.reader().read(buf) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock && self.ahead.has_unread() => {
+                    // What was read ahead comes first, so the input is not asked.
+                    self.read_tls(&mut io::empty())?;
+                }
+                // docs/protocol.md §5.13.4
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                    let why = "the connection was cut off: its end was not authenticated";
+                    return Err(io::Error::new(ErrorKind::UnexpectedEof, why));
+                }
+                read => {
+                    self.has_heard |= read.is_ok();
+                    return read;
+                }
+            }
+        }
+    }
+
+    /// Takes bytes to encrypt, and returns their number. The session holds as many as the default
+    /// of [`rpc::Config::transmit_len_max`], and then takes none until
+    /// [`write_tls`](Self::write_tls) has made room. They wait for the end of the handshake.
+    ///
+    /// # Errors
+    /// `InvalidData` if TLS has failed.
+    pub fn write(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.check()?;
+        self.tls.writer().write_vectored(bufs)
+    }
+
+    /// Writes all encrypted bytes to `output`. Call it after each of [`write`](Self::write),
+    /// [`close`](Self::close), [`read_tls`](Self::read_tls) and [`read`](Self::read), and first of
+    /// all on the end that has dialled.
+    ///
+    /// # Errors
+    /// Those of `output`. After `WouldBlock`, the next call writes the rest.
+    pub fn write_tls(&mut self, output: &mut dyn Write) -> io::Result<()> {
+        while self.tls.wants_write() {
+            if self.tls.write_tls(output)? == 0 {
+                return Err(ErrorKind::WriteZero.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends this direction in good order, so that the peer knows that nothing was cut off.
+    pub fn close(&mut self) {
+        // Before the handshake is done there is nothing that could be cut off.
+        if !self.tls.is_handshaking() {
+            self.tls.send_close_notify();
+        }
+    }
+
+    /// Returns the plain stream that this session makes of `socket`, which may block or not. One
+    /// write is held until the socket takes it, so call `flush` until it succeeds.
+    pub fn over<'a, S: Read + Write + 'a>(&'a mut self, socket: S) -> impl Read + Write + 'a {
+        Over { session: self, socket }
+    }
+
+    /// Returns whether the handshake still goes on.
+    pub fn is_handshaking(&self) -> bool {
+        self.tls.is_handshaking()
+    }
+
+    /// Returns whether the peer may call itself `id`. With certificates it may use only the id
+    /// that its certificate names, so check the id of its hello. With a secret it may use any.
+    pub fn may_be(&self, id: NodeId) -> bool {
+        let Some(checks) = &self.checks else { return true };
+        self.peer_certificates().first().and_then(|shown| checks.node_of(shown)) == Some(id)
+    }
+
+    /// Returns, once, why one end has refused the other. A later failure is no refusal.
+    pub fn poll_refusal(&mut self) -> Option<RefusalReason> {
+        self.refusal.take()
+    }
+
+    pub(super) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
+        self.tls.peer_certificates().unwrap_or_default()
+    }
+
+    /// What the peer wants the connection to rest on, where the handshake failed because of that.
+    pub(super) fn wanted(&self) -> Option<Basis> {
+        if self.first == Some(MAGIC_FIRST) {
+            return Some(Basis::Plain);
+        }
+        self.is_other_kind.then_some(Basis::Secret)
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("failure", &self.failure).finish_non_exhaustive()
+    }
+}
+
+/// The input of one [`Session::read_tls`].
+struct Input<'a> {
+    input: &'a mut dyn Read,
+    first: &'a mut Option<u8>,
+    ahead: Option<&'a mut ReadAhead>,
+}
+
+impl Read for Input<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if let Some(ahead) = &mut self.ahead {
+            return ahead.read(buf, |buf| self.input.read(buf));
+        }
+        let len = self.input.read(buf)?;
+        if self.first.is_none() {
+            *self.first = buf[..len].first().copied();
+        }
+        Ok(len)
+    }
+}
+
+/// A session on a socket. The handshake goes on in whichever method is called.
+pub(super) struct Over<'a, S> {
+    pub(super) session: &'a mut Session,
+    pub(super) socket: S,
+}
+
+impl<S: Read + Write> Over<'_, S> {
+    pub(super) fn handshake(&mut self) -> io::Result<()> {
+        while self.session.is_handshaking() {
+            if self.exchange()? == 0 {
+                let error = "the peer closed the connection before it was encrypted";
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends what the peer may be waiting for, such as the answer to a change of keys, and reads.
+    fn exchange(&mut self) -> io::Result<usize> {
+        self.send_some()?;
+        self.session.read_tls(&mut self.socket).inspect_err(|_| self.send_alert())
+    }
+
+    fn send_some(&mut self) -> io::Result<()> {
+        match self.session.write_tls(&mut self.socket) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+            sent => sent,
+        }
+    }
+
+    fn send_alert(&mut self) {
+        if self.session.failure.is_some() {
+            let _sent_or_not = self.send_some();
+        }
+    }
+}
+
+impl<S: Read + Write> Read for Over<'_, S> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        self.handshake()?;
+        loop {
+            match self.session.read(buf) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.exchange()?,
+                read => return read.inspect_err(|_| self.send_alert()),
+            };
+        }
+    }
+}
+
+impl<S: Read + Write> Write for Over<'_, S> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(buf)])
+    }
+
+    fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.handshake()?;
+        // So what one write has encrypted is all that is held.
+        self.session.write_tls(&mut self.socket)?;
+        let len = self.session.write(bufs)?;
+        self.send_some().map(|()| len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.session.write_tls(&mut self.socket)?;
+        self.socket.flush()
+    }
+}
