@@ -23,20 +23,129 @@
 //! on every datagram, and anti-entropy by digest. `docs/protocol.md` §4 is its specification; code
 //! cites the rule it implements.
 //!
-//! It is a function of its inputs: no socket, clock, thread or chance but the seed. The driver's
-//! loop is
+//! It is a function of its inputs: no socket, clock, thread or chance but the seed. This is a whole
+//! turn of a driver. It takes one after each verb, when something has come, and at the instant that
+//! the last turn returned:
 //!
-//! ```text
-//! loop {
-//!     wait until a datagram, a gossip frame, a command, or the instant of poll_timeout()
-//!     handle_*(now, …)
-//!     while let Some(transmit) = poll_transmit(now, &mut buf) { send buf }
-//!     while let Some(event) = poll_event() { publish }
-//!     if poll_lookup() { look the seeds up, then handle_seeds(now, addresses) }
-//!     while let Some(addr) = poll_dial() { dial it, then handle_dialed(now, addr, outcome) }
-//!     keep connections to lifelines(), and handle_lost(now, peer) when one breaks
-//! }
 //! ```
+//! # use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
+//! # use chinwag_core::clock::SharedHlc;
+//! # use chinwag_core::id::{Epoch, NodeId};
+//! # use chinwag_core::membership::*;
+//! # use chinwag_core::time::{Instant, Now, WallTime};
+//! enum Input {
+//!     Datagram(SocketAddr, Vec<u8>),
+//!     Gossip(StreamPeer, Vec<u8>),
+//!     GossipFailed(Destination),
+//!     ConnectionRefused(SocketAddr),
+//!     ConnectionBroke(StreamPeer),
+//!     ForeignHello(SocketAddr, String),
+//!     Dialed(SocketAddr, Dialed),
+//!     Seeds(Vec<SocketAddr>),
+//! }
+//!
+//! /// The driver's sockets and connections. No method blocks: outcomes come back as input.
+//! trait Io {
+//!     fn receive(&mut self) -> Option<Input>;
+//!     fn has_heard(&self, id: NodeId, epoch: Epoch, since: Instant) -> bool;
+//!     fn look_up_seeds(&mut self);
+//!     fn dial_and_drop(&mut self, addr: SocketAddr);
+//!     fn stay_connected(&mut self, to: &[Destination]);
+//!     fn send(&mut self, transmit: Transmit, payload: &[u8]);
+//!     fn publish(&mut self, event: Event);
+//! }
+//!
+//! fn turn(now: Now, machine: &mut Membership, io: &mut impl Io) -> Option<Instant> {
+//!     // Input comes before time, or a pause of this node looks like the silence of others.
+//!     while let Some(input) = io.receive() {
+//!         match input {
+//!             Input::Datagram(from, bytes) => machine.handle_datagram(now, from, &bytes),
+//!             Input::Gossip(peer, bytes) => machine.handle_stream(now, peer, &bytes),
+//!             Input::GossipFailed(to) => machine.handle_stream_failed(now, to),
+//!             Input::ConnectionRefused(addr) => machine.handle_refused(now, addr),
+//!             Input::ConnectionBroke(peer) => machine.handle_lost(now, peer),
+//!             Input::ForeignHello(from, name) => machine.handle_foreign_hello(now, from, &name),
+//!             Input::Dialed(addr, outcome) => machine.handle_dialed(now, addr, outcome),
+//!             Input::Seeds(addrs) => machine.handle_seeds(now, &addrs),
+//!         }
+//!     }
+//!     if let Some((id, epoch, since)) = machine.on_trial()
+//!         && io.has_heard(id, epoch, since)
+//!     {
+//!         machine.handle_heard(id, epoch);
+//!     }
+//!     machine.handle_timeout(now);
+//!     if machine.poll_lookup() {
+//!         io.look_up_seeds();
+//!     }
+//!     while let Some(addr) = machine.poll_dial() {
+//!         io.dial_and_drop(addr);
+//!     }
+//!     io.stay_connected(machine.lifelines());
+//!     let mut payload = Vec::new();
+//!     while let Some(transmit) = machine.poll_transmit(now, &mut payload) {
+//!         io.send(transmit, &payload);
+//!     }
+//!     while let Some(event) = machine.poll_event() {
+//!         io.publish(event);
+//!     }
+//!     machine.poll_timeout()
+//! }
+//! # /// One of two hosts. Its peer is killed when `is_alone` is set.
+//! # struct Host {
+//! #     local: StreamPeer, peer: SocketAddr, is_alone: bool, events: Vec<&'static str>,
+//! #     inbox: VecDeque<Input>, sent: Vec<Input>, kept: usize,
+//! # }
+//! # impl Io for Host {
+//! #     fn receive(&mut self) -> Option<Input> { self.inbox.pop_front() }
+//! #     fn has_heard(&self, _: NodeId, _: Epoch, _: Instant) -> bool { false }
+//! #     fn look_up_seeds(&mut self) { self.inbox.push_back(Input::Seeds(vec![self.peer])) }
+//! #     fn dial_and_drop(&mut self, addr: SocketAddr) {
+//! #         let outcome = if self.is_alone { Dialed::Refused } else { Dialed::Connected };
+//! #         self.inbox.push_back(Input::Dialed(addr, outcome));
+//! #     }
+//! #     fn stay_connected(&mut self, to: &[Destination]) { self.kept = to.len() }
+//! #     fn send(&mut self, transmit: Transmit, payload: &[u8]) {
+//! #         self.sent.push(match transmit.plane {
+//! #             Plane::Datagram => Input::Datagram(self.local.addr, payload.into()),
+//! #             Plane::Stream => Input::Gossip(self.local, payload.into()),
+//! #         });
+//! #     }
+//! #     fn publish(&mut self, event: Event) {
+//! #         self.events.extend(event.member().map(|_| event.name()));
+//! #     }
+//! # }
+//! # let at = |millis| {
+//! #     let wall = WallTime::from_nanos(1_800_000_000_000_000_000);
+//! #     let passed = Duration::from_millis(millis);
+//! #     Now { mono: Instant::ZERO + passed, wall: wall + passed }
+//! # };
+//! # let [(mut a, mut near), (mut b, mut far)] = [(1, 2), (2, 1)].map(|(own, other): (u8, u8)| {
+//! #     let [addr, peer] = [own, other].map(|host| ([10, 0, 0, host], 7_000).into());
+//! #     let (id, epoch) = (NodeId::new(own.into()), Epoch::at(at(0).wall));
+//! #     let local = Local { id, epoch, addr, metadata: Metadata::new() };
+//! #     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
+//! #     let machine = Membership::new(Config::lan(), local, clock, id.get(), at(0)).unwrap();
+//! #     let (local, inbox) = (StreamPeer { id, epoch, addr }, VecDeque::new());
+//! #     let (events, sent) = (Vec::new(), Vec::new());
+//! #     (machine, Host { local, peer, is_alone: false, events, inbox, sent, kept: 0 })
+//! # });
+//! # a.join(at(0));
+//! # for now in (0..30_000).step_by(10).map(at) {
+//! #     turn(now, &mut a, &mut near);
+//! #     far.inbox.extend(near.sent.drain(..));
+//! #     turn(now, &mut b, &mut far);
+//! #     near.inbox.extend(far.sent.drain(..));
+//! # }
+//! # assert_eq!((&near.events[..], &far.events[..]), (&["joined"][..], &["joined"][..]));
+//! # assert_eq!(near.kept, 1);
+//! # near.is_alone = true;
+//! # near.inbox.push_back(Input::ConnectionBroke(far.local));
+//! # (30_000..31_000).step_by(10).for_each(|millis| _ = turn(at(millis), &mut a, &mut near));
+//! # assert_eq!(near.events.last(), Some(&"died"), "refusal is faster than silence");
+//! ```
+//!
+//! In an encrypted cluster each datagram also passes through a [`Seal`](crate::seal::Seal).
 //!
 //! It is not a consensus protocol: views of different members differ for moments, and two sides of
 //! a partition both go on. Ownership of anything belongs to something that agrees.

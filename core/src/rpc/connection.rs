@@ -54,14 +54,116 @@ pub enum Side {
 ///
 /// Its methods are of four families: `handle_*` take the world in, `poll_*` give out what it wants,
 /// the verbs ([`request`](Self::request), [`respond`](Self::respond), [`cancel`](Self::cancel), …)
-/// are the user's, the rest are getters. A driver does, for ever:
+/// are the user's, the rest are getters. This is a whole turn of a driver. It takes one after
+/// each verb, when the stream is readable or writable, and at the instant that the last turn
+/// returned:
 ///
-/// ```text
-/// read into receiver.buffer()  -> handle_received(now, &mut receiver, len)
-/// end or error of the stream   -> handle_closed(now)
-/// poll_event() until None      -> dispatch, wake callers  (after each handle_*; Closed is last)
-/// poll_transmit(now, &mut out) -> write out.slices()      (after each call; until it returns 0)
-/// wait for readable, writable, a verb, or poll_timeout()  -> handle_timeout(now)
+/// ```
+/// # use std::{collections::VecDeque, sync::Arc, time::Duration};
+/// # use bytes::Bytes;
+/// # use chinwag_core::clock::SharedHlc;
+/// # use chinwag_core::rpc::{Config, Fingerprint, Headers, Hello, Request, Side};
+/// # use chinwag_core::time::{Instant, Now, WallTime};
+/// use std::io::{ErrorKind, IoSlice, Read, Write};
+///
+/// use chinwag_core::rpc::{Body, Connection, Event, Receiver, Shape, StreamRef, Transmit};
+///
+/// /// `unsent` lives as long as the connection. `stream` does not block.
+/// fn turn(
+///     now: Now,
+///     (connection, receiver, unsent): &mut (Connection, Receiver, Transmit),
+///     stream: &mut (impl Read + Write),
+///     delivered: &mut Vec<Bytes>,
+/// ) -> Option<Instant> {
+///     match stream.read(receiver.buffer()) {
+///         Ok(len @ 1..) => connection.handle_received(now, receiver, len),
+///         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+///         _ => connection.handle_closed(now),
+///     }
+///     connection.handle_timeout(now);
+///     loop {
+///         while let Some(event) = connection.poll_event() {
+///             match event {
+///                 // This service echoes calls and takes uploads. A response fails only if the
+///                 // caller has given up.
+///                 Event::Request { id, body, shape: Shape::UNARY, .. } => {
+///                     _ = connection.respond(now, id, Ok(Body::Owned(body)));
+///                 }
+///                 Event::Finished(StreamRef::Inbound(id)) => {
+///                     _ = connection.respond(now, id, Ok(Body::EMPTY));
+///                 }
+///                 // Without `release`, the peer runs out of credit and stops sending.
+///                 Event::Response { result, held, .. } => {
+///                     delivered.extend(result);
+///                     connection.release(now, held);
+///                 }
+///                 Event::Chunk { body, held, .. } => {
+///                     delivered.push(body);
+///                     connection.release(now, held);
+///                 }
+///                 // `Connected`, `Gossip`, `GoAway` and `Closed` are for the node.
+///                 _ => {}
+///             }
+///         }
+///         if unsent.is_empty() {
+///             connection.poll_transmit(now, unsent);
+///         }
+///         let slices: Vec<_> = unsent.slices().map(IoSlice::new).collect();
+///         match stream.write_vectored(&slices) {
+///             Ok(len @ 1..) => unsent.advance(len),
+///             // Transmitting makes room, and so events. The next read finds a broken stream.
+///             _ if connection.has_events() => {}
+///             _ => break,
+///         }
+///     }
+///     // Without this, the connection keeps the bodies that it has sent.
+///     drop(connection.take_trash());
+///     connection.poll_timeout()
+/// }
+/// # struct Pipe<'a>(&'a mut VecDeque<u8>, &'a mut VecDeque<u8>);
+/// # impl Read for Pipe<'_> {
+/// #     fn read(&mut self, buf: &mut [u8]) -> std::io::Result<usize> {
+/// #         if self.0.is_empty() { Err(ErrorKind::WouldBlock.into()) } else { self.0.read(buf) }
+/// #     }
+/// # }
+/// # impl Write for Pipe<'_> {
+/// #     fn write(&mut self, buf: &[u8]) -> std::io::Result<usize> { self.1.write(buf) }
+/// #     fn flush(&mut self) -> std::io::Result<()> { Ok(()) }
+/// # }
+/// # let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1_800_000_000_000_000_000) };
+/// # let [mut a, mut b] = [(1, Side::Dialer), (2, Side::Acceptor)].map(|(id, side)| {
+/// #     let (id, addr) = (chinwag_core::id::NodeId::new(id), ([10, 0, 0, 1], 7_000).into());
+/// #     let epoch = chinwag_core::id::Epoch::at(now.wall);
+/// #     let hello = Hello { cluster: "demo".into(), id, epoch, addr, is_guest: false };
+/// #     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
+/// #     let (machine, receiver) = Connection::new(side, Arc::default(), hello, clock, now);
+/// #     (machine, receiver, Transmit::new())
+/// # });
+/// # let (mut there, mut back) = (VecDeque::new(), VecDeque::new());
+/// # let (mut answers, mut chunks) = (Vec::new(), Vec::new());
+/// # let mut run = |a: &mut _| for _ in 0..8 {
+/// #     turn(now, a, &mut Pipe(&mut back, &mut there), &mut answers);
+/// #     turn(now, &mut b, &mut Pipe(&mut there, &mut back), &mut chunks);
+/// # };
+/// # let request = |body, shape| Request {
+/// #     service: "demo", method: "demo", fingerprint: Fingerprint::new(1), deadline: None,
+/// #     headers: Headers::new(), body, attachments: &[], shape, chunk_len_max: 0, depth: 0,
+/// #     caller: 0,
+/// # };
+/// # let body = Bytes::from(b"hello".to_vec());
+/// # a.0.request(now, request(Body::Owned(body.clone()), Shape::UNARY)).unwrap();
+/// # run(&mut a);
+/// # assert!(body.is_unique(), "the connection has dropped the body");
+/// # let upload = a.0.request(now, request(Body::EMPTY, Shape::CLIENT_STREAMING)).unwrap();
+/// # let count = 4 * Config::default().stream_window as usize / 32_768;
+/// # for _ in 0..count {
+/// #     run(&mut a);
+/// #     let chunk = Body::Borrowed(&[7; 32_768]);
+/// #     a.0.send(now, StreamRef::Call(upload), chunk, &[]).expect("credit has come back");
+/// # }
+/// # a.0.finish(now, StreamRef::Call(upload)).unwrap();
+/// # run(&mut a);
+/// # assert_eq!((answers, chunks.len()), (vec![body, Bytes::new()], count));
 /// ```
 ///
 /// A driver that was held up reads before it calls `handle_timeout`, so that its own pause is not
