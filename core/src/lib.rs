@@ -47,6 +47,7 @@
 //! ```
 //!
 //! ```text
+//!   endpoint::Endpoint       membership, seal, and which connection  one a node
 //!   membership::Membership   who is in the cluster, and alive        one a node
 //!   rpc::Connection          calls and gossip over one byte stream   one a stream
 //!   clock::SharedHlc         one causal clock for all of them        one a node
@@ -82,6 +83,7 @@ extern crate alloc;
 
 pub mod address;
 pub mod clock;
+pub mod endpoint;
 #[cfg(test)]
 mod golden;
 pub mod guest;

@@ -1,0 +1,455 @@
+//! [`Table`]: every connection of a node, and which one to use for whom.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::mem::take;
+use core::net::SocketAddr;
+
+use super::action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
+use super::backoffs::{Backoffs, Reach};
+use super::entry::Entry;
+use super::limits::{STRANGER_IDLE_MIN, WORKED_AFTER};
+use super::strangers::{Admission, Host, admit};
+use crate::id::{Epoch, NodeId};
+use crate::membership::{Destination, Event, Member};
+use crate::rpc::{Hello, PeerHello};
+use crate::time::Instant;
+
+/// The connections of a node, by handle. It is a part of an [`Endpoint`](super::Endpoint); a guest
+/// has one alone, and gives it the events of its [`View`](crate::guest::View).
+///
+/// A connection is opened when somebody needs it, kept, and used by both ends for calls and gossip.
+/// When two nodes dial each other at once, both keep the connection that the lower id dialled.
+/// After each input, take [`poll_action`](Self::poll_action) until it is empty.
+#[derive(Debug)]
+pub struct Table {
+    local: NodeId,
+    connections_max: usize,
+    next_id: u64,
+    entries: BTreeMap<ConnectionId, Entry>,
+    /// The entries by [`Entry::member`].
+    by_member: BTreeSet<(NodeId, ConnectionId)>,
+    /// The last one that was dialled to an address, for those who know no id.
+    by_addr: BTreeMap<SocketAddr, ConnectionId>,
+    /// The one that carries a peer's calls. Only [`Table::choose_route`] changes it.
+    routes: BTreeMap<NodeId, ConnectionId>,
+    /// The run of each member that membership holds, and where it is.
+    held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
+    /// Connections to replaced runs, and runs that are gone, until the view is published.
+    replaced: Vec<ConnectionId>,
+    gone: Vec<Gone>,
+    /// The members to which a connection is kept (docs/protocol.md §4.15.1).
+    lifelines: BTreeSet<NodeId>,
+    backoffs: Backoffs,
+    actions: VecDeque<Action>,
+    is_closed: bool,
+}
+
+/// A run that has died or left.
+#[derive(Debug)]
+struct Gone {
+    id: NodeId,
+    epoch: Epoch,
+    close: Close,
+    /// Whether a later event holds a run of the member again.
+    is_back: bool,
+}
+
+impl Table {
+    /// An empty table of the node `local`. `seed` decides the jitter of backoffs.
+    pub fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
+        Self {
+            local,
+            connections_max,
+            next_id: 0,
+            entries: BTreeMap::new(),
+            by_member: BTreeSet::new(),
+            by_addr: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            held: BTreeMap::new(),
+            replaced: Vec::new(),
+            gone: Vec::new(),
+            lifelines: BTreeSet::new(),
+            backoffs: Backoffs::new(seed),
+            actions: VecDeque::new(),
+            is_closed: false,
+        }
+    }
+
+    /// The next thing to do, if there is one.
+    pub fn poll_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns the connection to `to`, which is dialled if there is none. An answer goes back the
+    /// way the question came (`docs/protocol.md` §4.9.5).
+    ///
+    /// # Errors
+    /// [`NoConnection`].
+    pub fn connect(&mut self, now: Instant, to: Destination) -> Result<ConnectionId, NoConnection> {
+        if self.is_closed {
+            return Err(NoConnection::Closed);
+        }
+        let is_asker = |it: &&Entry| it.is_usable && to.epoch.is_some() && it.epoch() == to.epoch;
+        let asker = to.id.and_then(|id| self.of_member(id).rfind(is_asker)).map(|it| it.id);
+        let to = Destination { epoch: None, ..to };
+        // Calls wait for a dial to where the member is, and for no other one.
+        let home = to.id.filter(|id| self.held.get(id).is_none_or(|held| held.1 == to.addr));
+        // A dial for one member may wait out its backoff, and fails if another one answers.
+        let fits = |it: &&Entry| it.target == Some(to) || to.id.is_none() && it.peer.is_some();
+        let dialed = self.by_addr.get(&to.addr).map(|id| &self.entries[id]).filter(fits);
+        let dialed = dialed.filter(|it| it.is_usable && home.is_none()).map(|it| it.id);
+        if let Some(id) = asker.or_else(|| self.route(to.id?)).or(dialed) {
+            return Ok(id);
+        }
+        let id = self.add(Some(to), None)?;
+        self.by_addr.insert(to.addr, id);
+        let backoff = self.backoffs.get(to);
+        let not_before = backoff.map_or(now, |backoff| backoff.until);
+        let trouble = backoff.and_then(|backoff| backoff.trouble.clone());
+        self.push(Action::Dial { id, to, not_before, trouble });
+        self.assign(id, home);
+        Ok(id)
+    }
+
+    /// Dials `to` unless it is connected, being dialled, or backing off. A dial that waits out its
+    /// backoff would stand in the way of a connection that the member makes.
+    pub fn dial_if_due(&mut self, now: Instant, to: Destination) {
+        if !self.is_backing_off(now, to) {
+            // A call that needs the connection reports why there is none.
+            _ = self.connect(now, to);
+        }
+    }
+
+    /// Keeps a connection to each of `wanted`, and to nobody else, from now on. Dials those that
+    /// have none. Returns whether all are connected.
+    pub fn keep(&mut self, now: Instant, wanted: &[Destination]) -> bool {
+        self.lifelines = wanted.iter().filter_map(|to| to.id).collect();
+        wanted.iter().for_each(|&to| self.dial_if_due(now, to));
+        wanted.iter().all(|&to| self.reach(now, to) == Reach::Connected)
+    }
+
+    /// Takes in a stream that a peer has dialled. If there are too many, an idle stranger gives way
+    /// (`docs/protocol.md` §5.7.8). `idle_since` says when a connection last carried a call or
+    /// gossip, or `None` while it is busy.
+    ///
+    /// # Errors
+    /// [`NoConnection`]: close the stream.
+    pub fn handle_accepted(
+        &mut self,
+        now: Instant,
+        from: Option<SocketAddr>,
+        idle_since: impl Fn(ConnectionId) -> Option<Instant>,
+    ) -> Result<ConnectionId, NoConnection> {
+        if self.is_closed {
+            return Err(NoConnection::Closed);
+        }
+        let (host, hosts) = (from.map(|it| Host::of(it.ip())), self.strangers().map(Entry::host));
+        let has_room = match admit(self.connections_max, self.len(), host, hosts) {
+            Admission::Free => true,
+            Admission::Full => self.close_idle_stranger(now, idle_since),
+            Admission::HostFull => {
+                self.displace(now, |it| idle_since(it.id).filter(|_| it.host() == host))
+            }
+        };
+        if has_room { self.add(None, from) } else { Err(NoConnection::TooMany) }
+    }
+
+    /// Closes the stranger's connection that has been idle longest. Returns whether there was one.
+    pub fn close_idle_stranger(
+        &mut self,
+        now: Instant,
+        idle_since: impl Fn(ConnectionId) -> Option<Instant>,
+    ) -> bool {
+        self.displace(now, |it| idle_since(it.id))
+    }
+
+    /// The peer has said who it is, to this node, whose hello is `local` by now. That decides
+    /// nothing about who holds its id: a connection to another run than the one that membership
+    /// holds carries gossip, and no calls of this node (`docs/protocol.md` §4.9.5).
+    ///
+    /// # Errors
+    /// [`WrongPeer`]: the dial has failed. Act on it before anything that waits is written.
+    pub fn handle_hello(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        local: &Hello,
+        peer: &PeerHello,
+    ) -> Result<(), WrongPeer> {
+        let Some(entry) = self.entries.get_mut(&id).filter(|it| it.peer.is_none()) else {
+            return Ok(());
+        };
+        (entry.peer, entry.has_worked_at) = (Some(peer.into()), now + WORKED_AFTER);
+        if peer.is_guest {
+            // It calls, and nothing goes to it, whatever its id (docs/protocol.md §5.15.2).
+            self.assign(id, None);
+            return Ok(());
+        }
+        let is_held = self.held.get(&peer.id).is_none_or(|held| entry.leads_to(held));
+        let mut outcome = Ok(());
+        if let Some(target) = entry.target {
+            // Another node that was given this id may have started in the same millisecond.
+            let is_self = (peer.id, peer.epoch, peer.addr) == (local.id, local.epoch, local.addr);
+            let may_gossip = !is_self && target.id.is_none_or(|id| id == peer.id);
+            if may_gossip && (is_held || target.id.is_none()) {
+                self.backoffs.reached(target);
+            } else {
+                let wrong = WrongPeer { target, found: peer.id, may_gossip };
+                self.backoffs.add(target, now, Some(wrong.to_string()));
+                outcome = Err(wrong);
+            }
+            if !may_gossip {
+                entry.is_usable = false;
+                self.assign(id, None);
+                return outcome;
+            }
+        }
+        // Somebody else claims this node's id. Gossip may pass, so that both hear of it.
+        let is_rival = peer.id == local.id && !local.is_guest;
+        entry.is_usable &= !is_rival;
+        let before = self.route(peer.id).filter(|&before| before != id);
+        self.assign(id, Some(peer.id));
+        for loser in before.into_iter().chain([id]).filter(|_| is_held || is_rival) {
+            if self.route(peer.id) != Some(loser) {
+                self.handle_retired(loser);
+                self.push(Action::Close(loser, Close::Superseded));
+            }
+        }
+        outcome
+    }
+
+    /// A call over the connection has succeeded, so it has worked (`docs/protocol.md` §5.9.7).
+    pub fn handle_answered(&mut self, id: ConnectionId) {
+        self.entries.entry(id).and_modify(|entry| entry.has_worked_at = Instant::ZERO);
+    }
+
+    /// The connection takes no new calls, because either side goes away.
+    pub fn handle_retired(&mut self, id: ConnectionId) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        entry.is_usable = false;
+        if let Some(member) = entry.member.filter(|member| self.routes.get(member) == Some(&id)) {
+            self.choose_route(member);
+        }
+    }
+
+    /// No further call is to wait for this dial: see [`Reach::Slow`].
+    pub fn handle_slow_dial(&mut self, now: Instant, id: ConnectionId) {
+        let dialing = self.entries.get(&id).filter(|entry| entry.peer.is_none());
+        if let Some(target) = dialing.and_then(|entry| entry.target) {
+            self.backoffs.slow(target, now);
+        }
+    }
+
+    /// The connection has ended, or was never made because of `trouble`. Returns whether it was a
+    /// dial that has failed.
+    pub fn handle_closed(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        trouble: Option<String>,
+    ) -> bool {
+        self.assign(id, None);
+        let Some(entry) = self.entries.remove(&id) else { return false };
+        let Some(target) = entry.target else { return false };
+        if self.by_addr.get(&target.addr) == Some(&id) {
+            self.by_addr.remove(&target.addr);
+        }
+        let has_failed = entry.peer.is_none() && !self.is_closed;
+        if has_failed {
+            self.backoffs.add(target, now, trouble);
+        } else if entry.has_worked_at <= now {
+            self.backoffs.worked(target);
+        } else {
+            self.backoffs.ended_early(target, now);
+        }
+        has_failed
+    }
+
+    /// Follows an event of membership, before anybody can see the view: a call that follows the
+    /// view then goes to the run that it shows. Connections that the event ends stay open until
+    /// [`handle_published`](Self::handle_published).
+    pub fn handle_event(&mut self, event: &Event) {
+        if let Event::Joined(member) = event {
+            self.backoffs.forget(member.addr);
+        }
+        if let Some(member) = event.live_member() {
+            self.hold(member);
+        } else if let Event::Died(member) | Event::Left(member) = event {
+            let close = if matches!(event, Event::Left(_)) { Close::Left } else { Close::Gone };
+            self.gone.push(Gone { id: member.id, epoch: member.epoch, close, is_back: false });
+        }
+    }
+
+    /// Callers can see the view that the events so far have led to. The connections that these
+    /// events end are closed now, so that a call that is made again finds the run that is there.
+    pub fn handle_published(&mut self) {
+        let replaced = take(&mut self.replaced).into_iter();
+        let open = replaced.filter(|id| self.entries.contains_key(id));
+        self.actions.extend(open.map(|id| Action::Close(id, Close::Gone)));
+        for Gone { id, epoch, close, is_back } in take(&mut self.gone) {
+            if !is_back && self.held.get(&id).is_some_and(|held| held.0 == epoch) {
+                self.held.remove(&id);
+            }
+            // An earlier run than this one may have just begun, with a clock that is behind.
+            let ended = self.retire_all(id, |it| it.epoch().is_none_or(|own| own == epoch));
+            self.actions.extend(ended.into_iter().map(|id| Action::Close(id, close)));
+        }
+    }
+
+    /// Lets any run of a member answer: a guest that has lost its source knows none.
+    pub fn forget_runs(&mut self) {
+        self.held.clear();
+    }
+
+    /// Takes no more connections.
+    pub fn close(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Returns the connection that carries the calls to `peer`. It may still be dialled.
+    pub fn route(&self, peer: NodeId) -> Option<ConnectionId> {
+        self.routes.get(&peer).copied()
+    }
+
+    /// Returns whether a call to `to` would have to wait for a dial, and what to expect of it.
+    pub fn reach(&self, now: Instant, to: Destination) -> Reach {
+        match to.id.and_then(|id| self.entries[&self.route(id)?].peer) {
+            Some(_) => Reach::Connected,
+            None => self.backoffs.reach(to, now),
+        }
+    }
+
+    /// Whether a dial to `to` would have to wait, because others have failed.
+    pub fn is_backing_off(&self, now: Instant, to: Destination) -> bool {
+        self.backoffs.get(to).is_some_and(|backoff| backoff.until > now)
+    }
+
+    /// Whether the connection has to stay although it is idle: one for each observed member.
+    pub fn is_lifeline(&self, id: ConnectionId) -> bool {
+        let member = self.entries.get(&id).and_then(|entry| entry.peer.and(entry.member));
+        member.is_some_and(|it| self.route(it) == Some(id) && self.lifelines.contains(&it))
+    }
+
+    /// Returns the number of connections.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether there is no connection.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn get(&self, id: ConnectionId) -> Option<&Entry> {
+        self.entries.get(&id)
+    }
+
+    pub(super) fn push(&mut self, action: Action) {
+        self.actions.push_back(action);
+    }
+
+    fn add(
+        &mut self,
+        target: Option<Destination>,
+        from: Option<SocketAddr>,
+    ) -> Result<ConnectionId, NoConnection> {
+        if self.len() >= self.connections_max {
+            return Err(NoConnection::TooMany);
+        }
+        let (id, has_worked_at) = (ConnectionId(self.next_id), Instant::FAR_FUTURE);
+        self.next_id += 1;
+        let entry =
+            Entry { id, target, from, peer: None, member: None, is_usable: true, has_worked_at };
+        self.entries.insert(id, entry);
+        Ok(id)
+    }
+
+    fn of_member(&self, member: NodeId) -> impl DoubleEndedIterator<Item = &Entry> {
+        let range = (member, ConnectionId(0))..=(member, ConnectionId(u64::MAX));
+        self.by_member.range(range).map(|(_, id)| &self.entries[id])
+    }
+
+    /// Makes the connection a candidate for the calls to `member`, or to nobody. It never changes
+    /// from one member to another.
+    fn assign(&mut self, id: ConnectionId, member: Option<NodeId>) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let before = core::mem::replace(&mut entry.member, member);
+        if let Some(member) = member {
+            self.by_member.insert((member, id));
+            self.choose_route(member);
+        } else if let Some(before) = before {
+            self.by_member.remove(&(before, id));
+            self.choose_route(before);
+        }
+    }
+
+    /// Chooses the connection for the calls to `member`: the best one that may lead to the run that
+    /// membership holds, or to any run while it holds none.
+    fn choose_route(&mut self, member: NodeId) {
+        let held = self.held.get(&member);
+        let best = self
+            .of_member(member)
+            .filter(|it| it.is_usable && held.is_none_or(|held| it.leads_to(held)))
+            .reduce(|best, it| if it.supersedes(best, self.local) { it } else { best })
+            .map(|it| it.id);
+        let before = match best {
+            Some(id) => self.routes.insert(member, id),
+            None => self.routes.remove(&member),
+        };
+        if best != before {
+            self.push(Action::Route(member, best));
+        }
+    }
+
+    /// Calls go to this run of the member alone from now on.
+    fn hold(&mut self, &Member { id, epoch, addr, .. }: &Member) {
+        self.gone.iter_mut().for_each(|gone| gone.is_back |= gone.id == id);
+        let before = self.held.insert(id, (epoch, addr)).map(|held| held.0);
+        let replaced = self.retire_all(id, |entry| match entry.epoch() {
+            // The same run as before: connections to others carry gossip.
+            Some(_) if before == Some(epoch) => false,
+            Some(own) => own < epoch || Some(own) == before,
+            // Still being dialled, where the run that has just begun is not.
+            None => entry.target.is_some_and(|target| target.addr != addr),
+        });
+        self.replaced.extend(replaced);
+    }
+
+    /// Takes no new calls on those connections to `member` that are over, and returns them.
+    fn retire_all(
+        &mut self,
+        member: NodeId,
+        is_over: impl Fn(&Entry) -> bool,
+    ) -> Vec<ConnectionId> {
+        let over: Vec<_> =
+            self.of_member(member).filter(|it| is_over(it)).map(|it| it.id).collect();
+        for id in &over {
+            self.entries.entry(*id).and_modify(|entry| entry.is_usable = false);
+        }
+        self.choose_route(member);
+        over
+    }
+
+    /// The accepted connections whose peer is no known member (docs/protocol.md §5.7.8).
+    fn strangers(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.values().filter(|entry| {
+            let held = entry.member.and_then(|member| self.held.get(&member));
+            entry.target.is_none() && !held.is_some_and(|held| entry.leads_to(held))
+        })
+    }
+
+    /// Closes and forgets the stranger that has been idle longest, if that is long enough. A peer
+    /// that has not said hello is left to `hello_timeout`.
+    fn displace(&mut self, now: Instant, idle_since: impl Fn(&Entry) -> Option<Instant>) -> bool {
+        let greeted = self.strangers().filter(|entry| entry.peer.is_some());
+        let idlest = greeted.filter_map(|entry| Some((idle_since(entry)?, entry.id))).min();
+        let Some((_, id)) = idlest.filter(|&(since, _)| since + STRANGER_IDLE_MIN <= now) else {
+            return false;
+        };
+        self.handle_closed(now, id, None);
+        self.push(Action::Close(id, Close::Gone));
+        true
+    }
+}
