@@ -38,6 +38,8 @@ jobs:
         run: "cargo test --locked --release -p chinwag-sim --test stories pressure::programs::"
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal
+      - name: Without any one rule of credit, a story gets stuck
+        run: fuzz/planted/without
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v4

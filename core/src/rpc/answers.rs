@@ -18,7 +18,7 @@ pub(super) struct Answers {
     queued_max: usize,
     /// What waits beyond that, of the node's overflow. `None` if there is no node.
     beyond: Option<Charge>,
-    has_granted: bool,
+    pub(super) has_granted: bool,
     pub(super) is_grant_due: bool,
 }
 

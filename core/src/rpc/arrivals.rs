@@ -157,7 +157,7 @@ impl Connection {
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
         if is_late || self.away.refuses() || self.has_events_full() {
-            self.drop_one_way();
+            self.reports.drop_one_way(&mut self.stats);
             return Ok(());
         }
         self.reports.deliver();
@@ -294,7 +294,7 @@ impl Connection {
                 return Err(CloseReason::Protocol("an answer that has begun is finished"));
             }
             Kind::Data => self.streams.abort_chunk(header.lane()),
-            Kind::OneWay => self.drop_one_way(),
+            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
             _ => {}
         }
         Ok(())
@@ -315,7 +315,7 @@ impl Connection {
                 if let Some(of) = self.stream_of(header).map_err(CloseReason::Protocol)? {
                     let stream = self.streams.get(of).ok_or(CloseReason::Protocol(ORDER))?;
                     stream.raise(total).map_err(CloseReason::Protocol)?;
-                    self.unblock_one(of);
+                    self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
                 }
                 Ok(())
             }

@@ -8,6 +8,7 @@ use super::connection::{Connection, Phase};
 use super::event::{CallId, CloseReason, Event, InboundId};
 use super::flows::Owner;
 use super::frame::{FrameHeader, Kind};
+use super::go_away::Distrust;
 use super::headers::Headers;
 use super::room::Room;
 use super::status::{Code, Status};
@@ -15,6 +16,62 @@ use super::stream::StreamRef;
 use crate::time::{Instant, Now};
 
 impl Connection {
+    /// Makes no new calls, asks the peer to do the same, gives the open ones
+    /// [`drain_timeout`](super::Config::drain_timeout) to finish, then closes (§5.9). Calls that the peer
+    /// has sent meanwhile are handled. A second call changes nothing.
+    pub fn go_away(&mut self, now: Now) {
+        self.away.drain(now.mono);
+        self.give_way(now);
+    }
+
+    /// Goes away for another connection to the same peer. Open calls go on for as long as they
+    /// like, unless [`go_away`](Self::go_away) follows (§5.9.3).
+    pub fn give_way(&mut self, now: Now) {
+        if self.is_closed() {
+            return;
+        }
+        // Calls that wait are safe to be made elsewhere. Whoever has opened a stream holds it on
+        // this connection, so it goes on waiting if it has the time.
+        let keeps_streams = self.away.is_only_replaced();
+        while let Some(call) = self.room.pop(&self.calls, keeps_streams) {
+            self.end_call(call, Code::Unavailable, "the connection is going away");
+        }
+        if self.away.begin(now.mono) {
+            self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
+            self.send_owed_go_away();
+        }
+    }
+
+    /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
+    /// moment on (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
+    /// One-way messages that wait for it are lost.
+    pub fn shut_out(&mut self, now: Now) {
+        self.away.is_shut_out = true;
+        self.mailbox.end_waiting(&mut self.outbox.trash);
+        self.go_away(now);
+        self.send_owed_go_away();
+    }
+
+    /// [`shut_out`](Self::shut_out), with a reason. Calls that do not finish in time name it, at
+    /// both ends. The first reason stays.
+    pub fn shut_out_for(&mut self, now: Now, why: Distrust) {
+        if self.away.distrust(why) {
+            self.shut_out(now);
+        }
+    }
+
+    /// Sends the `GoAway` that is owed, unless requests or one-way messages wait: small frames
+    /// overtake them, and none may come after it (§5.9.1).
+    #[inline]
+    pub(super) fn send_owed_go_away(&mut self) {
+        if self.away.is_owed
+            && matches!(self.phase, Phase::Open(_))
+            && !(self.mailbox.has_waiting() || self.room.has_calls() || self.flows.has_new_calls())
+        {
+            self.away.send(&mut self.outbox);
+        }
+    }
+
     /// Takes a call of the peer out of the table, with what ends with it. Returns whether it was
     /// open.
     #[inline]
@@ -59,7 +116,7 @@ impl Connection {
         self.send_owed_go_away();
         // Nothing may be left to be written, so the next write is too late to notify those who
         // waited for this room.
-        self.unblock();
+        self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
         has_request
     }
 
@@ -182,12 +239,12 @@ impl Connection {
             let status = last_status(&reason, has_left, has_request);
             self.events.push_back(Event::failed(call, status));
         }
-        self.stats.one_way_dropped += self.mailbox.close(&mut self.outbox.trash);
+        self.mailbox.close(&mut self.outbox.trash);
         self.room = Room::new(&self.config, None);
         self.deadlines.clear();
         self.inbound.clear();
         self.streams.clear();
-        self.flows.clear(&mut self.outbox.trash);
+        self.flows.clear(&self.config, &mut self.outbox.trash);
         self.answers.shrink(0);
         self.charges.clear();
         if matches!(self.phase, Phase::Open(_)) {

@@ -19,7 +19,6 @@ use super::hello::{Hello, PeerHello};
 use super::inbound::Inbound;
 use super::mailbox::Mailbox;
 use super::methods::{MethodName, Methods};
-use super::mutant::{Defect, Defects};
 use super::outbox::Outbox;
 use super::pings::Pings;
 use super::receive::Receiver;
@@ -197,7 +196,6 @@ pub struct Connection {
     pub(super) pings: Pings,
     pub(super) away: GoAway,
     pub(super) stats: Stats,
-    pub(super) defects: Defects,
 }
 
 /// Where the connection is (§5, the table).
@@ -233,7 +231,7 @@ impl Connection {
             stamps: Stamps::new(clock),
             events: VecDeque::new(),
             outbox,
-            flows: Flows::new(config.fragment_len, config.interleaved_max),
+            flows: Flows::new(&config),
             calls: Calls::default(),
             room: Room::new(&config, None),
             mailbox: Mailbox::default(),
@@ -247,7 +245,6 @@ impl Connection {
             pings: Pings::new(now.mono),
             away: GoAway::default(),
             stats: Stats::default(),
-            defects: Defects::default(),
             config,
         };
         (connection, receiver)
@@ -296,9 +293,7 @@ impl Connection {
             self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);
         }
         self.begin_waiting(now);
-        while !self.defects.has(Defect::RoomWaitHasNoEnd)
-            && let Some((call, lack)) = self.room.pop_stalled(now.mono, &self.calls)
-        {
+        while let Some((call, lack)) = self.room.pop_stalled(now.mono, &self.calls) {
             let why = format!(
                 "{}, and no room came within `room_wait_max`: it is held by streams without a \
                  deadline, by requests that handlers keep, or by calls that may wait for this one",
@@ -335,7 +330,7 @@ impl Connection {
         if moved > 0 {
             self.answers.shrink(self.flows.answers_len());
             self.begin_waiting(now);
-            self.unblock();
+            self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
         }
         self.close_if_drained();
         moved
@@ -424,6 +419,7 @@ impl Connection {
             bytes_out: self.outbox.bytes_left(),
             frames_out: self.outbox.frames(),
             stamps_refused: self.stamps.refused,
+            one_way_dropped: self.stats.one_way_dropped + self.mailbox.never_sent,
             ..self.stats
         }
     }

@@ -12,7 +12,6 @@ use super::headers::Headers;
 use super::hello::{Accepted, Offer, PeerHello};
 use super::lanes::BadFragment;
 use super::limits::{Limits, exceeds};
-use super::mutant::Defect;
 use super::receive::{BadExtension, Frame, Receiver};
 use super::reports::Report;
 use super::status::{Code, Status};
@@ -99,10 +98,8 @@ impl Connection {
         self.room.take_gossip().iter().for_each(|payload| self.outbox.gossip(payload));
         self.send_letters(now);
         self.begin_waiting(now);
-        self.unblock();
-        if self.away.since.is_some() {
-            self.send_go_away();
-        }
+        self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
+        self.send_owed_go_away();
     }
 
     /// Decides on a frame by its header, and deals with those that are nothing but a header. One
@@ -166,7 +163,11 @@ impl Connection {
                     self.stats.pings_merged += 1;
                 }
             }
-            Kind::GoAway => self.on_go_away(now, header),
+            Kind::GoAway => {
+                self.reports.has_peer_gone = true;
+                self.away.hear(now.mono, header, &mut self.events);
+                self.give_way(now);
+            }
         }
         self.stats.frames_in += 1;
         Ok(Verdict::Skip)
@@ -194,76 +195,57 @@ impl Connection {
         }
         let is_large = is_large(header);
         match header.kind {
-            Kind::Response if is_large && !self.defects.has(Defect::UntakenStays) => {
-                self.answers.begin();
-            }
+            Kind::Response if is_large => self.answers.begin(),
             Kind::Request | Kind::OneWay if is_large => {
                 self.reports.arrived += u64::from(charge_of_message(header));
             }
             _ => {}
         }
-        match self.judge_size(now, header, is_too_large, is_large || header.is_fragmented())? {
-            // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
-            Verdict::Take if is_large && !self.charges.draw(header) => self.turn_away(now, header),
-            verdict => Ok(verdict),
+        // Whether its body comes apart from its header.
+        let is_apart = is_large || header.is_fragmented();
+        if header.kind == Kind::Request
+            && (is_too_large || is_apart)
+            && let Some((code, why)) = self.refusal(header.call)
+        {
+            self.refuse(now, header.call, code, why)?;
+            return Ok(Verdict::Skip);
         }
-    }
-
-    /// There is no memory for a large message.
-    fn turn_away(&mut self, now: Now, header: FrameHeader) -> Result<Verdict, CloseReason> {
         match header.kind {
+            _ if is_too_large => {
+                let why = Limits::of_config(&self.config).exceeded_by(header);
+                self.reject(now, header, Status::new(Code::TooLarge, why))?;
+            }
+            Kind::Response if is_apart && self.calls.find(header.call).is_none() => {
+                self.stats.late_replies += 1;
+            }
+            Kind::OneWay if is_apart && self.away.refuses() => {
+                self.reports.drop_one_way(&mut self.stats);
+            }
+            // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
+            _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
             Kind::Response => {
                 self.stats.answers_dropped += 1;
-                self.fail_response(now, header.call, Status::untaken());
+                self.reject(now, header, Status::untaken())?;
             }
-            _ if self.defects.has(Defect::BudgetIsWaitedFor) => return Ok(Verdict::Wait),
-            Kind::OneWay => self.drop_one_way(),
-            _ => self.refuse(now, header.call, Code::Overloaded, self.charges.refusal(header))?,
+            _ => {
+                let status = Status::new(Code::Overloaded, self.charges.refusal(header));
+                self.reject(now, header, status)?;
+            }
         }
         Ok(Verdict::Skip)
     }
 
-    /// The answer to the call of this number is skipped.
-    fn fail_response(&mut self, now: Now, number: u32, status: Status) {
-        self.on_response(now, number, Held::NOTHING, Headers::new(), Vec::new(), Err(status));
-    }
-
-    /// Decides on a message, of which is known whether it is too large, and whether its body comes
-    /// apart from its header.
-    fn judge_size(
-        &mut self,
-        now: Now,
-        header: FrameHeader,
-        is_too_large: bool,
-        is_large: bool,
-    ) -> Result<Verdict, CloseReason> {
+    /// Ends the call of a message that is skipped, or drops a one-way message.
+    fn reject(&mut self, now: Now, header: FrameHeader, status: Status) -> Result<(), CloseReason> {
         match header.kind {
-            Kind::Request if is_too_large || is_large => {
-                match self.refusal(header.call) {
-                    Some((code, why)) => self.refuse(now, header.call, code, why)?,
-                    None if is_too_large => {
-                        let why = Limits::of_config(&self.config).exceeded_by(header);
-                        self.refuse(now, header.call, Code::TooLarge, &why)?;
-                    }
-                    None => return Ok(Verdict::Take),
-                }
-                Ok(Verdict::Skip)
+            Kind::Request => self.refuse(now, header.call, status.code, &status.message)?,
+            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            _ => {
+                let (held, headers) = (Held::NOTHING, Headers::new());
+                self.on_response(now, header.call, held, headers, Vec::new(), Err(status));
             }
-            Kind::Response if is_too_large => {
-                let why = Limits::of_config(&self.config).exceeded_by(header);
-                self.fail_response(now, header.call, Status::new(Code::TooLarge, why));
-                Ok(Verdict::Skip)
-            }
-            Kind::Response if is_large && self.calls.find(header.call).is_none() => {
-                self.stats.late_replies += 1;
-                Ok(Verdict::Skip)
-            }
-            Kind::OneWay if is_too_large || self.away.refuses() && is_large => {
-                self.drop_one_way();
-                Ok(Verdict::Skip)
-            }
-            _ => Ok(Verdict::Take),
         }
+        Ok(())
     }
 
     /// Decides on a `Data`, or says which rule it breaks. One whose body comes apart from its
@@ -312,7 +294,15 @@ impl Connection {
             Kind::Response => self.on_answer(now, frame),
             Kind::Data => self.on_data(now, frame),
             Kind::Credit => self.on_credit(*header, body),
-            Kind::Room => self.on_room(now, body),
+            Kind::Room => {
+                let more = self.reports.hear(body).map_err(CloseReason::Protocol)?;
+                if more.settled > 0 {
+                    self.mailbox.settle(now.mono, more).map_err(CloseReason::Protocol)?;
+                    self.away.prolong(now.mono);
+                }
+                self.begin_waiting(now);
+                Ok(())
+            }
             Kind::Intern => {
                 let defined = self.methods.define(header.method, body, self.config.methods_max);
                 defined.map_err(CloseReason::Protocol)

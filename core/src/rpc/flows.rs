@@ -18,6 +18,7 @@ use alloc::collections::VecDeque;
 
 use hashbrown::HashTable;
 
+use super::config::Config;
 use super::credit::{Outflow, TakenBack, charge_of};
 use super::event::CallId;
 use super::frame::{FLAG_ABORT, FLAG_MORE, FrameHeader, Kind, LANES, lane_flags, padded};
@@ -75,6 +76,7 @@ pub(super) struct Flows {
     aborts: u8,
     lanes_max: u8,
     turn_len: usize,
+    outbound_len_max: usize,
     lens: Lens,
     serial: u32,
     /// Where in the stream the last turn ended, or flows began to wait.
@@ -86,7 +88,8 @@ pub(super) struct Flows {
 }
 
 impl Flows {
-    pub(super) fn new(fragment_len: usize, interleaved_max: u8) -> Self {
+    pub(super) fn new(config: &Config) -> Self {
+        let &Config { fragment_len, interleaved_max, outbound_len_max, .. } = config;
         Self {
             flows: Slots::default(),
             index: HashTable::new(),
@@ -97,6 +100,7 @@ impl Flows {
             aborts: 0,
             lanes_max: interleaved_max,
             turn_len: fragment_len,
+            outbound_len_max,
             lens: Lens::default(),
             serial: 0,
             turned_at: 0,
@@ -360,11 +364,11 @@ impl Flows {
     }
 
     /// Nothing more is to leave.
-    pub(super) fn clear(&mut self, trash: &mut Trash) {
+    pub(super) fn clear(&mut self, config: &Config, trash: &mut Trash) {
         for flow in self.flows.drain() {
             flow.queue.into_messages().for_each(|message| message.content.discard(trash));
         }
-        *self = Self::new(self.turn_len, self.lanes_max);
+        *self = Self::new(config);
     }
 
     fn send_aborts(&mut self, outbox: &mut Outbox) {

@@ -10,9 +10,9 @@
 //! ```
 //!
 //! [`Connection`] is the machine. Its chapters are `connection`, which a driver calls, `verbs`,
-//! `dispatch`, `fast_path`, `arrivals`, `outbound` and `close`. They ask its parts, and carry out
-//! what those decide. A part owns its state and knows no connection, so it can be read and tested
-//! by itself:
+//! `one_way`, `dispatch`, `fast_path`, `arrivals`, `outbound` and `close`. They ask its parts, and
+//! carry out what those decide. A part owns its state and knows no connection, so it can be read
+//! and tested by itself:
 //!
 //! | part | what it has, and decides |
 //! |---|---|
@@ -65,7 +65,7 @@ mod lanes;
 mod limits;
 mod mailbox;
 mod methods;
-mod mutant;
+mod one_way;
 mod outbound;
 mod outbox;
 mod pings;
@@ -73,6 +73,8 @@ mod pool;
 mod receive;
 mod reports;
 mod room;
+#[cfg(feature = "fuzzing")]
+mod search;
 mod shares;
 mod slots;
 mod stamps;
@@ -100,9 +102,6 @@ pub use headers::{Headers, HeadersError};
 pub use hello::{Hello, MAGIC, PeerHello, STREAM_VERSION_MAX, STREAM_VERSION_MIN, archive_format};
 pub use mailbox::{Loss, MailboxProgress};
 pub use methods::MethodName;
-#[cfg(feature = "fuzzing")]
-#[doc(hidden)]
-pub use mutant::Defect;
 pub use receive::Receiver;
 pub use stats::Stats;
 pub use status::{Code, Status};

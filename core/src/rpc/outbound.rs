@@ -11,30 +11,20 @@ use super::charges::charge_of_request;
 use super::connection::{Connection, Phase};
 use super::content::content_len;
 use super::credit::charge_of;
-use super::event::{CallId, Event, Request, RequestError};
+use super::event::{CallId, Request, RequestError};
 use super::flows::{Outgoing, Owner};
 use super::frame::{FLAG_NEVER_RAN, FrameHeader, Kind};
 use super::headers::Headers;
 use super::limits::Limits;
-use super::mutant::Defect;
 use super::shares::{CallLimits, Reported};
 use super::status::{Code, Status};
 use super::stream::StreamRef;
 use super::waiting_call::WaitingCall;
 use crate::clock::Timestamp;
-use crate::time::{Instant, Now};
+use crate::time::Now;
 
 impl Connection {
     // ---- whether there is room ----
-
-    /// Whether so much waits for the socket that what can wait elsewhere does (§5.7.4).
-    pub(super) fn is_socket_behind(&self) -> bool {
-        let waiting = match self.defects.has(Defect::OneLimitForAll) {
-            true => self.flows.len() + self.room.len(),
-            false => self.flows.socket_len(),
-        };
-        self.outbox.len() + waiting >= self.config.outbound_len_max
-    }
 
     /// What the calls made here may have now; `None` before the peer's hello.
     ///
@@ -44,25 +34,16 @@ impl Connection {
     #[inline]
     pub(super) fn call_limits(&self) -> Option<CallLimits> {
         let peer = self.peer()?;
-        let is_behind = self.is_socket_behind();
-        let is_strict = self.defects.has(Defect::OneLimitForAll);
-        let is_outbox_full = self.outbox.len() >= self.config.outbound_len_max;
         Some(CallLimits {
             in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
-            request_budget: match self.defects.has(Defect::BudgetIsWaitedFor) {
-                true => u32::MAX,
-                false => peer.request_budget,
-            },
+            request_budget: peer.request_budget,
             reported: self.reports.agreed.map(|offer| Reported {
                 held: self.reports.held(),
-                charge_max: match self.defects.has(Defect::NoRoomForDeeper) {
-                    true => 0,
-                    false => charge_of(peer.message_len_max as usize),
-                },
+                charge_max: charge_of(peer.message_len_max as usize),
                 reserve_max: offer.reserve_max,
             }),
-            holds_small: is_behind && (is_strict || is_outbox_full),
-            holds_large: is_behind && (is_strict || self.flows.are_lanes_wanted()),
+            holds_small: self.outbox.len() >= self.config.outbound_len_max,
+            holds_large: self.flows.is_socket_behind(&self.outbox) && self.flows.are_lanes_wanted(),
         })
     }
 
@@ -73,12 +54,6 @@ impl Connection {
             self.begin_by_level(now);
             self.send_letters(now);
         }
-    }
-
-    /// Has the peer asked for reports for as long as something waits for its request budget.
-    pub(super) fn want_report(&mut self, now: Instant) {
-        let is_wanted = self.mailbox.lacks_budget || self.room.lacks_budget();
-        self.reports.want(now, is_wanted && !self.defects.has(Defect::NobodyAsks));
     }
 
     fn begin_by_level(&mut self, now: Now) {
@@ -102,50 +77,25 @@ impl Connection {
         }
     }
 
-    /// Whether another chunk of this stream may wait for the socket: one may always (§5.7.4).
-    pub(super) fn has_room_for_chunks(&self, of: StreamRef) -> bool {
-        !self.is_socket_behind()
-            || !self.flows.has(of.into()) && !self.defects.has(Defect::OneLimitForAll)
-    }
-
-    /// Notifies the streams that were refused and may try again.
-    #[inline]
-    pub(super) fn unblock(&mut self) {
-        for _ in 0..self.streams.blocked_count() {
-            if let Some(of) = self.streams.next_blocked() {
-                self.unblock_one(of);
-            }
-        }
-    }
-
-    /// Notifies this stream, if it was refused and may try again (§5.11.5).
-    pub(super) fn unblock_one(&mut self, of: StreamRef) {
-        if !self.has_room_for_chunks(of) {
-            self.streams.wait_for_socket(of);
-        } else if self.streams.unblock(of) {
-            self.events.push_back(Event::Sendable(of));
-        }
-    }
-
     // ---- what is sent ----
 
-    /// Whether a request may be sent, now or later (§5.7.1, §5.7.4).
-    pub(super) fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
-        let limits = match &self.phase {
-            Phase::Closed => return Err(RequestError::Closed),
-            Phase::Open(peer) => Limits::of(peer),
-            Phase::Greeting { .. } => Limits::of_config(&self.config),
-        };
-        if self.is_going_away() { Err(RequestError::GoingAway) } else { limits.check(request) }
-    }
-
-    /// The id of a request's method, defined to the peer if it is new; `None` before the peer's
-    /// hello (§5.2.5).
-    pub(super) fn method_id(&mut self, request: &Request<'_>) -> Result<Option<u16>, RequestError> {
-        let Phase::Open(peer) = &self.phase else {
-            return Ok(None);
-        };
-        self.methods.id_of(request, peer.methods_max, &mut self.outbox).map(Some)
+    /// Checks that a request or one-way message may be sent, now or later (§5.7.1, §5.7.4). Returns
+    /// the id of its method, defined to the peer if it is new (§5.2.5); `None` before the peer's
+    /// hello, and if the deadline has passed.
+    #[inline]
+    pub(super) fn admit(&mut self, request: &Request<'_>) -> Result<Option<u16>, RequestError> {
+        match &self.phase {
+            Phase::Closed => Err(RequestError::Closed),
+            _ if self.is_going_away() => Err(RequestError::GoingAway),
+            Phase::Greeting { .. } => Limits::of_config(&self.config).check(request).map(|()| None),
+            Phase::Open(peer) => {
+                Limits::of(peer).check(request)?;
+                if is_expired(request) {
+                    return Ok(None);
+                }
+                self.methods.id_of(request, peer.methods_max, &mut self.outbox).map(Some)
+            }
+        }
     }
 
     /// Sends a `Request`, given its call and the call's number on the wire, or a `OneWay`.
@@ -192,18 +142,17 @@ impl Connection {
         mut waited: WaitingCall,
     ) -> Result<(), (Code, String)> {
         let request = waited.take_request(now.mono);
-        let method = match self.peer().map(|peer| Limits::of(peer).check(&request)) {
-            _ if is_expired(&request) => {
-                Err((Code::DeadlineExceeded, "the deadline passed before there was room".into()))
-            }
-            Some(Err(error)) => Err((Code::TooLarge, error.to_string())),
-            _ => match self.method_id(&request) {
-                Ok(Some(method)) => Ok(method),
-                _ => Err((
-                    Code::Overloaded,
-                    "the peer's table of methods is full (`methods_max`)".into(),
-                )),
+        let method = match &self.phase {
+            Phase::Open(peer) if !is_expired(&request) => match Limits::of(peer).check(&request) {
+                Ok(()) => {
+                    let id = self.methods.id_of(&request, peer.methods_max, &mut self.outbox);
+                    let why = "the peer's table of methods is full (`methods_max`)";
+                    id.map_err(|_| (Code::Overloaded, why.into()))
+                }
+                Err(error) => Err((Code::TooLarge, error.to_string())),
             },
+            // Nothing has room unless the connection is open.
+            _ => Err((Code::DeadlineExceeded, "the deadline passed before there was room".into())),
         };
         let sent = match method {
             Ok(method) => {
@@ -293,10 +242,10 @@ impl Connection {
             return;
         }
         let Some(stream) = self.streams.get(of) else { return };
-        if let Some(end) = stream.open_sending(self.defects) {
+        if let Some(end) = stream.open_sending() {
             self.send_chunk(now, of, end, Body::EMPTY, &[]);
         }
-        self.unblock_one(of);
+        self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
     }
 
     // ---- turns of what waits behind small messages (§5.10.6) ----

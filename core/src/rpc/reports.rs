@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::budget::Budget;
 use super::hello::Offer;
+use super::stats::Stats;
 use crate::time::Instant;
 use crate::wire::Reader;
 
@@ -68,6 +69,13 @@ impl Reports {
     /// A one-way message was handed to the driver.
     pub(super) fn deliver(&mut self) {
         self.unsettled += u64::from(self.agreed.is_some());
+    }
+
+    /// A one-way message is not handed to the driver.
+    pub(super) fn drop_one_way(&mut self, stats: &mut Stats) {
+        stats.one_way_dropped += 1;
+        self.deliver();
+        self.settle(0, 1);
     }
 
     /// The driver has begun, and has dropped, so many of the messages that it got.

@@ -15,7 +15,6 @@ use super::event::{CallId, GossipError, InboundId, Request, RequestError, Respon
 use super::headers::Headers;
 use super::hello::Offer;
 use super::limits::Limits;
-use super::mutant::Defect;
 use super::outbound::is_expired;
 use super::outbox::Outbox;
 use super::room::Room;
@@ -35,12 +34,7 @@ impl Connection {
     /// See [`RequestError`]; nothing changed.
     pub fn request(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
         let is_expired = is_expired(&request);
-        let method = match self.check(&request) {
-            Ok(()) if is_expired => Ok(None),
-            Ok(()) => self.method_id(&request),
-            Err(error) => Err(error),
-        };
-        let method = match method {
+        let method = match self.admit(&request) {
             Ok(method) => method,
             Err(error) => {
                 self.outbox.trash.put_body(request.body);
@@ -209,7 +203,7 @@ impl Connection {
     ) -> Result<(), StreamError> {
         let header = if stream.is_open(&self.calls, &self.inbound) {
             let len = content_len(body.len(), attachments);
-            let has_room = self.has_room_for_chunks(stream);
+            let has_room = self.flows.takes_chunk(stream.into(), &self.outbox);
             self.streams.begin_sending(stream, len, attachments.len(), has_room)
         } else {
             Err(StreamError::Ended)
@@ -236,7 +230,7 @@ impl Connection {
         }
         if let Some(end) = self.streams.get(stream).ok_or(StreamError::Finished)?.finish()? {
             self.send_chunk(now, stream, end, Body::EMPTY, &[]);
-            self.unblock_one(stream);
+            self.streams.notify(stream, &self.flows, &self.outbox, &mut self.events);
         }
         Ok(())
     }
@@ -273,9 +267,7 @@ impl Connection {
         match self.phase {
             Phase::Closed => return Err(GossipError::Closed),
             Phase::Open(_) => {
-                let is_held_up =
-                    self.defects.has(Defect::OneLimitForAll) && self.is_socket_behind();
-                if is_held_up || self.outbox.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
+                if self.outbox.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
                     return Err(GossipError::Full);
                 }
                 self.outbox.gossip(payload);

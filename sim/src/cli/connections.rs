@@ -1,5 +1,7 @@
 //! `chinwag-sim exhaustive --connections`.
 
+use std::process::Command;
+
 pub(super) use chinwag_sim::exhaustive::connections::Defect;
 use chinwag_sim::exhaustive::connections::{ConnectionFindings, Search, Story, search, stories};
 use serde_json::{Value, json};
@@ -19,8 +21,13 @@ pub(super) fn rule(text: &str) -> Result<Defect, String> {
 /// Answers whether no state of any story is stuck. A story that was not searched to its end is said
 /// to be so.
 pub(super) fn command(args: &ExhaustiveArgs) -> bool {
+    if let Some(rule) = args.without
+        && std::env::var_os("CHINWAG_PLANTED").is_none()
+    {
+        return command_without(rule);
+    }
     let &ExhaustiveArgs { hurries, drops, states_max, .. } = args;
-    let wanted = Search { hurries, drops, states_max, defect: args.without };
+    let wanted = Search { hurries, drops, states_max, stops_when_stuck: args.without.is_some() };
     let is_needed = |story: &Story| args.without.is_none_or(|rule| story.needs == Some(rule));
     let (mut all, mut holds) = (Vec::new(), true);
     for (nth, story) in stories().iter().enumerate() {
@@ -39,6 +46,18 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
         println!("{}", json!({ "hurries": hurries, "drops": drops, "stories": all }));
     }
     holds
+}
+
+/// Hands this command line to a build that lacks `rule`, since this one has every rule.
+fn command_without(rule: Defect) -> bool {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/planted/without");
+    let mut command = Command::new(script);
+    match command.arg(format!("{rule:?}")).args(std::env::args_os().skip(1)).status() {
+        Ok(status) if matches!(status.code(), Some(0 | 1)) => return status.success(),
+        Ok(status) => eprintln!("chinwag-sim: {script} failed: {status}"),
+        Err(error) => eprintln!("chinwag-sim: `--without` needs the repository: {script}: {error}"),
+    }
+    std::process::exit(2)
 }
 
 fn report(nth: usize, story: &Story, found: &ConnectionFindings, wall_s: f64) -> Value {

@@ -48,7 +48,8 @@ pub(super) struct ExhaustiveArgs {
     /// With `--connections`: the story of this number and no other
     #[arg(long, requires = "connections")]
     pub(super) story: Option<usize>,
-    /// With `--connections`: leaves out a rule of credit, and searches the story that needs it
+    /// With `--connections`: leaves out a rule of credit, and searches the story that needs it. It
+    /// builds a patched copy of the repository
     #[arg(long, requires = "connections", value_parser = connections::rule)]
     pub(super) without: Option<connections::Defect>,
     /// Prints one JSON object

@@ -143,7 +143,7 @@ impl MailOrder {
     /// When the messages for `peer` last moved, over whichever link.
     pub(crate) fn moved_at(&self, peer: NodeId) -> Instant {
         let Carriers { links, moved_at } = self.carriers(peer);
-        let of_links = links.iter().filter_map(|link| link.state.lock().machine.mailbox_moved_at());
+        let of_links = links.iter().filter_map(|link| link.state.lock().machine.mailbox().moved_at);
         of_links.fold(moved_at, Instant::max)
     }
 
@@ -225,7 +225,7 @@ impl Link {
 
     /// Whether a message that went on without its sender has not begun yet.
     pub(crate) fn has_detached_one_way(&self) -> bool {
-        self.state.lock().machine.has_detached_one_way()
+        self.state.lock().machine.mailbox().has_detached
     }
 
     /// Tells the peer that so many of its one-way messages have begun, or were dropped.

@@ -31,6 +31,23 @@ pub(in crate::rpc) struct Outgoing<'a> {
 }
 
 impl Flows {
+    /// Whether so much waits for the socket that what can wait elsewhere does (§5.7.4).
+    #[inline]
+    pub(in crate::rpc) fn is_socket_behind(&self, outbox: &Outbox) -> bool {
+        outbox.len() + self.socket_len() >= self.outbound_len_max
+    }
+
+    /// Whether another chunk of this stream may wait for the socket: one may always (§5.7.4).
+    pub(in crate::rpc) fn takes_chunk(&self, owner: Owner, outbox: &Outbox) -> bool {
+        !self.is_socket_behind(outbox) || !self.has(owner)
+    }
+
+    /// Whether another one-way message may wait for the socket. One may unless small messages fill
+    /// the outbox, so that answers do not keep all of them out.
+    pub(in crate::rpc) fn takes_one_way(&self, outbox: &Outbox) -> bool {
+        outbox.len() < self.outbound_len_max && self.takes_chunk(Owner::Mailbox, outbox)
+    }
+
     /// Puts a message into the outbox if it is small and `is_next`: nothing of its call is to go
     /// before it. Any other waits at the end of its call's flow. Returns where in the stream it
     /// begins, unless it waits.

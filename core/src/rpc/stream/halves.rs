@@ -8,7 +8,6 @@ use crate::rpc::budget::{ALL_OF_IT, Charge, HALF_OF_IT};
 use crate::rpc::config::{ATTACHMENTS_MAX, CHUNK_LEN_DEFAULT, RESERVE_LEN_MIN};
 use crate::rpc::credit::{Inflow, Outflow, TakenBack, charge_of};
 use crate::rpc::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
-use crate::rpc::mutant::{Defect, Defects};
 
 /// The half that sends, as the table of §5.11.3 has it. Its fifth state, ended, is that the call
 /// has no entry any more.
@@ -127,9 +126,8 @@ impl Stream {
     }
 
     /// The first window of either direction (§5.12.5).
-    pub(super) fn first_window(&self, defects: Defects) -> u32 {
-        let is_promised = !defects.has(Defect::NoReserve);
-        if is_promised { reserve_of(self.chunk_len_max) } else { 0 }
+    pub(super) fn first_window(&self) -> u32 {
+        reserve_of(self.chunk_len_max)
     }
 
     /// The header of a frame about it.
@@ -153,15 +151,13 @@ impl Stream {
         len: usize,
         attachments: usize,
         has_room: bool,
-        defects: Defects,
     ) -> Result<FrameHeader, StreamError> {
         let len_max = self.chunk_len_max as usize;
-        let is_too_large = len > len_max && !defects.has(Defect::ChunkExceedsReserve);
         match &mut self.sending {
             Sending::None | Sending::Finished | Sending::Held { finishes: true } => {
                 return Err(StreamError::Finished);
             }
-            _ if is_too_large || attachments > ATTACHMENTS_MAX => {
+            _ if len > len_max || attachments > ATTACHMENTS_MAX => {
                 return Err(StreamError::TooLarge { len, len_max });
             }
             Sending::Open(outflow) if has_room && outflow.has_room(charge_of(len)) => {
@@ -190,14 +186,14 @@ impl Stream {
     }
 
     /// The request has begun, and chunks may go; or the end, whose header this returns.
-    pub(in crate::rpc) fn open_sending(&mut self, defects: Defects) -> Option<FrameHeader> {
+    pub(in crate::rpc) fn open_sending(&mut self) -> Option<FrameHeader> {
         match self.sending {
             Sending::Held { finishes: true } => {
                 self.sending = Sending::Finished;
                 return Some(self.end());
             }
             Sending::Held { finishes: false } => {
-                self.sending = Sending::Open(Outflow::new(self.first_window(defects)));
+                self.sending = Sending::Open(Outflow::new(self.first_window()));
             }
             _ => {}
         }

@@ -13,9 +13,10 @@ use crate::rpc::budget::{ALL_OF_IT, Budget};
 use crate::rpc::charges::charge_of_message;
 use crate::rpc::config::Config;
 use crate::rpc::credit::{Inflow, Outflow, Overdrawn};
-use crate::rpc::event::{CallId, InboundId};
+use crate::rpc::event::{CallId, Event, InboundId};
+use crate::rpc::flows::Flows;
 use crate::rpc::frame::{FrameHeader, Kind, LANES};
-use crate::rpc::mutant::{Defect, Defects};
+use crate::rpc::outbox::Outbox;
 use crate::rpc::slots::Slots;
 use crate::time::Instant;
 
@@ -41,7 +42,7 @@ pub(in crate::rpc) struct Streams {
     /// Those that were refused because of what waits for the socket, oldest first; some may be
     /// gone, or notified already. Those that wait for credit alone are not here: they are notified
     /// when it comes, and cost nothing at each write until then.
-    blocked: VecDeque<StreamRef>,
+    pub(in crate::rpc) blocked: VecDeque<StreamRef>,
     /// Those whose grant is due; some may be gone.
     due: Vec<StreamRef>,
     /// Whose chunk comes in on each lane: its call's id may name another call by the time it is
@@ -56,7 +57,6 @@ pub(in crate::rpc) struct Streams {
     /// What a window grows to once it is used, and what it may grow to (§5.12.6).
     window: u32,
     window_max: u32,
-    pub(in crate::rpc) defects: Defects,
 }
 
 impl Table {
@@ -93,7 +93,6 @@ impl Streams {
             overflow: node.and_then(|node| node.overflow().cloned()),
             window: config.stream_window.min(most),
             window_max: config.stream_window_max.min(most),
-            defects: Defects::default(),
         }
     }
 
@@ -116,7 +115,7 @@ impl Streams {
         let of = StreamRef::Inbound(id);
         let mut stream = Stream::new(of, declared, Sending::None, shape.streams_in);
         if shape.streams_out {
-            stream.sending = Sending::Open(Outflow::new(stream.first_window(self.defects)));
+            stream.sending = Sending::Open(Outflow::new(stream.first_window()));
         }
         self.table.put(stream);
         let is_open = self.reserve(of);
@@ -147,17 +146,10 @@ impl Streams {
         stream.number = number;
         let Some(reserve) = stream.reserved.take() else { return };
         let Some(pool) = self.pool.draw(0, ALL_OF_IT) else { return };
-        let inflow = Inflow::new(stream.first_window(self.defects), now);
+        let inflow = Inflow::new(stream.first_window(), now);
         let overflow = self.overflow.as_ref().and_then(|overflow| overflow.draw(0, ALL_OF_IT));
         let window = Arc::new(WindowCharge { _reserve: reserve, pool, overflow });
-        let reader = Reader { inflow, state: Reading::Open, window, is_due: false };
-        let reader = stream.reader.insert(reader);
-        if self.defects.has(Defect::NoReserve) {
-            // A mutant that promises nothing gives of the pool what that has.
-            reader.widen_to(self.window.into());
-            reader.is_due = true;
-            self.due.push(of);
-        }
+        stream.reader = Some(Reader { inflow, state: Reading::Open, window, is_due: false });
     }
 
     pub(in crate::rpc) fn get(&mut self, of: StreamRef) -> Option<&mut Stream> {
@@ -199,7 +191,7 @@ impl Streams {
         has_room: bool,
     ) -> Result<FrameHeader, StreamError> {
         let stream = self.table.get(of).ok_or(StreamError::Finished)?;
-        let sent = stream.begin_sending(len, attachments, has_room, self.defects);
+        let sent = stream.begin_sending(len, attachments, has_room);
         if !has_room && sent == Err(StreamError::Blocked) {
             self.wait_for_socket(of);
         }
@@ -207,33 +199,50 @@ impl Streams {
     }
 
     /// The stream waits for the socket, if it waits at all.
-    pub(in crate::rpc) fn wait_for_socket(&mut self, of: StreamRef) {
+    fn wait_for_socket(&mut self, of: StreamRef) {
         let Some(stream) = self.table.get(of).filter(|stream| stream.is_blocked) else { return };
         if !core::mem::replace(&mut stream.is_listed, true) {
             self.blocked.push_back(of);
         }
     }
 
-    /// Streams that may wait for the socket.
-    pub(in crate::rpc) fn blocked_count(&self) -> usize {
-        self.blocked.len()
+    /// Notifies the streams that wait for the socket and may try again. One that waits for credit
+    /// leaves the list, and is notified when that comes.
+    #[inline]
+    pub(in crate::rpc) fn notify_all(
+        &mut self,
+        flows: &Flows,
+        outbox: &Outbox,
+        events: &mut VecDeque<Event>,
+    ) {
+        for _ in 0..self.blocked.len() {
+            let Some(stream) = self.blocked.pop_front().and_then(|of| self.table.get(of)) else {
+                continue;
+            };
+            stream.is_listed = false;
+            if stream.is_blocked && stream.is_sendable() {
+                let of = stream.of;
+                self.notify(of, flows, outbox, events);
+            }
+        }
     }
 
-    /// Whether this stream waits, and may send as far as its own window goes. If so, it waits no
-    /// longer: the caller notifies it.
-    pub(in crate::rpc) fn unblock(&mut self, of: StreamRef) -> bool {
-        self.table
-            .get(of)
-            .is_some_and(|stream| stream.is_sendable() && core::mem::take(&mut stream.is_blocked))
-    }
-
-    /// Takes the next stream out of those that may wait for the socket; `None` if it is gone, or
-    /// waits for credit. Then it is notified when that comes.
-    pub(in crate::rpc) fn next_blocked(&mut self) -> Option<StreamRef> {
-        let of = self.blocked.pop_front()?;
-        let stream = self.table.get(of)?;
-        stream.is_listed = false;
-        (stream.is_blocked && stream.is_sendable()).then_some(of)
+    /// Notifies this stream, if it was refused and may try again (§5.11.5).
+    pub(in crate::rpc) fn notify(
+        &mut self,
+        of: StreamRef,
+        flows: &Flows,
+        outbox: &Outbox,
+        events: &mut VecDeque<Event>,
+    ) {
+        if !flows.takes_chunk(of.into(), outbox) {
+            self.wait_for_socket(of);
+        } else if let Some(stream) = self.table.get(of)
+            && stream.is_sendable()
+            && core::mem::take(&mut stream.is_blocked)
+        {
+            events.push_back(Event::Sendable(of));
+        }
     }
 
     // ---- chunks that come in ----
@@ -245,9 +254,8 @@ impl Streams {
         of: StreamRef,
         header: FrameHeader,
     ) -> Result<(), &'static str> {
-        let is_bounded = !self.defects.has(Defect::ChunkExceedsReserve);
         let stream = self.table.get(of).ok_or(ORDER)?;
-        let is_too_large = is_bounded && header.body_len > stream.chunk_len_max;
+        let is_too_large = header.body_len > stream.chunk_len_max;
         let reader = stream.reader.as_mut().filter(|reader| reader.state == Reading::Open);
         let reader = reader.ok_or(ORDER)?;
         if is_too_large {

@@ -5,7 +5,6 @@ use super::*;
 use crate::rpc::connection::Phase;
 use crate::rpc::credit::charge_of;
 use crate::rpc::frame::{FLAG_ABORT, NO_TIMEOUT};
-use crate::rpc::mutant::Defect;
 
 fn tight() -> Config {
     Config {
@@ -514,7 +513,7 @@ fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket()
     let narrow = Config { in_flight_max: 2, response_window: 16 * 1024, ..small.clone() };
     let mut pair = Pair::connected_with(narrow.clone(), narrow);
     // As a caller that keeps a window for answers.
-    pair.a.make_mutant(Defect::UntakenStays);
+    pair.a.answers.has_granted = true;
     let (ours, theirs, _) = pair.open(Shape::BIDIRECTIONAL);
     for _ in 0..5 {
         pair.a.request(pair.now, request(&[1; 40_000])).expect("taken");
@@ -830,7 +829,7 @@ fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
     let narrow = Config { response_window: 16_384, ..Config::default() };
     let mut pair = Pair::connected_with(narrow, Config::default());
     // As a caller that keeps a window for answers.
-    pair.a.make_mutant(Defect::UntakenStays);
+    pair.a.answers.has_granted = true;
     let calls = [(); 3].map(|()| pair.call(b"much, please"));
     for (_, inbound) in calls {
         pair.b.respond(pair.now, inbound, Ok(vec![0; 12_000].into())).expect("open");

@@ -85,7 +85,7 @@ fn s5_11_5_streams_without_credit_do_not_wait_for_the_socket() {
             kept.extend(events(&mut pair.b));
         }
     }
-    assert_eq!(pair.a.streams.blocked_count(), 0);
+    assert_eq!(pair.a.streams.blocked.len(), 0);
     events(&mut pair.a);
     for event in kept {
         if let Event::Chunk { held, .. } = event {

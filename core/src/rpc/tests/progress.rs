@@ -1,12 +1,11 @@
 //! §5.12.10: nothing gets stuck. Two real machines, the bytes between them, and handlers at both
-//! ends, under every order of their first moves; and each rule of credit is needed: without it some
-//! story gets stuck.
+//! ends, under every order of their first moves. `fuzz/planted/without` shows that the stories get
+//! stuck when a rule of credit is left out.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
 
 use super::*;
-use crate::rpc::mutant::Defect;
 
 /// Time after which whatever is open is stuck: several times what any wait may take.
 const HORIZON: Duration = Duration::from_secs(60);
@@ -31,8 +30,6 @@ enum Ask {
 struct Story {
     config: Config,
     asks: &'static [Ask],
-    /// The rules without which it gets stuck.
-    needs: &'static [Defect],
 }
 
 fn stories() -> Vec<Story> {
@@ -50,13 +47,11 @@ fn stories() -> Vec<Story> {
         Story {
             config: small.clone(),
             asks: &[Ask::Hops { count: 5, len: 60_000 }, Ask::Hops { count: 5, len: 60_000 }],
-            needs: &[Defect::BudgetIsWaitedFor],
         },
         // Each of them has a slot, and there are fewer.
         Story {
             config: Config { in_flight_max: 1, ..small.clone() },
             asks: &[Ask::Hops { count: 3, len: 10 }, Ask::Hops { count: 3, len: 10 }],
-            needs: &[Defect::RoomWaitHasNoEnd],
         },
         Story {
             config: small.clone(),
@@ -65,7 +60,6 @@ fn stories() -> Vec<Story> {
                 Ask::Fetch { len: 20_000, is_taken: true },
                 Ask::Fetch { len: 20_000, is_taken: true },
             ],
-            needs: &[Defect::UntakenStays],
         },
         // Each answer is longer than the window of the hello.
         Story {
@@ -74,18 +68,15 @@ fn stories() -> Vec<Story> {
                 Ask::Fetch { len: 60_000, is_taken: true },
                 Ask::Fetch { len: 60_000, is_taken: true },
             ],
-            needs: &[],
         },
         // The pool is empty: each stream has what it was promised.
         Story {
             config: small.clone(),
             asks: &[Ask::Echo { chunks: 3, len: 60_000 }, Ask::Echo { chunks: 3, len: 100 }],
-            needs: &[Defect::NoReserve],
         },
         Story {
             config: Config { message_len_max: 200_000, ..small.clone() },
             asks: &[Ask::Echo { chunks: 2, len: 70_000 }],
-            needs: &[Defect::ChunkExceedsReserve],
         },
         // Calls that wait for the stream's slot must not keep its chunks from the socket.
         Story {
@@ -100,7 +91,6 @@ fn stories() -> Vec<Story> {
                 Ask::Stubborn { len: 50_000 },
                 Ask::Stubborn { len: 50_000 },
             ],
-            needs: &[Defect::OneLimitForAll],
         },
     ]
 }
@@ -132,11 +122,8 @@ fn pad(count: u8, len: usize) -> Vec<u8> {
 }
 
 impl Played {
-    fn new(story: &Story, defect: Option<Defect>) -> Self {
-        let mut pair = Pair::connected_with(story.config.clone(), story.config.clone());
-        for end in [&mut pair.a, &mut pair.b] {
-            defect.into_iter().for_each(|defect| end.make_mutant(defect));
-        }
+    fn new(story: &Story) -> Self {
+        let pair = Pair::connected_with(story.config.clone(), story.config.clone());
         let mut played = Self { pair, apps: Default::default(), pipes: Default::default() };
         for &ask in story.asks {
             (0..2).for_each(|at| played.ask(at, ask));
@@ -319,41 +306,16 @@ impl Played {
     }
 }
 
-/// Plays a story in each order of its first moves, the others taking turns. Returns how many orders
-/// there are, and how many of them get stuck.
-fn play(story: &Story, defect: Option<Defect>, free_moves: u32) -> (u32, u32) {
-    let orders = 4_u32.pow(free_moves);
-    let stuck = (0..orders).filter(|order| {
-        let mut played = Played::new(story, defect);
-        for nth in 0..free_moves {
-            played.make(order >> (2 * nth) & 3);
-        }
-        !played.ends_well()
-    });
-    (orders, u32::try_from(stuck.count()).expect("no more than there are"))
-}
-
 #[test]
 fn s5_12_10_nothing_gets_stuck_in_any_order_of_the_first_moves() {
-    for (at, story) in stories().iter().enumerate() {
-        let (orders, stuck) = play(story, None, FREE_MOVES);
-        assert_eq!((orders, stuck), (4_096, 0), "story {at}: {:?}", story.asks);
-    }
-}
-
-#[test]
-fn s5_12_10_each_rule_is_needed() {
-    let mut seen = Vec::new();
-    for (at, story) in stories().iter().enumerate() {
-        for &defect in story.needs {
-            let (_, stuck) = play(story, Some(defect), 1);
-            assert!(stuck > 0, "story {at} does not get stuck without {defect:?}");
-            seen.push(defect);
+    let stories = stories();
+    for order in 0..4_u32.pow(FREE_MOVES) {
+        for story in &stories {
+            let mut played = Played::new(story);
+            for nth in 0..FREE_MOVES {
+                played.make(order >> (2 * nth) & 3);
+            }
+            assert!(played.ends_well(), "STUCK in order {order}: {:?}", story.asks);
         }
-    }
-    // The search of the simulator has the stories of sides that report their room.
-    seen.extend([Defect::WindowStaysShut, Defect::NobodyAsks, Defect::NoRoomForDeeper]);
-    for defect in Defect::ALL {
-        assert!(seen.contains(&defect), "no story needs {defect:?}");
     }
 }

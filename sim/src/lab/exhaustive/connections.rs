@@ -23,10 +23,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-pub use chinwag_core::rpc::Defect;
-
 use steps::Steps;
-pub use stories::{Story, stories};
+pub use stories::{Defect, Story, stories};
 use summary::{ACTS, Act, Summary};
 
 /// The parameters of a search.
@@ -38,13 +36,13 @@ pub struct Search {
     pub drops: u32,
     /// The search gives up at so many states.
     pub states_max: usize,
-    /// The rule that both machines leave out.
-    pub defect: Option<Defect>,
+    /// Whether the search ends at the first state in which calls are open and nothing can move.
+    pub stops_when_stuck: bool,
 }
 
 impl Default for Search {
     fn default() -> Self {
-        Self { hurries: 1, drops: 1, states_max: 1_000_000, defect: None }
+        Self { hurries: 1, drops: 1, states_max: 1_000_000, stops_when_stuck: false }
     }
 }
 
@@ -96,7 +94,7 @@ struct Graph<'a> {
     found: ConnectionFindings,
 }
 
-/// Searches every order of one story. Of a mutant, to the first state in which nothing can move.
+/// Searches every order of one story.
 pub fn search(story: &Story, search: &Search) -> ConnectionFindings {
     let mut graph = Graph {
         search,
@@ -133,7 +131,7 @@ impl Graph<'_> {
                 return;
             }
             let is_stuck = |of: &Reached| of.is_over && !of.is_end;
-            if self.search.defect.is_some() && self.reached.last().is_some_and(is_stuck) {
+            if self.search.stops_when_stuck && self.reached.last().is_some_and(is_stuck) {
                 self.found.is_complete = false;
                 return;
             }

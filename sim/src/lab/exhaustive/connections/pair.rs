@@ -96,7 +96,6 @@ impl End {
         let config = Arc::new(story.config.clone());
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
         machine.stop_stamps();
-        search.defect.into_iter().for_each(|defect| machine.make_mutant(defect));
         let is_strict = story.ends == Ends::Both;
         if is_strict || story.ends == Ends::Dialer && side == Side::Dialer {
             machine.report_room();

@@ -2,7 +2,45 @@
 
 use std::time::Duration;
 
-use chinwag_core::rpc::{Config, Defect};
+use chinwag_core::rpc::Config;
+
+/// A rule of credit that is left out, by the patch of this name in `fuzz/planted/credit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Defect {
+    /// A request that does not fit into the budget waits there until it does.
+    BudgetIsWaitedFor,
+    /// A call waits for room for ever.
+    RoomWaitHasNoEnd,
+    /// The window of answers is not opened, so that earlier answers keep later ones out.
+    UntakenStays,
+    /// A chunk may be longer than what its stream is promised.
+    ChunkExceedsReserve,
+    /// A stream is promised nothing.
+    NoReserve,
+    /// What waits for room counts against what waits for the socket.
+    OneLimitForAll,
+    /// One-way messages that have begun stay in their window.
+    WindowStaysShut,
+    /// A sender that waits for request budget does not ask for a report.
+    NobodyAsks,
+    /// The first request of a depth may not go beyond the request budget.
+    NoRoomForDeeper,
+}
+
+impl Defect {
+    /// The list of all defects.
+    pub const ALL: [Self; 9] = [
+        Self::BudgetIsWaitedFor,
+        Self::RoomWaitHasNoEnd,
+        Self::UntakenStays,
+        Self::ChunkExceedsReserve,
+        Self::NoReserve,
+        Self::OneLimitForAll,
+        Self::WindowStaysShut,
+        Self::NobodyAsks,
+        Self::NoRoomForDeeper,
+    ];
+}
 
 /// What one end asks of the other.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,5 @@
-//! What the search over connections finds: that nothing gets stuck, and that without any one rule
-//! of credit something does (`docs/protocol.md` §5.12.10).
+//! What the search over connections finds: that nothing gets stuck (`docs/protocol.md` §5.12.10).
+//! `fuzz/planted/without` shows that something does without any one rule of credit.
 
 use super::*;
 
@@ -22,13 +22,11 @@ fn no_order_of_any_story_gets_stuck() {
 
 /// §5.12.10
 #[test]
-fn without_any_one_rule_a_story_gets_stuck() {
+fn the_story_of_each_rule_is_searched_to_its_end() {
     for defect in Defect::ALL {
         let of = |story: &Story| story.needs == Some(defect);
         let story = stories().into_iter().rfind(of).expect("each has one");
-        let calm = Search { hurries: 0, drops: 0, states_max: 50_000, defect: None };
-        let found = search(&story, &Search { defect: Some(defect), ..calm.clone() });
-        assert!(found.stuck > 0, "{defect:?}: {found:?}");
+        let calm = Search { hurries: 0, drops: 0, states_max: 50_000, ..Search::default() };
         let found = search(&story, &calm);
         assert_eq!((found.stuck, found.is_complete), (0, true), "with the rule {defect:?}");
     }
