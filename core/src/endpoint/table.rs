@@ -182,9 +182,8 @@ impl Table {
             return Ok(());
         };
         (entry.peer, entry.has_worked_at) = (Some(peer.into()), now + WORKED_AFTER);
-        if peer.is_guest {
+        if peer.is_guest && entry.target.is_none_or(|target| target.id.is_none()) {
             // It calls, and nothing goes to it, whatever its id (docs/protocol.md §5.15.2).
-            self.assign(id, None);
             return Ok(());
         }
         let is_held = self.held.get(&peer.id).is_none_or(|held| entry.leads_to(held));
@@ -192,7 +191,8 @@ impl Table {
         if let Some(target) = entry.target {
             // Another node that was given this id may have started in the same millisecond.
             let is_self = (peer.id, peer.epoch, peer.addr) == (local.id, local.epoch, local.addr);
-            let may_gossip = !is_self && target.id.is_none_or(|id| id == peer.id);
+            let is_wanted = !peer.is_guest && target.id.is_none_or(|id| id == peer.id);
+            let may_gossip = is_wanted && !is_self;
             if may_gossip && (is_held || target.id.is_none()) {
                 self.backoffs.reached(target);
             } else {

@@ -4,8 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use bytes::Bytes;
-use chinwag_core::membership::{Destination, Dialed, StreamPeer};
+use chinwag_core::endpoint::Report;
 
 use crate::base::limits::{INBOX_FAILURES_MAX, INBOX_FRAMES_MAX};
 use crate::base::sync::{Bell, lock};
@@ -30,18 +29,10 @@ pub(crate) struct DialFailure {
 /// The contents of an [`Inbox`].
 #[derive(Default)]
 pub(crate) struct Arrivals {
-    /// Gossip frames, each with the peer that sent it.
-    pub(crate) frames: Vec<(StreamPeer, Bytes)>,
-    /// Where gossip did not arrive.
-    pub(crate) failures: Vec<Destination>,
-    /// Peers whose hello named another cluster, and that cluster's name.
-    pub(crate) foreigners: Vec<(SocketAddr, String)>,
+    /// Reports by kind, so that a flood of one kind sheds no other.
+    pub(crate) reports: [Vec<Report>; 5],
     /// Addresses that were dialled and not connected.
     pub(crate) dial_failures: Vec<DialFailure>,
-    /// Peers whose connections have ended without a goodbye.
-    pub(crate) broken: Vec<StreamPeer>,
-    /// What came of addresses that were dialled for that alone.
-    pub(crate) dialed: Vec<(SocketAddr, Dialed)>,
     /// Look-ups of seeds that have ended, by their numbers.
     pub(crate) lookups: Vec<(u64, io::Result<Vec<SocketAddr>>)>,
     /// Whether the user has changed the list of seeds.
@@ -50,48 +41,30 @@ pub(crate) struct Arrivals {
 
 impl Arrivals {
     pub(crate) fn is_empty(&self) -> bool {
-        self.frames.is_empty()
-            && self.failures.is_empty()
-            && self.foreigners.is_empty()
+        self.reports.iter().all(Vec::is_empty)
             && self.dial_failures.is_empty()
-            && self.broken.is_empty()
-            && self.dialed.is_empty()
             && self.lookups.is_empty()
             && !self.has_new_seeds
     }
 }
 
 impl Inbox {
-    /// Adds a gossip frame. Returns `false` when the node task is behind and the frame was shed.
-    #[must_use]
-    pub(crate) fn post_gossip(&self, peer: StreamPeer, frame: Bytes) -> bool {
-        self.post(|arrivals| push(&mut arrivals.frames, (peer, frame), INBOX_FRAMES_MAX))
-    }
-
-    /// Adds a destination that gossip did not reach. Shed when the node task is behind.
-    pub(crate) fn post_failure(&self, to: Destination) {
-        self.post(|arrivals| push(&mut arrivals.failures, to, INBOX_FAILURES_MAX));
-    }
-
-    /// Adds a peer whose hello named another cluster. Shed when the node task is behind.
-    pub(crate) fn post_foreigner(&self, from: SocketAddr, cluster: String) {
-        self.post(|arrivals| push(&mut arrivals.foreigners, (from, cluster), INBOX_FAILURES_MAX));
+    /// Adds a report for the endpoint. Returns `false` when the node task is behind and it was shed.
+    pub(crate) fn report(&self, report: Report) -> bool {
+        let (kind, len_max) = match report {
+            Report::Lost(_) => (0, INBOX_FAILURES_MAX),
+            Report::Probed(..) => (1, INBOX_FAILURES_MAX),
+            Report::Gossip(..) => (2, INBOX_FRAMES_MAX),
+            Report::Undelivered(_) => (3, INBOX_FAILURES_MAX),
+            _ => (4, INBOX_FAILURES_MAX),
+        };
+        self.post(|arrivals| push(&mut arrivals.reports[kind], report, len_max))
     }
 
     /// Adds an address, perhaps a seed's, that was dialled and not connected. Shed when the node
     /// task is behind.
     pub(crate) fn post_dial_failure(&self, failure: DialFailure) {
         self.post(|arrivals| push(&mut arrivals.dial_failures, failure, INBOX_FAILURES_MAX));
-    }
-
-    /// Adds a peer whose connection has ended without a goodbye. Shed when the node task is behind.
-    pub(crate) fn post_broken(&self, peer: StreamPeer) {
-        self.post(|arrivals| push(&mut arrivals.broken, peer, INBOX_FAILURES_MAX));
-    }
-
-    /// Adds what came of dialling `addr`. Shed when the node task is behind.
-    pub(crate) fn post_dialed(&self, addr: SocketAddr, dialed: Dialed) {
-        self.post(|arrivals| push(&mut arrivals.dialed, (addr, dialed), INBOX_FAILURES_MAX));
     }
 
     /// Adds what a look-up of a seed gave. There are never more than
@@ -136,6 +109,9 @@ fn push<T>(list: &mut Vec<T>, item: T, len_max: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use chinwag_core::membership::{Destination, StreamPeer};
+
     use super::*;
 
     #[test]
@@ -143,22 +119,22 @@ mod tests {
         let inbox = Inbox::default();
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
         let peer = StreamPeer { id: 1.into(), epoch: chinwag_core::id::Epoch::new(1), addr };
+        let gossip = || Report::Gossip(peer, Bytes::new());
         for _ in 0..INBOX_FRAMES_MAX {
-            assert!(inbox.post_gossip(peer, Bytes::new()));
+            assert!(inbox.report(gossip()));
         }
-        assert!(!inbox.post_gossip(peer, Bytes::new()), "the frame that is one too many is shed");
+        assert!(!inbox.report(gossip()), "the frame that is one too many is shed");
         for _ in 0..=INBOX_FAILURES_MAX {
-            inbox.post_failure(Destination::new(addr, None));
-            inbox.post_foreigner(addr, "other".into());
+            inbox.report(Report::Undelivered(Destination::new(addr, None)));
+            inbox.report(Report::Foreign(addr, "other".into()));
             let why = String::from("refused");
             inbox.post_dial_failure(DialFailure { addr, why, is_refused: true });
         }
         let taken = inbox.take();
-        assert_eq!(taken.frames.len(), INBOX_FRAMES_MAX);
-        assert_eq!(taken.failures.len(), INBOX_FAILURES_MAX);
-        assert_eq!(taken.foreigners.len(), INBOX_FAILURES_MAX);
+        let lens = [0, 0, INBOX_FRAMES_MAX, INBOX_FAILURES_MAX, INBOX_FAILURES_MAX];
+        assert_eq!(taken.reports.each_ref().map(Vec::len), lens);
         assert_eq!(taken.dial_failures.len(), INBOX_FAILURES_MAX);
         assert!(inbox.take().is_empty());
-        assert!(inbox.post_gossip(peer, Bytes::new()), "there is room again");
+        assert!(inbox.report(gossip()), "there is room again");
     }
 }

@@ -3,6 +3,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use chinwag_core::endpoint;
+
 /// How deeply pointers in an archive may nest. Validation recurses once per level and a peer
 /// chooses the levels: without a limit, 1.6 MB of nested boxes overflow a 2 MiB stack and abort the
 /// process. 64 is the limit Cap'n Proto ships.
@@ -26,8 +28,9 @@ pub const INBOX_FRAMES_MAX: usize = 256;
 pub const INBOX_FAILURES_MAX: usize = 1_024;
 
 /// Connections of a node, dialled and accepted, strangers included. Far above what one node talks
-/// to at once, and below the usual limit on descriptors of a service (65,536).
-pub const CONNECTIONS_MAX: usize = 4_096;
+/// to at once, and below the usual limit on descriptors of a service (65,536):
+/// [`endpoint::CONNECTIONS_MAX`].
+pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 
 /// One-way messages of one sender that are being handled at once; further ones wait in its mailbox.
 /// As many as calls may be open at once by default.
@@ -100,28 +103,23 @@ pub const HANDLERS_MIN: usize = 1_024;
 /// further one begins as a task: each takes some kilobytes of the thread's stack.
 pub const NESTED_IN_PLACE_MAX: u8 = 8;
 
-/// Addresses whose failures to connect are remembered. Forgetting one costs one early dial.
-pub const BACKOFFS_MAX: usize = 1_024;
+/// Addresses whose failures to connect are remembered: [`endpoint::BACKOFFS_MAX`].
+pub const BACKOFFS_MAX: usize = endpoint::BACKOFFS_MAX;
 
-/// The wait after the first failure to connect; it doubles with each further one, less up to half
-/// as jitter. A peer that restarts is back within a second.
-pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// The wait after the first failure to connect: [`endpoint::BACKOFF_MIN`].
+pub const BACKOFF_MIN: Duration = endpoint::BACKOFF_MIN;
 
-/// The longest wait before another attempt to connect. With it an attempt still has 3 s of the 5 s
-/// that `rpc::Config::hello_timeout` gives it, the wait included.
-pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The longest wait before another attempt to connect: [`endpoint::BACKOFF_MAX`].
+pub const BACKOFF_MAX: Duration = endpoint::BACKOFF_MAX;
 
-/// How long a connection has to last to count as one that has worked, if no call over it has
-/// succeeded. One dial a second is no burden.
-pub const WORKED_AFTER: Duration = Duration::from_secs(1);
+/// When a connection counts as one that has worked: [`endpoint::WORKED_AFTER`].
+pub const WORKED_AFTER: Duration = endpoint::WORKED_AFTER;
 
-/// Connections in a row that may end before they have worked, without a wait before the next dial.
-/// Honest peers cause one or two, when both change their keys or one of them leaves.
-pub const EARLY_ENDS_FREE: u32 = 3;
+/// Early ends of connections that cause no backoff: [`endpoint::EARLY_ENDS_FREE`].
+pub const EARLY_ENDS_FREE: u32 = endpoint::EARLY_ENDS_FREE;
 
-/// How long a stranger's connection must have been idle before a newcomer may take its place. Nodes
-/// that join together are strangers for less, so they do not close each other's connections.
-pub const STRANGER_IDLE_MIN: Duration = Duration::from_secs(1);
+/// The idle time after which a stranger gives way: [`endpoint::STRANGER_IDLE_MIN`].
+pub const STRANGER_IDLE_MIN: Duration = endpoint::STRANGER_IDLE_MIN;
 
 /// How long a balanced call waits for new connections before it prefers a member that is connected:
 /// enough for TCP, TLS and the hello between continents. It waits at most half of its time.
@@ -131,12 +129,11 @@ pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
 /// lost is sent again after a second.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// How long after one has broken the node dials the members that it observes again. Long enough for
-/// a process that has ended to be known as dead.
-pub const LIFELINE_AGAIN: Duration = Duration::from_millis(200);
+/// The wait before a broken lifeline is dialled again: [`endpoint::LIFELINE_AGAIN`].
+pub const LIFELINE_AGAIN: Duration = endpoint::LIFELINE_AGAIN;
 
-/// How often the node looks whether it is connected to all of them.
-pub const LIFELINE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often lifelines are checked: [`endpoint::LIFELINE_INTERVAL`].
+pub const LIFELINE_INTERVAL: Duration = endpoint::LIFELINE_INTERVAL;
 
 /// How long a connection without calls or gossip is kept by the side that dialled it. Anti-entropy
 /// talks to random members: without this, a node ends up connected to everyone.

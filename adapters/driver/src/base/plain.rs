@@ -6,13 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chinwag_core::clock::Timestamp;
-use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
 use chinwag_core::rpc::Distrust;
-use chinwag_core::seal::{self, Opened, Refusal};
+use chinwag_core::seal::{self, Refusal, Seal};
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
+
+pub(crate) type Cipher = chinwag_core::endpoint::NoCipher;
 
 #[derive(Debug)]
 pub(crate) enum Security {}
@@ -73,11 +75,11 @@ impl Security {
         match *self {}
     }
 
-    pub(crate) fn seal(&self, _: Now, _: Epoch, _: NodeId, _: &mut Vec<u8>) -> bool {
+    pub(crate) fn with_seal<R>(&self, _: impl FnOnce(&mut Seal<Cipher>) -> R) -> R {
         match *self {}
     }
 
-    pub(crate) fn open(&self, _: Now, _: SocketAddr, _: &mut [u8]) -> Result<Opened, Refusal> {
+    pub(crate) fn handle_refusal(&self, _: Now, _: SocketAddr, _: Refusal) {
         match *self {}
     }
 
@@ -106,10 +108,6 @@ impl Security {
     }
 
     pub(crate) fn key_in_use(&self) -> seal::KeyId {
-        match *self {}
-    }
-
-    pub(crate) fn prove(&self, _: &Opened) {
         match *self {}
     }
 

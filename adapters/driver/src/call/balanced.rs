@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
+use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;
@@ -24,7 +25,6 @@ use crate::call::group::Group;
 use crate::call::options::call_options;
 use crate::call::target::{OutboundRequest, ReplyParts, Target};
 use crate::link::handle::Call;
-use crate::link::reach::Reach;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 use crate::serve::shared::Shared;

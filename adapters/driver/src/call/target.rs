@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use chinwag_core::endpoint::NoConnection;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
@@ -23,7 +24,6 @@ use crate::link::handle::{Call, Ended, Link};
 use crate::link::local::{InPlace, LocalCall, Waiting};
 use crate::link::stream_halves::End;
 use crate::link::streams::Port;
-use crate::link::table::NoLink;
 use crate::message::answer::{HandlerFuture, depth_here};
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
@@ -370,11 +370,10 @@ impl Target {
             return Err(Status::unsent(Code::Unavailable, why));
         }
         self.shared.links.find_or_dial(now, to).map_err(|error| match error {
-            NoLink::Closed => Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()),
-            NoLink::TooMany => {
-                let why = "this node has as many connections as it may (`connections_max`)";
-                Status::unsent(Code::Overloaded, why)
+            NoConnection::Closed => {
+                Status::unsent(Code::Unavailable, self.shared.node.life.why_closed())
             }
+            NoConnection::TooMany => Status::unsent(Code::Overloaded, error.to_string()),
         })
     }
 

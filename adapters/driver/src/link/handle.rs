@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{
@@ -26,7 +26,7 @@ use crate::base::milestone::Milestone;
 use crate::base::pipe::Arrival;
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
-use crate::base::sync::Bell;
+use crate::base::sync::{Bell, lock};
 use crate::message::answer::Response;
 
 use super::calls::{Calls, Entry, Polled};
@@ -34,8 +34,8 @@ use super::gate::Gate;
 use super::mail::Mail;
 use super::serve::PeerMethod;
 use super::state::Guarded;
-use super::strangers::Host;
 use super::streams::{Port, Ports};
+use super::table::Retired;
 
 /// How a call ended, and when its connection heard of it.
 pub(crate) type Ended = (Instant, Response);
@@ -46,13 +46,12 @@ pub(crate) struct Link {
     pub(crate) key: u64,
     /// Whom it was dialled for; `None` if it was accepted.
     pub(crate) target: Option<Destination>,
-    /// The host that dialled, if it was accepted and that is known.
-    pub(super) host: Option<Host>,
+    retired: Retired,
     pub(crate) bell: Bell,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) peer: OnceLock<PeerHello>,
     /// Cleared once no new call may be put on it: replaced by another link, going away, or over.
-    pub(super) is_usable: AtomicBool,
+    is_usable: AtomicBool,
     pub(super) state: Guarded,
     pub(crate) gate: Gate,
     /// How far its one-way messages have got: as in
@@ -71,8 +70,8 @@ pub(super) struct State {
     pub(super) ports: Ports,
     /// The last time a call or gossip went over it, either way.
     pub(super) used_at: Instant,
-    /// From when on the connection counts as one that has worked (docs/protocol.md §5.9.7).
-    pub(super) has_worked_at: Instant,
+    /// A call over it has succeeded (docs/protocol.md §5.9.7).
+    pub(super) is_answered: bool,
     /// To go away right after the peer's hello, which has not come yet.
     pub(super) is_to_go_away: bool,
     /// The stream is open: the peer may have this side's hello.
@@ -107,7 +106,7 @@ impl State {
             match event {
                 Event::Response { call, headers, result, attachments, held } => {
                     match result {
-                        Ok(_) => self.has_worked_at = now.mono,
+                        Ok(_) => self.is_answered = true,
                         Err(status) => self.explain(status, ending.as_ref()),
                     }
                     self.end_stream(now, StreamRef::Call(*call), result.as_ref().err(), wakers);
@@ -166,11 +165,11 @@ impl State {
 
 impl Link {
     /// A link, and the half of its machine that reads the stream: its task's.
-    pub(crate) fn new(
+    pub(super) fn new(
         node: &NodeState,
         key: u64,
         target: Option<Destination>,
-        host: Option<Host>,
+        retired: Retired,
         now: Now,
     ) -> (Arc<Self>, Receiver) {
         let side = if target.is_some() { Side::Dialer } else { Side::Acceptor };
@@ -185,7 +184,7 @@ impl Link {
             calls: Calls::default(),
             ports: Ports::default(),
             used_at: now.mono,
-            has_worked_at: Instant::FAR_FUTURE,
+            is_answered: false,
             is_to_go_away: false,
             // Whoever accepts has one.
             has_stream: target.is_none(),
@@ -198,7 +197,7 @@ impl Link {
         let link = Arc::new(Self {
             key,
             target,
-            host,
+            retired,
             bell: Bell::default(),
             runtime: node.runtime.clone(),
             peer: OnceLock::new(),
@@ -215,10 +214,8 @@ impl Link {
         self.peer.get()
     }
 
-    /// Which node dialled: of two links between the same nodes, both keep the one that the lower id
-    /// dialled.
-    pub(crate) fn dialer(&self, local: NodeId) -> Option<NodeId> {
-        if self.target.is_some() { Some(local) } else { self.peer().map(|peer| peer.id) }
+    pub(super) fn id(&self) -> ConnectionId {
+        ConnectionId(self.key)
     }
 
     pub(crate) fn is_usable(&self) -> bool {
@@ -232,8 +229,17 @@ impl Link {
 
     /// No new calls from here. The dialler closes it once it is quiet.
     pub(crate) fn retire(&self) {
-        self.is_usable.store(false, Ordering::SeqCst);
+        self.stop_calls();
         self.bell.ring();
+    }
+
+    /// [`Link::retire`] without waking the task. The table is told first, so whoever finds the link
+    /// unusable gets another one from it.
+    pub(super) fn stop_calls(&self) {
+        if self.is_usable() {
+            lock(&self.retired).push(self.id());
+            self.is_usable.store(false, Ordering::SeqCst);
+        }
     }
 
     /// Hands a call over to the connection, which sends it when there is room for it; its future
@@ -372,11 +378,6 @@ impl Link {
         Some(PeerMethod { service: service.into(), method: method.into(), fingerprint })
     }
 
-    /// What an earlier dial to the same address came to, for the calls that wait for the next one.
-    pub(super) fn remember_trouble(&self, trouble: String) {
-        self.state.lock().trouble = Some(trouble);
-    }
-
     /// Why the connection was not made, if it was not.
     pub(super) fn trouble(&self) -> Option<String> {
         self.state.lock().trouble.clone()
@@ -411,11 +412,6 @@ impl Link {
 
     pub(crate) fn stats(&self) -> Stats {
         self.state.lock().machine.stats()
-    }
-
-    /// The epoch that the peer's hello names.
-    pub(crate) fn peer_epoch(&self) -> Option<Epoch> {
-        self.peer().map(|peer| peer.epoch)
     }
 }
 

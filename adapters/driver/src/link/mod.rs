@@ -1,18 +1,13 @@
 //! Connections: the half that callers share, its task, its streams, and the table of all of them.
 
-mod backoffs;
 pub(crate) mod calls;
 mod ending;
 pub(crate) mod gate;
 pub(crate) mod handle;
-pub(crate) mod lifelines;
 pub(crate) mod local;
 pub(crate) mod mail;
-pub(crate) mod reach;
-mod rivals;
 pub(crate) mod serve;
 pub(crate) mod state;
-mod strangers;
 pub(crate) mod stream_halves;
 pub(crate) mod streams;
 pub(crate) mod table;

@@ -6,13 +6,11 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard};
 
-use chinwag_core::id::Epoch;
 use chinwag_core::rpc::RequestError;
 use chinwag_core::time::{Instant, Now};
 
 use super::calls::Calls;
 use super::handle::{Link, State};
-use crate::base::limits::WORKED_AFTER;
 use crate::base::sync::lock;
 
 /// A link's state. The machine is only reached through [`Guarded::lock`].
@@ -77,9 +75,14 @@ impl Link {
         self.state.lock().refuses_calls = false;
     }
 
-    /// Whether anything has come from run `epoch` of the peer since then.
-    pub(crate) fn has_heard(&self, epoch: Epoch, since: Instant) -> bool {
-        self.peer_epoch() == Some(epoch) && self.state.lock().machine.last_received() > since
+    /// Returns when anything last came from the peer.
+    pub(crate) fn last_received(&self) -> Instant {
+        self.state.lock().machine.last_received()
+    }
+
+    /// Returns since when it has carried neither call nor gossip, or `None` while it is busy.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        (!self.is_busy(false)).then(|| self.state.lock().used_at)
     }
 }
 
@@ -88,7 +91,6 @@ impl State {
     pub(super) fn connected(&mut self, now: Now) {
         self.trouble = None;
         self.lacks_mailbox = !self.machine.has_reports();
-        self.has_worked_at = now.mono + WORKED_AFTER;
         if self.is_to_go_away {
             self.machine.go_away(now);
         }

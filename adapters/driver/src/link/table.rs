@@ -1,96 +1,77 @@
-//! [`Links`]: every connection of a node, and which one to use for whom.
+//! [`Links`]: the core's [`Table`] of connections behind a lock, with a [`Link`] for each handle.
 //!
-//! A connection is opened when somebody needs it, kept, and used by both ends for calls and gossip.
-//! When two nodes dial each other at once, both keep the connection that the lower id dialled; the
-//! other one is retired: it takes no new calls, and its dialler closes it once it is quiet.
+//! The table decides, and this file carries its actions out. Routes and new links are made under
+//! the lock, so nobody sees a handle without its link. Spawning and closing run user code, so they
+//! wait until nothing is locked. Calls read the routes without a lock.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::future::poll_fn;
+use std::mem::take;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
+use std::task::Poll;
 
 use arc_swap::ArcSwap;
-use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::membership::{Destination, Member};
+use chinwag_core::endpoint::{Access, Action, Close, ConnectionId, NoConnection, Reach, Table};
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{PeerHello, Receiver};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::runtime::Stream;
+use crate::base::runtime::{Alarm, Stream};
 use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
-use crate::link::backoffs::Backoffs;
 use crate::link::handle::Link;
-use crate::link::lifelines::Lifelines;
 use crate::link::mail::MailOrder;
-use crate::link::reach::Reach;
-use crate::link::rivals::supersedes;
 use crate::link::serve::Serve;
-use crate::link::strangers::{Host, Room, room};
 use crate::link::task::{LinkTask, Origin};
 use crate::stats::counters::Counters;
 
 pub(crate) struct Links {
     pub(crate) node: Arc<NodeState>,
     pub(crate) counters: Counters,
-    pub(super) lifelines: Lifelines,
     /// Balanced calls that wait for a dial. Woken when a connection is established or ends.
-    pub(super) dials: WaitList,
+    dials: WaitList,
     pub(crate) mail: MailOrder,
     /// Peers with another protocol version or archive format, of which the log has warned.
     pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
     serve: Weak<dyn Serve>,
-    table: Mutex<Table>,
-    /// What the table has by peer, to be read by every call without a lock.
-    routes: ArcSwap<Routes>,
+    locked: Mutex<Locked>,
+    /// Whether [`Locked::deferred`] has anything.
+    has_deferred: AtomicBool,
+    retired: Retired,
+    /// The table's routes, to be read by every call without a lock.
+    routes: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
     /// Batches of answers that have come, over whichever connection.
     batches: AtomicU64,
 }
 
-type Routes = BTreeMap<NodeId, Arc<Link>>;
+/// Links that have stopped taking calls since the table was last used. A link adds itself, also
+/// under its own lock, where it could not take the table's.
+pub(super) type Retired = Arc<Mutex<Vec<ConnectionId>>>;
 
-/// Ordered maps throughout: what is iterated shows in the order of what happens.
-struct Table {
-    next_key: u64,
-    all: BTreeMap<u64, Arc<Link>>,
-    /// How many of them there may be.
-    connections_max: usize,
-    /// The one to use for a peer: connected to the run that membership holds, or dialled for it.
-    by_peer: Routes,
-    /// The run of each member that membership holds, and where it is.
-    held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// The one that was dialled to an address, for those who know no id.
-    by_addr: BTreeMap<SocketAddr, Arc<Link>>,
-    /// All that are connected to a peer.
-    of_peer: BTreeMap<(NodeId, u64), Arc<Link>>,
-    backoffs: Backoffs,
-    is_closed: bool,
+struct Locked {
+    table: Table,
+    links: BTreeMap<ConnectionId, Arc<Link>>,
+    deferred: Vec<Deferred>,
 }
 
-/// Why there is no link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoLink {
-    /// The node has ended.
-    Closed,
-    /// There are too many connections.
-    TooMany,
+/// What is left of an action until nothing is locked.
+enum Deferred {
+    Dial(Arc<Link>, Box<Receiver>, Instant),
+    Close(Arc<Link>, Close),
 }
 
-/// What to do with a link whose peer has said who it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Keep,
-    Close,
-}
+/// The table as the node's endpoint reaches it. The endpoint is locked meanwhile, so its user has
+/// to call [`Links::run_deferred`] afterwards.
+pub(crate) struct SharedTable(pub(crate) Arc<Links>);
 
-/// What membership said about a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Gone {
-    /// It is dead in this epoch.
-    Died,
-    /// It left in this epoch.
-    Left,
+impl Access<Table> for SharedTable {
+    fn with<R>(&mut self, work: impl FnOnce(&mut Table) -> R) -> R {
+        self.0.lock(|locked| work(&mut locked.table))
+    }
 }
 
 impl Links {
@@ -100,38 +81,125 @@ impl Links {
         seed: u64,
         connections_max: usize,
     ) -> Self {
-        let table = Table {
-            next_key: 0,
-            all: BTreeMap::new(),
-            connections_max,
-            by_peer: BTreeMap::new(),
-            held: BTreeMap::new(),
-            by_addr: BTreeMap::new(),
-            of_peer: BTreeMap::new(),
-            backoffs: Backoffs::new(seed),
-            is_closed: false,
-        };
+        let table = Table::new(node.id, connections_max, seed);
         Self {
             node,
             counters: Counters::default(),
-            lifelines: Lifelines::default(),
             dials: WaitList::default(),
             mail: MailOrder::default(),
             warned: Mutex::default(),
             serve,
-            table: Mutex::new(table),
+            locked: Mutex::new(Locked { table, links: BTreeMap::new(), deferred: Vec::new() }),
+            has_deferred: AtomicBool::new(false),
+            retired: Retired::default(),
             routes: ArcSwap::default(),
             batches: AtomicU64::new(0),
         }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        lock(&self.table).all.len()
+    /// Runs `work` on the table, and does all that the table asks for.
+    pub(crate) fn table<R>(self: &Arc<Self>, work: impl FnOnce(&mut Table) -> R) -> R {
+        self.change(|locked| work(&mut locked.table))
     }
 
-    /// The link to `peer` that is there already.
+    fn change<R>(self: &Arc<Self>, work: impl FnOnce(&mut Locked) -> R) -> R {
+        let result = self.lock(work);
+        self.run_deferred();
+        result
+    }
+
+    fn lock<R>(&self, work: impl FnOnce(&mut Locked) -> R) -> R {
+        let locked = &mut *lock(&self.locked);
+        let retired = take(&mut *lock(&self.retired));
+        retired.into_iter().for_each(|id| locked.table.handle_retired(id));
+        let result = work(locked);
+        self.take_actions(locked);
+        result
+    }
+
+    fn take_actions(&self, locked: &mut Locked) {
+        let mut routes = None;
+        while let Some(action) = locked.table.poll_action() {
+            match action {
+                Action::Dial { id, to, not_before, trouble } => {
+                    let (link, receiver) = self.add(locked, self.node.runtime.now(), id, Some(to));
+                    link.state.lock().trouble = trouble;
+                    locked.deferred.push(Deferred::Dial(link, Box::new(receiver), not_before));
+                }
+                Action::Route(peer, id) => {
+                    let routes = routes.get_or_insert_with(|| (**self.routes.load()).clone());
+                    routes.remove(&peer);
+                    if let Some(link) = id.and_then(|id| locked.links.get(&id)) {
+                        link.accept_calls();
+                        routes.insert(peer, link.clone());
+                    }
+                }
+                Action::Close(id, how) => {
+                    let link = locked.links.get(&id).cloned();
+                    locked.deferred.extend(link.map(|link| Deferred::Close(link, how)));
+                }
+            }
+        }
+        if let Some(routes) = routes {
+            self.routes.store(Arc::new(routes));
+        }
+        self.has_deferred.store(!locked.deferred.is_empty(), Ordering::SeqCst);
+    }
+
+    fn add(
+        &self,
+        locked: &mut Locked,
+        now: Now,
+        id: ConnectionId,
+        target: Option<Destination>,
+    ) -> (Arc<Link>, Receiver) {
+        let (link, receiver) = Link::new(&self.node, id.0, target, self.retired.clone(), now);
+        locked.links.insert(id, link.clone());
+        (link, receiver)
+    }
+
+    /// Starts the tasks of new dials, and closes links. Nothing may be locked.
+    pub(crate) fn run_deferred(self: &Arc<Self>) {
+        if !self.has_deferred.load(Ordering::SeqCst) {
+            return;
+        }
+        for deferred in self.lock(|locked| take(&mut locked.deferred)) {
+            match deferred {
+                Deferred::Dial(link, receiver, not_before) => {
+                    let (Some(serve), Some(to)) = (self.serve.upgrade(), link.target) else {
+                        return;
+                    };
+                    let (key, addr, id) = (link.key, to.addr, to.id);
+                    tracing::debug!(target: "chinwag::link", link = key, %addr, ?id, "dialling");
+                    LinkTask::spawn(self, serve, link, *receiver, Origin::Dial(not_before));
+                }
+                Deferred::Close(link, Close::Superseded) => link.retire(),
+                Deferred::Close(link, Close::Left) => link.go_away(self.node.runtime.now()),
+                Deferred::Close(link, _) => link.peer_gone(self.node.runtime.now()),
+            }
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        lock(&self.locked).table.len()
+    }
+
+    pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<Link>> {
+        lock(&self.locked).links.get(&id).cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Link>> {
+        lock(&self.locked).links.values().cloned().collect()
+    }
+
+    /// The link to `peer` that is there already. Takes no lock.
     pub(crate) fn find(&self, peer: NodeId) -> Option<Arc<Link>> {
         self.routes.load().get(&peer).filter(|link| link.is_usable()).cloned()
+    }
+
+    /// Whether a connection to `peer` is established. Takes no lock.
+    pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
+        self.find(peer).is_some_and(|link| link.peer().is_some())
     }
 
     /// A batch of answers has come: its number.
@@ -139,271 +207,113 @@ impl Links {
         self.batches.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// What the table has by peer has changed.
-    fn publish(&self, table: &Table) {
-        self.routes.store(Arc::new(table.by_peer.clone()));
-    }
-
-    /// The link to `to`, dialled if need be. An answer goes back the way the question came
-    /// (docs/protocol.md §4.9.5).
+    /// The link to `to`, dialled if need be.
     pub(crate) fn find_or_dial(
         self: &Arc<Self>,
         now: Now,
         to: Destination,
-    ) -> Result<Arc<Link>, NoLink> {
-        let serve = self.serve.upgrade().ok_or(NoLink::Closed)?;
-        let asker = to.id.zip(to.epoch);
-        let to = Destination { epoch: None, ..to };
-        let (link, receiver, not_before, trouble) = {
-            let mut table = lock(&self.table);
-            if table.is_closed {
-                return Err(NoLink::Closed);
-            }
-            if let Some(link) = asker.and_then(|(id, epoch)| table.of_run(id, epoch)) {
-                return Ok(link.clone());
-            }
-            if let Some(link) = table.known(to).filter(|link| link.is_usable()) {
-                return Ok(link.clone());
-            }
-            let (link, receiver) = table.add(&self.node, now, Some(to), None)?;
-            // Calls wait for a dial to where the member is, and for no other one.
-            if let Some(id) = to.id.filter(|_| table.is_home(to)) {
-                table.by_peer.insert(id, link.clone());
-                self.publish(&table);
-            }
-            table.by_addr.insert(to.addr, link.clone());
-            let backoff = table.backoffs.get(to);
-            let not_before = backoff.map_or(now.mono, |backoff| backoff.until);
-            (link, receiver, not_before, backoff.and_then(|backoff| backoff.trouble.clone()))
-        };
-        if let Some(trouble) = trouble {
-            link.remember_trouble(trouble);
+    ) -> Result<Arc<Link>, NoConnection> {
+        self.change(|locked| {
+            let id = locked.table.connect(now.mono, to)?;
+            self.take_actions(locked);
+            Ok(locked.links[&id].clone())
+        })
+    }
+
+    /// [`Table::dial_if_due`], without a lock if there is a link.
+    pub(crate) fn dial_if_due(self: &Arc<Self>, now: Now, to: Destination) {
+        if to.id.and_then(|id| self.find(id)).is_none() {
+            self.table(|table| table.dial_if_due(now.mono, to));
         }
-        let (key, addr) = (link.key, to.addr);
-        tracing::debug!(target: "chinwag::link", link = key, %addr, id = ?to.id, "dialling");
-        LinkTask::spawn(self, serve, link.clone(), receiver, Origin::Dial(not_before));
-        Ok(link)
     }
 
-    /// Whether a dial to `to` would have to wait, because others have failed.
-    pub(crate) fn is_backing_off(&self, now: Now, to: Destination) -> bool {
-        let table = lock(&self.table);
-        table.backoffs.get(to).is_some_and(|backoff| backoff.until > now.mono)
-    }
-
-    /// Returns the state of the way to the member `to`.
+    /// [`Table::reach`], without a lock if the member is connected.
     pub(crate) fn reach(&self, now: Now, to: Destination) -> Reach {
         if to.id.is_some_and(|id| self.is_connected(id)) {
             return Reach::Connected;
         }
-        lock(&self.table).backoffs.reach(to, now.mono)
+        self.lock(|locked| locked.table.reach(now.mono, to))
+    }
+
+    pub(crate) fn is_backing_off(&self, now: Now, to: Destination) -> bool {
+        lock(&self.locked).table.is_backing_off(now.mono, to)
+    }
+
+    /// Whether `link` stays although it is idle.
+    pub(super) fn is_lifeline(&self, link: &Link) -> bool {
+        link.is_usable() && lock(&self.locked).table.is_lifeline(link.id())
+    }
+
+    /// Waits for the dial to `to` that is under way. Returns whether it succeeded before `until`.
+    pub(crate) async fn wait_for_dial(&self, to: Destination, until: Instant) -> bool {
+        let Some(link) = to.id.and_then(|id| self.find(id)) else { return false };
+        let mut registration = self.dials.registration();
+        let ended = poll_fn(|cx| {
+            registration.register(cx.waker());
+            if link.peer().is_some() || !link.is_usable() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        if Alarm::new(&*self.node.runtime).race(until, ended).await.is_none() {
+            self.note_slow_dial(&link);
+        }
+        to.id.is_some_and(|id| self.is_connected(id))
     }
 
     /// No further call is to wait for the dial of `link`.
     pub(crate) fn note_slow_dial(&self, link: &Link) {
         let now = self.node.runtime.now();
-        let mut table = lock(&self.table);
-        if let Some(target) = link.target.filter(|_| link.peer().is_none()) {
-            table.backoffs.slow(target, now.mono);
-        }
+        lock(&self.locked).table.handle_slow_dial(now.mono, link.id());
     }
 
     /// Closes the stranger's connection that has been idle longest, to free a descriptor.
-    pub(crate) fn close_idle_stranger(&self, now: Now) {
-        let idle = lock(&self.table).take_idle_stranger(now.mono, |_| true);
-        if let Some(link) = idle {
-            link.peer_gone(now);
-        }
+    pub(crate) fn close_idle_stranger(self: &Arc<Self>, now: Now) {
+        self.change(|it| it.table.close_idle_stranger(now.mono, |id| it.links[&id].idle_since()));
     }
 
-    /// Takes a connection in. If there are too many, an idle stranger gives way; if none is idle,
-    /// the new connection is dropped, which closes it (docs/protocol.md §5.7.8).
+    /// Takes a connection in, or drops it, which closes it.
     pub(crate) fn accept(self: &Arc<Self>, now: Now, stream: Box<dyn Stream>) {
-        let Some(serve) = self.serve.upgrade() else { return };
-        let host = stream.peer_addr().ok().map(|addr| Host::of(addr.ip()));
-        let (added, idle) = {
-            let mut table = lock(&self.table);
-            let hosts = table.strangers().map(|link| link.host);
-            match room(table.connections_max, table.all.len(), host, hosts) {
-                _ if table.is_closed => (Err(NoLink::Closed), None),
-                Room::Free => (table.add(&self.node, now, None, host), None),
-                full => {
-                    let makes_room = |link: &Link| full == Room::Full || link.host == host;
-                    match table.take_idle_stranger(now.mono, makes_room) {
-                        Some(idle) => (table.add(&self.node, now, None, host), Some(idle)),
-                        None => (Err(NoLink::TooMany), None),
-                    }
-                }
-            }
-        };
-        if let Some(link) = idle {
-            link.peer_gone(now);
-        }
+        let (Some(serve), from) = (self.serve.upgrade(), stream.peer_addr().ok()) else { return };
+        let added = self.change(|it| {
+            let id = it.table.handle_accepted(now.mono, from, |id| it.links[&id].idle_since())?;
+            Ok(self.add(it, now, id, None))
+        });
         match added {
             Ok((link, receiver)) => {
                 self.counters.accepted.add(1);
                 LinkTask::spawn(self, serve, link, receiver, Origin::Accepted(stream));
             }
-            Err(NoLink::TooMany) => self.counters.connections_refused.add(1),
-            Err(NoLink::Closed) => {}
+            Err(NoConnection::TooMany) => self.counters.connections_refused.add(1),
+            Err(NoConnection::Closed) => {}
         }
     }
 
-    /// The peer of `link` has said who it is. That decides nothing about who holds its id: a
-    /// connection to another run than the one that membership holds carries gossip, and no calls
-    /// of this node (docs/protocol.md §4.9.5).
-    pub(crate) fn connected(&self, link: &Arc<Link>, now: Now) -> Verdict {
-        let verdict = self.enter(link, now);
+    /// The peer of `link` has said who it is. Returns whether the link stays.
+    pub(super) fn connected(self: &Arc<Self>, link: &Link, peer: &PeerHello, now: Now) -> bool {
+        let local = self.node.hello();
+        let wrong = self.table(|table| {
+            let wrong = table.handle_hello(now.mono, link.id(), &local, peer).err();
+            // Under the table's lock, so that a later route to it lets calls in again.
+            wrong.filter(|wrong| !wrong.may_gossip || link.refuse_calls())
+        });
+        if let Some(wrong) = wrong {
+            self.counters.dials_failed.add(1);
+            link.state.lock().trouble = Some(wrong.to_string());
+        }
         self.dials.wake_all();
-        verdict
-    }
-
-    fn enter(&self, link: &Arc<Link>, now: Now) -> Verdict {
-        let Some(peer) = link.peer() else { return Verdict::Close };
-        if peer.is_guest {
-            // It calls, and nothing goes to it: whose id it has is no matter
-            // (docs/protocol.md §5.15.2).
-            return Verdict::Keep;
-        }
-        let mut table = lock(&self.table);
-        let is_held = table.held.get(&peer.id).is_none_or(|(epoch, _)| *epoch == peer.epoch)
-            && table.is_from_home(peer.id, link);
-        if let Some(target) = link.target {
-            // Another node that was given this id may have started in the same millisecond.
-            let is_self = peer.id == self.node.id
-                && peer.epoch == self.node.epoch()
-                && peer.addr == self.node.addr();
-            let is_other = target.id.is_some_and(|id| id != peer.id);
-            if is_self || is_other || target.id.is_some() && !is_held {
-                // A dial that has not reached the run that was wanted has failed.
-                let trouble = wrong_peer_text(target, peer.id);
-                table.backoffs.add(target, now.mono, Some(trouble.clone()));
-                if is_self || is_other || link.refuse_calls() {
-                    self.counters.dials_failed.add(1);
-                    drop(table);
-                    link.remember_trouble(trouble);
-                    return Verdict::Close;
-                }
-            } else {
-                table.backoffs.reached(target);
-            }
-        }
-        table.of_peer.insert((peer.id, link.key), link.clone());
-        if self.node.is_at(peer.id) {
-            // Somebody else claims this node's id. Gossip may pass, so that both hear of it; calls
-            // do not go there.
-            drop(table);
-            link.retire();
-            return Verdict::Keep;
-        }
-        if !is_held {
-            // It may have been dialled for the run that is held.
-            if table.route(peer.id, self.node.id) {
-                self.publish(&table);
-            }
-            return Verdict::Keep;
-        }
-        let rival = table.by_peer.get(&peer.id).filter(|rival| rival.key != link.key).cloned();
-        let Some(rival) = rival.filter(|rival| rival.is_usable()) else {
-            table.by_peer.insert(peer.id, link.clone());
-            self.publish(&table);
-            return Verdict::Keep;
-        };
-        let (winner, loser) = if supersedes(link, &rival, self.node.id) {
-            (link.clone(), rival)
-        } else {
-            (rival, link.clone())
-        };
-        table.by_peer.insert(peer.id, winner.clone());
-        self.publish(&table);
-        // What ends with a connection, and who is woken, is user code.
-        drop(table);
-        loser.retire();
-        Verdict::Keep
+        wrong.is_none()
     }
 
     /// `link` has ended.
-    pub(crate) fn remove(&self, link: &Arc<Link>, now: Now) {
-        let mut table = lock(&self.table);
-        table.all.remove(&link.key);
-        if let Some(target) = link.target {
-            if table.by_addr.get(&target.addr).is_some_and(|known| known.key == link.key) {
-                table.by_addr.remove(&target.addr);
+    pub(super) fn remove(self: &Arc<Self>, link: &Link, now: Now) {
+        let (id, trouble, is_answered) = (link.id(), link.trouble(), link.state.lock().is_answered);
+        let has_failed = self.change(|locked| {
+            locked.links.remove(&id);
+            if is_answered {
+                locked.table.handle_answered(id);
             }
-            if link.peer().is_none() && !table.is_closed {
-                self.counters.dials_failed.add(1);
-                table.backoffs.add(target, now.mono, link.trouble());
-            } else if link.state.lock().has_worked_at <= now.mono {
-                table.backoffs.worked(target);
-            } else {
-                table.backoffs.ended_early(target, now.mono);
-            }
-        }
-        let peers = [link.peer().map(|peer| peer.id), link.target.and_then(|target| target.id)];
-        for peer in peers.into_iter().flatten() {
-            table.of_peer.remove(&(peer, link.key));
-            if table.by_peer.get(&peer).is_some_and(|known| known.key == link.key) {
-                // A connection the peer dialled may be left, where this node's dial came to
-                // nothing.
-                table.by_peer.remove(&peer);
-                let _ = table.route(peer, self.node.id);
-                self.publish(&table);
-            }
-        }
-        drop(table);
+            locked.table.handle_closed(now.mono, id, trouble)
+        });
+        self.counters.dials_failed.add(u64::from(has_failed));
         self.dials.wake_all();
-    }
-
-    /// Membership holds this run of `member` from now on: calls go to it alone. Returns the links
-    /// whose calls are over (docs/protocol.md §4.9.5): the caller ends them once the run is seen.
-    #[must_use]
-    pub(crate) fn hold(&self, member: &Member) -> Vec<Arc<Link>> {
-        let Member { id: peer, epoch, addr, .. } = *member;
-        let mut table = lock(&self.table);
-        let before = table.held.insert(peer, (epoch, addr)).map(|(epoch, _)| epoch);
-        let is_over = |link: &&Arc<Link>| match link.peer_epoch() {
-            // The same run as before: connections to others carry gossip.
-            Some(_) if before == Some(epoch) => false,
-            Some(of_link) => of_link < epoch || Some(of_link) == before,
-            // Still being dialled, where the run that has just begun is not.
-            None => link.target.is_some_and(|target| target.addr != addr),
-        };
-        let over = table.end_links(peer, is_over);
-        if table.route(peer, self.node.id) {
-            self.publish(&table);
-        }
-        over
-    }
-
-    /// Membership says that `peer` is gone: its pending calls end, at once unless it left in good
-    /// order.
-    pub(crate) fn peer_gone(&self, peer: &Member, gone: Gone, now: Now) {
-        let Member { id: peer, epoch, .. } = *peer;
-        let mut table = lock(&self.table);
-        if table.held.get(&peer).is_some_and(|(held, _)| *held == epoch) {
-            table.held.remove(&peer);
-        }
-        // An earlier run than this one may have just begun, with a clock that is behind.
-        let affected =
-            table.end_links(peer, |link| link.peer_epoch().is_none_or(|of_link| of_link == epoch));
-        if table.route(peer, self.node.id) {
-            self.publish(&table);
-        }
-        // What ends with a connection, and who is woken, is user code.
-        drop(table);
-        for link in affected {
-            if gone == Gone::Left { link.go_away(now) } else { link.peer_gone(now) }
-        }
-    }
-
-    /// A guest that has lost its source does not know which runs there are: any may answer.
-    pub(crate) fn forget_runs(&self) {
-        lock(&self.table).held.clear();
-    }
-
-    /// Forgets that dialling `addr` failed: there is news of a member there.
-    pub(crate) fn forget_failures(&self, addr: SocketAddr) {
-        lock(&self.table).backoffs.forget(addr);
     }
 
     /// The node leaves: every connection goes away, and closes once it has drained.
@@ -417,140 +327,9 @@ impl Links {
         self.all().iter().any(|link| link.is_busy(awaits_peers))
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Link>> {
-        lock(&self.table).all.values().cloned().collect()
-    }
-
     /// The node ends: wakes every connection's task, and takes no more.
     pub(crate) fn close(&self) {
-        let links = {
-            let mut table = lock(&self.table);
-            table.is_closed = true;
-            table.all.values().cloned().collect::<Vec<_>>()
-        };
-        links.iter().for_each(|link| link.bell.ring());
-    }
-}
-
-impl Table {
-    /// Whether `to` names no member, or one that is there as far as membership knows.
-    fn is_home(&self, to: Destination) -> bool {
-        let held = to.id.and_then(|id| self.held.get(&id));
-        held.is_none_or(|&(_, addr)| addr == to.addr)
-    }
-
-    /// Whether `link` was dialled, or comes from the host on which membership has `peer`. Who has
-    /// copied a hello has not got that address, too (docs/protocol.md §4.9.5).
-    fn is_from_home(&self, peer: NodeId, link: &Link) -> bool {
-        let home = self.held.get(&peer).map(|(_, addr)| Host::of(addr.ip()));
-        home.is_none() || link.host.is_none() || link.host == home
-    }
-
-    /// The link to use for `to`, whatever its state.
-    fn known(&self, to: Destination) -> Option<&Arc<Link>> {
-        let dialed = self.by_addr.get(&to.addr);
-        let Some(id) = to.id else {
-            // A dial for one member may wait out its backoff, and fails if another one answers.
-            return dialed.filter(|link| link.target == Some(to) || link.peer().is_some());
-        };
-        let elsewhere = || dialed.filter(|link| !self.is_home(to) && link.target == Some(to));
-        self.by_peer.get(&id).or_else(elsewhere)
-    }
-
-    /// The last connection with this run of `peer` that can be used, whichever run is held.
-    fn of_run(&self, peer: NodeId, epoch: Epoch) -> Option<&Arc<Link>> {
-        let mut connected = self.of_peer.range((peer, 0)..=(peer, u64::MAX)).map(|(_, link)| link);
-        connected.rfind(|link| link.is_usable() && link.peer_epoch() == Some(epoch))
-    }
-
-    fn add(
-        &mut self,
-        node: &NodeState,
-        now: Now,
-        target: Option<Destination>,
-        host: Option<Host>,
-    ) -> Result<(Arc<Link>, Receiver), NoLink> {
-        if self.all.len() >= self.connections_max {
-            return Err(NoLink::TooMany);
-        }
-        let key = self.next_key;
-        self.next_key += 1;
-        let (link, receiver) = Link::new(node, key, target, host, now);
-        self.all.insert(key, link.clone());
-        Ok((link, receiver))
-    }
-
-    /// The accepted connections whose peer is no known member (docs/protocol.md §5.7.8).
-    fn strangers(&self) -> impl Iterator<Item = &Arc<Link>> {
-        let is_held = |link: &Link| {
-            let is_known = |peer: &PeerHello| {
-                self.held.get(&peer.id).is_some_and(|(epoch, _)| *epoch == peer.epoch)
-            };
-            link.peer().is_some_and(|peer| {
-                !peer.is_guest && is_known(peer) && self.is_from_home(peer.id, link)
-            })
-        };
-        self.all.values().filter(move |link| link.target.is_none() && !is_held(link))
-    }
-
-    /// Takes out the stranger that has been idle longest, of those that `is_eligible` accepts. The
-    /// caller closes it.
-    fn take_idle_stranger(
-        &mut self,
-        now: Instant,
-        is_eligible: impl Fn(&Link) -> bool,
-    ) -> Option<Arc<Link>> {
-        let eligible = self.strangers().filter(|link| is_eligible(link));
-        let (_, key) = eligible.filter_map(|link| Some((link.idle_since(now)?, link.key))).min()?;
-        self.all.remove(&key)
-    }
-
-    /// Takes no new calls on those links to `peer` that `is_over` names, and returns them.
-    fn end_links(&mut self, peer: NodeId, is_over: impl Fn(&&Arc<Link>) -> bool) -> Vec<Arc<Link>> {
-        let connected = self.of_peer.range((peer, 0)..=(peer, u64::MAX)).map(|(_, link)| link);
-        let dialed = self.by_peer.get(&peer).filter(|link| link.peer().is_none());
-        let over: Vec<_> = connected.chain(dialed).filter(is_over).cloned().collect();
-        over.iter().for_each(|link| link.is_usable.store(false, Ordering::SeqCst));
-        over
-    }
-
-    /// Chooses the link to use for `peer`: one to the run that membership holds, or to any run
-    /// while it holds none, or one that is being dialled.
-    /// Returns whether that is another one than before.
-    fn route(&mut self, peer: NodeId, local: NodeId) -> bool {
-        let held = self.held.get(&peer).map(|(epoch, _)| epoch);
-        let fits = |link: &&Arc<Link>| {
-            let epoch = link.peer_epoch();
-            let is_run = epoch.is_none() || held.is_none() || epoch.as_ref() == held;
-            link.is_usable() && is_run && self.is_from_home(peer, link)
-        };
-        let connected = self.of_peer.range((peer, 0)..=(peer, u64::MAX)).map(|(_, link)| link);
-        let dialed = self.by_peer.get(&peer).filter(|link| link.peer().is_none());
-        let best = connected
-            .chain(dialed)
-            .filter(fits)
-            .reduce(|best, link| if supersedes(link, best, local) { link } else { best })
-            .cloned();
-        let key = best.as_ref().map(|link| link.key);
-        let before = match best {
-            Some(link) => {
-                link.accept_calls();
-                self.by_peer.insert(peer, link)
-            }
-            None => self.by_peer.remove(&peer),
-        };
-        key != before.map(|link| link.key)
-    }
-}
-
-/// What a dial came to that reached somebody else.
-fn wrong_peer_text(target: Destination, there: NodeId) -> String {
-    let addr = target.addr;
-    match target.id {
-        Some(wanted) if wanted == there => {
-            format!("cannot connect to node {wanted} at {addr}: another run of it is there")
-        }
-        Some(wanted) => format!("cannot connect to node {wanted} at {addr}: node {there} is there"),
-        None => format!("cannot connect to the node at {addr}: it is this node"),
+        lock(&self.locked).table.close();
+        self.all().iter().for_each(|link| link.bell.ring());
     }
 }

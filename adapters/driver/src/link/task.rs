@@ -11,11 +11,10 @@ use std::future::Future;
 use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use chinwag_core::address::Address;
-use chinwag_core::membership::StreamPeer;
+use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{CloseReason, Event, PeerHello, Receiver, Transmit};
 use chinwag_core::time::{Instant, Now};
 
@@ -29,7 +28,7 @@ use crate::base::limits::{TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
 use crate::base::state::NodeState;
 use crate::link::serve::{Inbound, Serve};
-use crate::link::table::{Links, Verdict};
+use crate::link::table::Links;
 
 /// Where the stream comes from.
 pub(crate) enum Origin {
@@ -253,7 +252,7 @@ impl LinkTask {
             Event::Gossip(frame) => {
                 // docs/protocol.md §5.15.2
                 if let Some(peer) = self.link.peer().filter(|peer| !peer.is_guest)
-                    && !self.node.inbox.post_gossip(peer.into(), take(frame))
+                    && !self.node.inbox.report(Report::Gossip(peer.into(), take(frame)))
                 {
                     self.links.counters.gossip_shed.add(1);
                 }
@@ -279,10 +278,10 @@ impl LinkTask {
                 format!("its certificate is not that of node {}, which it says it is", hello.id);
             return self.fail(now, &why);
         }
-        if self.link.peer.set(hello).is_err() {
+        if self.link.peer.set(hello.clone()).is_err() {
             return;
         }
-        if let Verdict::Close = self.links.connected(&self.link, now) {
+        if !self.links.connected(&self.link, &hello, now) {
             self.disconnect(now);
         }
         if self.node.is_guest {
@@ -340,7 +339,7 @@ impl LinkTask {
             }
             let is_idle = is_quiet && !is_kept;
             if is_idle {
-                self.link.is_usable.store(false, Ordering::SeqCst);
+                self.link.stop_calls();
                 state.machine.go_away(now);
             }
             is_idle
@@ -405,7 +404,7 @@ impl LinkTask {
             return;
         }
         let now = self.node.runtime.now();
-        self.link.is_usable.store(false, Ordering::SeqCst);
+        self.link.stop_calls();
         let (is_gossip_lost, news) = {
             let mut state = self.link.state.lock();
             state.machine.handle_closed(now);
@@ -432,17 +431,17 @@ impl LinkTask {
             self.node.inbox.post_dial_failure(DialFailure { addr, why, is_refused });
         }
         if let Some(peer) = self.link.peer().filter(|peer| self.is_broken && !peer.is_guest) {
-            self.node.inbox.post_broken(StreamPeer::from(peer));
+            self.node.inbox.report(Report::Lost(peer.into()));
         }
         self.wakers.drain(..).for_each(Waker::wake);
         self.inbound.finish();
         if is_gossip_lost && let Some(to) = self.link.destination() {
-            self.node.inbox.post_failure(to);
+            self.node.inbox.report(Report::Undelivered(to));
         }
         if let Some(CloseReason::ForeignCluster { theirs, .. }) = &self.ended
             && let Some(from) = self.remote
         {
-            self.node.inbox.post_foreigner(from, theirs.to_string());
+            self.node.inbox.report(Report::Foreign(from, theirs.to_string()));
         }
         self.node.life.notice_drain();
         log_end(&self.link, self.remote, self.ended.as_ref(), &self.links.warned);

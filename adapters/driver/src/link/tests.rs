@@ -11,19 +11,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::membership::{Destination, Member};
+use chinwag_core::membership::{self, Destination, Member};
 use chinwag_core::rpc::{
-    self, Body, Code, Event, Fingerprint, Headers, InboundId, PeerHello, Request, RequestError,
-    Shape, Status, StreamRef,
+    self, Body, Code, Event, Fingerprint, Headers, InboundId, Request, RequestError, Shape, Status,
+    StreamRef,
 };
 use chinwag_core::time::Now;
 
 use super::handle::{Call, Link};
-use super::rivals::supersedes;
 use super::serve::{Inbound, Serve};
-use super::strangers::Host;
 use super::streams::{Port, Ports, RemoteEnd};
-use super::table::{Gone, Links, Verdict};
+use super::table::Links;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Runtime;
 use crate::base::runtime::fake::FakeRuntime;
@@ -377,29 +375,6 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     assert_eq!(dropped.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 
-/// A link with the number `key` to the run `epoch` of node 2, dialled by node 1 or by node 2.
-fn settled(pair: &Pair, key: u64, epoch: u64, is_dialed: bool) -> Arc<Link> {
-    let to = Destination::new(addr(2), Some(NodeId::new(2)));
-    let target = is_dialed.then_some(to);
-    let node = &pair.sides[0].links.node;
-    let (link, _receiver) = Link::new(node, key, target, None, pair.runtime.now());
-    let hello = PeerHello {
-        id: NodeId::new(2),
-        epoch: Epoch::new(epoch),
-        addr: addr(2),
-        is_guest: false,
-        version: 1,
-        in_flight_max: 1,
-        message_len_max: 1,
-        headers_len_max: 1,
-        methods_max: 1,
-        response_window: 1,
-        request_budget: 1 << 20,
-    };
-    link.peer.set(hello).expect("it has none");
-    link
-}
-
 /// A node that leaves waits for whoever has its hello, also if it dialled: what that peer sends
 /// before it hears of the leave is answered (docs/protocol.md §5.9.5).
 #[test]
@@ -424,99 +399,16 @@ fn a_leave_waits_for_the_hello_and_the_go_away_of_a_peer_that_was_dialled() {
     assert_eq!(links.len(), 0);
 }
 
-/// Of two links to one peer exactly one stays, and it is the same at both ends.
-#[test]
-fn of_two_links_the_later_run_stays_then_the_lower_diallers_then_the_newer() {
-    let pair = Pair::default();
-    for (why, winner, loser) in [
-        ("the later run of the peer", (1, 6, false), (2, 5, true)),
-        ("the one that the lower id dialled", (1, 5, true), (2, 5, false)),
-        ("the newer one of one dialler", (2, 5, true), (1, 5, true)),
-    ] {
-        let [winner, loser] =
-            [winner, loser].map(|(key, epoch, is_dialed)| settled(&pair, key, epoch, is_dialed));
-        assert!(supersedes(&winner, &loser, NodeId::new(1)), "{why}");
-        assert!(!supersedes(&loser, &winner, NodeId::new(1)), "{why}");
-    }
+/// Membership has emitted `event`, and the view with it is published.
+fn publish(links: &Arc<Links>, event: &membership::Event) {
+    links.table(|table| {
+        table.handle_event(event);
+        table.handle_published();
+    });
 }
 
-fn hold(links: &Links, member: &Member, now: Now) {
-    links.hold(member).iter().for_each(|link| link.peer_gone(now));
-}
-
-/// docs/protocol.md §4.9.5: a hello names another run of the peer, and calls still go to the run
-/// that membership holds, until it holds the other one.
-#[test]
-fn a_hello_of_another_run_takes_no_calls() {
-    let pair = Pair::default();
-    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
-    let used = || links.find(NodeId::new(2)).map(|link| link.key);
-    let member = |epoch| Member::new(NodeId::new(2), Epoch::new(epoch), addr(2));
-    hold(links, &member(5), now);
-    let held = settled(&pair, 1, 5, true);
-    assert_eq!(links.connected(&held, now), Verdict::Keep);
-    assert_eq!(used(), Some(1));
-    for (key, epoch) in [(2, 6), (3, 4), (4, u64::MAX >> 17)] {
-        let claimant = settled(&pair, key, epoch, false);
-        assert_eq!(links.connected(&claimant, now), Verdict::Keep, "gossip may pass");
-        assert_eq!(used(), Some(1), "run {epoch}");
-        assert!(held.is_usable(), "run {epoch}");
-    }
-
-    hold(links, &member(6), now);
-    assert_eq!(used(), Some(2), "the connection is there already");
-    assert!(!held.is_usable());
-    assert!(links.hold(&member(6)).is_empty(), "the same run as before, with other metadata");
-    assert_eq!(used(), Some(2));
-    hold(links, &member(5), now);
-    assert_eq!(used(), None, "the run that was displaced has no calls, although it is later");
-}
-
-/// docs/protocol.md §4.9.5: somebody has copied the hello of a live member. Calls go on to the
-/// member, whether there was a connection with it or not.
-#[test]
-fn a_copied_hello_takes_no_calls() {
-    for is_connected in [false, true] {
-        let pair = Pair::default();
-        let (links, now) = (&pair.sides[0].links, pair.runtime.now());
-        let used = || links.find(NodeId::new(2)).map(|link| link.key);
-        hold(links, &Member::new(NodeId::new(2), Epoch::new(5), addr(2)), now);
-        if is_connected {
-            links.connected(&settled(&pair, 1, 5, true), now);
-        }
-        let from = |key, ip: [u8; 4]| {
-            let hello = settled(&pair, key, 5, false).peer().cloned().expect("it has one");
-            let host = Some(Host::of(ip.into()));
-            let (link, _receiver) = Link::new(&links.node, key, None, host, now);
-            link.peer.set(hello).expect("it has none");
-            link
-        };
-        assert_eq!(links.connected(&from(2, [10, 0, 0, 66]), now), Verdict::Keep);
-        assert_eq!(used(), is_connected.then_some(1));
-        links.connected(&from(3, [10, 0, 0, 1]), now);
-        assert_eq!(used(), Some(if is_connected { 1 } else { 3 }), "from where the member is");
-    }
-}
-
-/// docs/protocol.md §4.9.5: a node that has restarted with a clock that is behind asks for the
-/// table, and the answer does not go to the run before it, whose connection seems to be there.
-#[test]
-fn an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
-    let pair = Pair::default();
-    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
-    let held = Member::new(NodeId::new(2), Epoch::new(5), addr(2));
-    hold(links, &held, now);
-    for (key, epoch) in [(1, 5), (2, 4)] {
-        links.connected(&settled(&pair, key, epoch, epoch == 5), now);
-    }
-    let used = |asker: Option<u64>| {
-        let epoch = asker.map(Epoch::new);
-        let to = Destination { addr: addr(2), id: Some(NodeId::new(2)), epoch };
-        links.find_or_dial(now, to).expect("a link").key
-    };
-    assert_eq!([None, Some(5), Some(4), Some(3)].map(used), [1, 1, 2, 1]);
-    links.peer_gone(&held, Gone::Died, now);
-    assert_eq!(used(Some(4)), 2, "the end of one run is not that of another");
+fn hold(links: &Arc<Links>, member: &Member) {
+    publish(links, &membership::Event::Updated(member.clone()));
 }
 
 /// docs/protocol.md §4.9.5: a dial that ends at another node has failed, and waits before the next.
@@ -606,7 +498,7 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         let pair = Pair::default();
         let (links, now) = (&pair.sides[0].links, pair.runtime.now());
         let epoch = pair.sides[1].links.node.epoch().get();
-        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)), now);
+        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
         let to = Destination::new(addr(2), Some(NodeId::new(2)));
         let link = links.find_or_dial(now, to).expect("a link");
         let waiting = if is_one_way {
@@ -628,14 +520,14 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         // With nothing that waits, the connection is kept, for gossip.
         let pair = Pair::default();
         let (links, now) = (&pair.sides[0].links, pair.runtime.now());
-        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)), now);
+        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
         let link = pair.connect();
         assert_eq!(links.counters.dials_failed.get(), 0);
         assert!(links.find(NodeId::new(2)).is_none(), "calls are not routed to it");
         // Another thread has found the link before the hello came, and uses it only now.
         assert_eq!(pair.begin(&link, b"echo").err(), Some(RequestError::GoingAway));
         assert!(one_way(links, &link, now, b"note").is_err());
-        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch), addr(2)), now);
+        hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch), addr(2)));
         assert!(pair.call(&link, b"echo").result.is_ok(), "that run is held now");
     }
 }
@@ -661,7 +553,7 @@ fn calls_do_not_wait_for_a_dial_to_another_address() {
     let pair = Pair::default();
     let (links, now) = (&pair.sides[0].links, pair.runtime.now());
     let (id, epoch) = (NodeId::new(2), pair.sides[1].links.node.epoch());
-    hold(links, &Member::new(id, epoch, addr(2)), now);
+    hold(links, &Member::new(id, epoch, addr(2)));
     let find = |at| links.find_or_dial(now, Destination::new(addr(at), Some(id)));
     let elsewhere = find(7).expect("a link");
     assert_eq!(find(7).expect("a link").key, elsewhere.key);

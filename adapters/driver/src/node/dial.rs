@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use chinwag_core::endpoint::Report;
 use chinwag_core::membership::Dialed;
 use chinwag_core::time::Instant;
 
@@ -30,7 +31,7 @@ pub(super) fn spawn(node: &Arc<NodeState>, addr: SocketAddr, now: Instant) {
             },
             None => Dialed::Failed,
         };
-        owner.inbox.post_dialed(addr, dialed);
+        owner.inbox.report(Report::Probed(addr, dialed));
     };
     OwnedTask::spawn(node, Box::pin(dial));
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chinwag_core::endpoint::{Reach, Table};
 use chinwag_core::guest::View;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -21,7 +22,6 @@ use crate::base::sync::lock;
 use crate::call::client::Client;
 use crate::call::stream_call::StreamCall;
 use crate::call::target::Target;
-use crate::link::reach::Reach;
 use crate::node::start_error::StartError;
 use crate::serve::guests::{Follow, Guests};
 use crate::serve::shared::Shared;
@@ -90,7 +90,7 @@ impl Follower {
         let mut tried = Vec::new();
         let lost = self.view.source();
         self.view.lose_source();
-        self.shared.links.forget_runs();
+        self.shared.links.table(Table::forget_runs);
         let mut members: Vec<NodeId> = self.shared.board.topology().iter().collect();
         self.turn(&mut members);
         // It may be back, but the others are there.
@@ -198,8 +198,16 @@ impl Follower {
         let chunk = chunk.map_err(|status| status.to_string())?;
         let now = self.shared.node.runtime.now();
         let events = self.view.handle_chunk_at(now, &chunk).map_err(|error| error.to_string())?;
+        for event in &events {
+            self.shared
+                .node
+                .security
+                .iter()
+                .for_each(|it| it.with_seal(|it| it.handle_event(event)));
+            self.shared.links.table(|table| table.handle_event(event));
+        }
         if !events.is_empty() {
-            self.shared.publish(now, Some(self.view.snapshot()), &events);
+            self.shared.publish(Some(self.view.snapshot()), &events);
         }
         Ok(())
     }

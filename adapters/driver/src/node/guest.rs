@@ -82,8 +82,7 @@ use crate::stats::interceptor::Interceptor;
 /// ```
 #[derive(Clone)]
 pub struct Guest {
-    /// A node whose membership machine has left and is not driven: what calls, selects and counts
-    /// is the same.
+    /// A node without an endpoint or sockets: the half that calls, selects and counts.
     node: Node,
 }
 

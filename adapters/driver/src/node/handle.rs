@@ -16,7 +16,6 @@ use crate::base::node_runtime::NodeRuntime;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::scope::Scope;
-use crate::base::sync::lock;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::FanOut;
@@ -251,10 +250,8 @@ impl Node {
     /// Returns the node's counters.
     pub fn stats(&self) -> Stats {
         let shared = self.shared();
-        let (membership, awareness) = {
-            let machine = lock(&shared.machine);
-            (machine.stats(), machine.awareness())
-        };
+        let counted = shared.membership(|it| (it.stats(), it.awareness()));
+        let (membership, awareness) = counted.unwrap_or_default();
         let security = shared.node.security.as_deref();
         let key_in_use = security.map(|security| security.key_in_use());
         let view = ViewStats::new(&shared.board.members(), awareness, key_in_use);

@@ -17,10 +17,8 @@ impl Node {
     /// # }
     /// ```
     pub fn health(&self) -> Health {
-        let (is_evicted, is_cut_off) = {
-            let machine = lock(&self.shared().machine);
-            (machine.is_evicted(), machine.is_cut_off())
-        };
+        let standing = self.shared().membership(|it| (it.is_evicted(), it.is_cut_off()));
+        let (is_evicted, is_cut_off) = standing.unwrap_or_default();
         let view = self.view();
         let security = self.shared().node.security.as_ref();
         let distrust = security.and_then(|security| security.certificate_trouble());
@@ -48,7 +46,7 @@ impl Node {
     /// Returns whether another member has put this run out of the cluster ([`Node::evict`]).
     /// [`Node::is_leaving`] is true then too, but also while a node drains in good order.
     pub fn is_evicted(&self) -> bool {
-        lock(&self.shared().machine).is_evicted()
+        self.shared().membership(|it| it.is_evicted()) == Some(true)
     }
 
     /// Whether some seed may be another node. One that has no address yet may be.

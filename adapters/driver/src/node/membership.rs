@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{
-    AdvertiseError, BroadcastError, EvictError, Metadata, MetadataError, SendError, Snapshot,
+    AdvertiseError, BroadcastError, EvictError, Membership, Metadata, MetadataError, SendError,
+    Snapshot,
 };
+use chinwag_core::time::Now;
 
 use crate::base::runtime::Alarm;
 use crate::base::seeds::{AddSeedError, SeedList, SeedProvider, Source};
@@ -163,20 +165,13 @@ impl Node {
         &self,
         edit: impl FnOnce(&Metadata) -> Result<Metadata, MetadataError>,
     ) -> Result<(), MetadataError> {
-        if self.has_ended() {
-            return Err(MetadataError::HasLeft);
-        }
-        let now = self.now();
-        {
-            let mut machine = lock(&self.shared().machine);
-            let mut edited = edit(&machine.local().metadata)?;
+        self.command(MetadataError::HasLeft, |membership, now| {
+            let mut edited = edit(&membership.local().metadata)?;
             if let Some(security) = &self.shared().node.security {
                 edited = security.own(&edited)?;
             }
-            machine.set_metadata(now, edited)?;
-        }
-        self.shared().node.inbox.bell.ring();
-        Ok(())
+            membership.set_metadata(now, edited)
+        })
     }
 
     /// Says that others reach this node at `addr` from now on, where the address of its host has
@@ -187,21 +182,13 @@ impl Node {
     /// # Errors
     /// See [`AdvertiseError`]; nothing has changed then.
     pub async fn set_advertised(&self, addr: SocketAddr) -> Result<(), AdvertiseError> {
-        let shared = self.shared();
-        let node = &shared.node;
+        let node = &self.shared().node;
         let is_own_host = is_own_address(&*node.runtime, addr.ip(), node.bound.ip()).await;
-        if self.has_ended() {
-            return Err(AdvertiseError::HasLeft);
-        }
-        let now = self.now();
-        let addr = {
-            let mut machine = lock(&shared.machine);
-            machine.set_addr(now, addr, is_own_host)?;
-            machine.local().addr
-        };
-        shared.node.set_addr(addr);
-        shared.node.inbox.bell.ring();
-        Ok(())
+        self.command(AdvertiseError::HasLeft, |membership, now| {
+            membership.set_addr(now, addr, is_own_host)?;
+            node.set_addr(membership.local().addr);
+            Ok(())
+        })
     }
 
     /// Puts a member out of the cluster: every member declares its present run dead, and closes its
@@ -212,13 +199,8 @@ impl Node {
     /// # Errors
     /// See [`EvictError`]; nothing has changed then.
     pub fn evict(&self, id: impl Into<NodeId>) -> Result<(), EvictError> {
-        if self.has_ended() {
-            return Err(EvictError::HasLeft);
-        }
-        let now = self.now();
-        lock(&self.shared().machine).evict(now, id.into())?;
-        self.shared().node.inbox.bell.ring();
-        Ok(())
+        let id = id.into();
+        self.command(EvictError::HasLeft, |membership, now| membership.evict(now, id))
     }
 
     /// Sends a small payload to every member, which gets it as an event at most once.
@@ -226,13 +208,7 @@ impl Node {
     /// # Errors
     /// See [`BroadcastError`].
     pub fn broadcast(&self, payload: &[u8]) -> Result<(), BroadcastError> {
-        if self.has_ended() {
-            return Err(BroadcastError::HasLeft);
-        }
-        let now = self.now();
-        lock(&self.shared().machine).broadcast(now, payload)?;
-        self.shared().node.inbox.bell.ring();
-        Ok(())
+        self.command(BroadcastError::HasLeft, |membership, now| membership.broadcast(now, payload))
     }
 
     /// Sends a small payload to one member, which gets it as an event. It may be lost.
@@ -240,10 +216,22 @@ impl Node {
     /// # Errors
     /// See [`SendError`].
     pub fn send(&self, to: impl Into<NodeId>, payload: &[u8]) -> Result<(), SendError> {
+        let (to, payload) = (to.into(), Bytes::copy_from_slice(payload));
+        self.command(SendError::HasLeft, |membership, _| membership.send_to(to, payload))
+    }
+
+    /// Runs a verb of membership, and wakes the node task to send what it leads to. Fails with
+    /// `has_left` on a node that has ended, and on a guest.
+    fn command<E>(
+        &self,
+        has_left: E,
+        verb: impl FnOnce(&mut Membership, Now) -> Result<(), E>,
+    ) -> Result<(), E> {
         if self.has_ended() {
-            return Err(SendError::HasLeft);
+            return Err(has_left);
         }
-        lock(&self.shared().machine).send_to(to.into(), Bytes::copy_from_slice(payload))?;
+        let now = self.now();
+        self.shared().membership(|membership| verb(membership, now)).ok_or(has_left)??;
         self.shared().node.inbox.bell.ring();
         Ok(())
     }

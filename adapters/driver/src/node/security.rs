@@ -9,7 +9,6 @@ use chinwag_core::membership::Certified;
 use chinwag_core::seal::{KEY_ID_KEY, KeyError, KeyId, Mode as SecurityMode};
 
 use crate::base::secure::{self, CertificateFault, RefusalReason, Secret};
-use crate::base::sync::lock;
 use crate::node::builder::Builder;
 use crate::node::handle::Node;
 
@@ -180,7 +179,7 @@ impl Security<'_> {
             target: "chinwag::security", %local, "connections rest on certificates from now on"
         );
         // docs/protocol.md §5.14.7
-        lock(&self.node.shared().machine).set_certified(Certified::All);
+        self.node.shared().membership(|it| it.set_certified(Certified::All));
         self.node.shared().check_connections();
     }
 

@@ -1,12 +1,13 @@
 //! Parts of a node's start: all that it consists of, its sockets, and what is said of it.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use chinwag_core::clock::SharedHlc;
+use chinwag_core::guest::View;
 use chinwag_core::id::Epoch;
-use chinwag_core::membership::{Certified, Local, Membership, Planes};
+use chinwag_core::membership::{Certified, Local, Member, Membership, Planes};
 use chinwag_core::rng::mix;
 use chinwag_core::seal;
 
@@ -74,25 +75,29 @@ impl<R> Builder<R> {
             Place::Member { addr, bound } => (addr, bound, false),
             Place::Guest => (nowhere, nowhere, true),
         };
-        // Membership insists on an address that can be one; a guest's is advertised to nobody.
-        let announced = if is_guest { SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) } else { addr };
-        let local = Local { id: self.id, epoch: Epoch::at(now.wall), addr: announced, metadata };
-        let mut machine = Membership::new(self.config, local, clock.clone(), seed, now)
-            .map_err(StartError::Config)?;
-        if let Some(security) = &security {
-            machine.set_certified(security.certified());
-        }
-        if is_guest {
-            // It is no member, and nothing drives its machine.
-            machine.leave(now);
-        } else if !seeds.is_empty() {
-            machine.join(now);
-        }
+        let (id, epoch) = (self.id, Epoch::at(now.wall));
+        let (view, membership) = if is_guest {
+            self.config.validate().map_err(StartError::Config)?;
+            let mut local = Member::new(id, epoch, addr);
+            local.metadata = metadata;
+            (View::new(local).snapshot(), None)
+        } else {
+            let local = Local { id, epoch, addr, metadata };
+            let mut membership = Membership::new(self.config, local, clock.clone(), seed, now)
+                .map_err(StartError::Config)?;
+            if let Some(security) = &security {
+                membership.set_certified(security.certified());
+            }
+            if !seeds.is_empty() {
+                membership.join(now);
+            }
+            (membership.snapshot(), Some(membership))
+        };
         let shared = Shared::new(Parts {
             node: NodeParts {
                 runtime,
-                id: self.id,
-                epoch: machine.local().epoch,
+                id,
+                epoch,
                 addr,
                 is_guest,
                 bound,
@@ -103,7 +108,8 @@ impl<R> Builder<R> {
                 seeds,
                 held_max: self.held_max,
             },
-            machine,
+            membership,
+            view,
             selector: self.selector,
             // The links' jitter has a generator of its own.
             seed: mix(seed),

@@ -1,25 +1,25 @@
-//! [`NodeTask`]: the one task that drives `Membership`, the datagram socket and the listener.
+//! [`NodeTask`]: the one task that drives the `Endpoint`, the datagram socket and the listener.
 //!
 //! A turn takes in what has come (connections, names, gossip, datagrams, time), then sends what the
-//! machine wants, then publishes: the view first, the events after it. Each part is bounded, so
+//! endpoint wants, then publishes: the view first, the events after it. Each part is bounded, so
 //! that none starves another.
 
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 
 use chinwag_core::address::Address;
-use chinwag_core::membership::{Destination, Event, Plane};
+use chinwag_core::endpoint::{ConnectionId, Output, Report};
+use chinwag_core::membership::{Destination, Event};
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::inbox::DialFailure;
 use crate::base::life::{Alive, LeaveReport};
 use crate::base::limits::{
-    ACCEPT_PAUSE, ACCEPTS_PER_TURN_MAX, DATAGRAM_LEN_MAX, DATAGRAMS_PER_TURN_MAX, LIFELINE_AGAIN,
-    LIFELINE_INTERVAL, TURNS_MAX,
+    ACCEPT_PAUSE, ACCEPTS_PER_TURN_MAX, DATAGRAM_LEN_MAX, DATAGRAMS_PER_TURN_MAX, TURNS_MAX,
 };
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
@@ -27,7 +27,7 @@ use crate::base::warned::Warned;
 use crate::node::dial;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
-use crate::serve::shared::{EndsWithRuntime, Shared};
+use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
 
 /// What a node is bound to.
 pub(crate) struct Sockets {
@@ -48,10 +48,6 @@ pub(crate) struct NodeTask {
     transmit: Vec<u8>,
     unsent: Option<SocketAddr>,
     alarm: Alarm,
-    /// The last [`lifelines`](chinwag_core::membership::Membership::lifelines) that were dialled,
-    /// and when to look at them again.
-    lifelines: u64,
-    lifelines_at: Option<Instant>,
     /// When to accept again, after a failure.
     accept_at: Option<Instant>,
     warned: Warned,
@@ -75,8 +71,6 @@ impl NodeTask {
             transmit: Vec::new(),
             unsent: None,
             alarm: Alarm::new(&*shared.node.runtime),
-            lifelines: 0,
-            lifelines_at: None,
             accept_at: None,
             warned: Warned::default(),
             review_at: review(shared, shared.node.runtime.now()),
@@ -117,7 +111,7 @@ impl NodeTask {
 
     /// Begins a round of joining when the machine wants one (`docs/protocol.md` §4.8).
     fn look_up(&mut self, now: Now) -> bool {
-        if !lock(&self.shared.machine).poll_lookup() {
+        if !endpoint(&self.shared).poll_lookup() {
             return false;
         }
         let is_alone = self.shared.board.members().members().is_empty();
@@ -135,7 +129,7 @@ impl NodeTask {
             self.shared.board.publish(None, &[]);
             self.seeds.warn_if_unreachable(self.shared.node.addr(), self.shared.node.id);
         }
-        lock(&self.shared.machine).handle_seeds(now, &addrs);
+        endpoint(&self.shared).handle_report(now, Report::Seeds(addrs));
         self.seeds.look_up(&self.shared.node, now.mono);
     }
 
@@ -147,7 +141,7 @@ impl NodeTask {
         if has_new_seeds {
             let list = lock(&self.shared.node.seeds).clone();
             self.seeds.set_list(&list);
-            lock(&self.shared.machine).join(now);
+            endpoint(&self.shared).membership_mut().join(now);
         }
         for (number, answer) in answers {
             let is_failed = self.seeds.answered(number, answer);
@@ -162,27 +156,14 @@ impl NodeTask {
         let has_any = !inbox.is_empty();
         for DialFailure { addr, why, is_refused } in inbox.dial_failures {
             if is_refused {
-                lock(&self.shared.machine).handle_refused(now, addr);
+                endpoint(&self.shared).handle_report(now, Report::Refused(addr));
             }
             let is_seed = self.seeds.dial_failed(addr, why);
             self.shared.links.counters.seed_dials_failed.add(u64::from(is_seed));
         }
-        for peer in inbox.broken {
-            lock(&self.shared.machine).handle_lost(now, peer);
-            self.lifelines_at = Some(now.mono + LIFELINE_AGAIN);
-        }
-        for (addr, dialed) in inbox.dialed {
-            lock(&self.shared.machine).handle_dialed(now, addr, dialed);
-        }
         self.take_seeds(now, inbox.lookups, inbox.has_new_seeds);
-        for (peer, frame) in inbox.frames {
-            lock(&self.shared.machine).handle_stream(now, peer, &frame);
-        }
-        for to in inbox.failures {
-            lock(&self.shared.machine).handle_stream_failed(now, to);
-        }
-        for (from, cluster) in inbox.foreigners {
-            lock(&self.shared.machine).handle_foreign_hello(now, from, &cluster);
+        for report in inbox.reports.into_iter().flatten() {
+            endpoint(&self.shared).handle_report(now, report);
         }
         has_any
     }
@@ -194,7 +175,10 @@ impl NodeTask {
                 Poll::Pending => return count > 0,
                 Poll::Ready(Ok((len, from))) => {
                     let datagram = &mut self.received[..len];
-                    take_in(&self.shared, now, from, datagram);
+                    let handled = endpoint(&self.shared).handle_datagram(now, from, datagram);
+                    if let (Err(refusal), Some(security)) = (handled, &self.shared.node.security) {
+                        security.handle_refusal(now, from, refusal);
+                    }
                 }
                 // Some systems report here that an earlier datagram was not wanted.
                 Poll::Ready(Err(error)) => {
@@ -207,8 +191,8 @@ impl NodeTask {
 
     /// Time, and nothing else: datagrams that wait have been taken in before.
     fn tick(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
-        let machine_at = lock(&self.shared.machine).poll_timeout();
-        let own = [machine_at, self.accept_at, self.review_at, self.lifelines_at];
+        let machine_at = endpoint(&self.shared).poll_timeout();
+        let own = [machine_at, self.accept_at, self.review_at];
         let deadline = own.into_iter().flatten().min();
         if self.alarm.poll_at(cx, now.mono, deadline).is_pending() {
             return false;
@@ -216,42 +200,11 @@ impl NodeTask {
         if self.review_at.is_some_and(|at| at <= now.mono) {
             self.review_at = review(&self.shared, now);
         }
-        self.hear_calls();
-        lock(&self.shared.machine).handle_timeout(now);
+        // Kept beyond the lock, because the drop of a link may run user code.
+        let mut link = None;
+        let last_received = |id| Some(link.insert(self.shared.links.get(id)?).last_received());
+        endpoint(&self.shared).handle_timeout(now, last_received);
         true
-    }
-
-    /// Whatever came over a connection shows, too, that the member on trial lives
-    /// (docs/protocol.md §4.3.6).
-    fn hear_calls(&self) {
-        let Some((id, epoch, since)) = lock(&self.shared.machine).on_trial() else { return };
-        if self.shared.links.find(id).is_some_and(|link| link.has_heard(epoch, since)) {
-            lock(&self.shared.machine).handle_heard(id, epoch);
-        }
-    }
-
-    /// Dials what the machine wants to be dialled, and keeps connections to the members that it
-    /// observes (`docs/protocol.md` §4.15).
-    fn observe(&mut self, now: Now) {
-        let (wanted, lifelines) = {
-            let mut machine = lock(&self.shared.machine);
-            let wanted: Vec<_> = std::iter::from_fn(|| machine.poll_dial()).collect();
-            let is_due = self.lifelines_at.is_some_and(|at| at <= now.mono)
-                || machine.lifelines_version() != self.lifelines;
-            self.lifelines = machine.lifelines_version();
-            // Who leaves observes nobody, and opens no connections for it.
-            let is_leaving = self.shared.node.life.is_leaving();
-            let kept = if is_leaving { &[] } else { machine.lifelines() };
-            (wanted, is_due.then(|| kept.to_vec()))
-        };
-        for addr in wanted {
-            dial::spawn(&self.shared.node, addr, now.mono);
-        }
-        if let Some(lifelines) = lifelines {
-            let are_connected = self.shared.links.keep(now, &lifelines);
-            let wait = if are_connected { LIFELINE_INTERVAL } else { LIFELINE_AGAIN };
-            self.lifelines_at = (!lifelines.is_empty()).then_some(now.mono + wait);
-        }
     }
 
     fn send(&mut self, cx: &mut Context<'_>, now: Now) -> bool {
@@ -262,27 +215,31 @@ impl NodeTask {
                 }
                 continue;
             }
-            let wanted = lock(&self.shared.machine).poll_transmit(now, &mut self.transmit);
-            let Some(wanted) = wanted else { return count > 0 };
-            match wanted.plane {
-                Plane::Datagram if self.is_sendable(now, wanted.to) => {
-                    self.unsent = Some(wanted.to.addr);
-                }
-                Plane::Datagram => self.shared.links.counters.datagrams_unsent.add(1),
-                Plane::Stream => self.send_frame(now, wanted.to),
+            let output = endpoint(&self.shared).poll_output(now, &mut self.transmit);
+            self.shared.links.run_deferred();
+            match output {
+                None => return count > 0,
+                Some(Output::Datagram(to)) => self.unsent = Some(to),
+                Some(Output::Gossip(id, to)) => self.send_frame(now, id, to),
+                Some(Output::Probe(addr)) => dial::spawn(&self.shared.node, addr, now.mono),
+                Some(Output::Random) => self.draw_random(now),
+                Some(Output::Unsealed) => self.shared.links.counters.datagrams_unsent.add(1),
+                Some(Output::Action(_)) => unreachable!("`Links` takes each under its own lock"),
             }
         }
         true
     }
 
-    /// Seals the datagram that waits for `to`, where the cluster has a secret. False if it cannot
-    /// be sealed: then it is not sent.
-    fn is_sendable(&mut self, now: Now, to: Destination) -> bool {
-        let node = &self.shared.node;
-        let Some(security) = &node.security else { return true };
-        // Nobody in particular is the rival of this node's id (docs/protocol.md §2.6).
-        let to = to.id.unwrap_or(node.id);
-        security.seal(now, node.epoch(), to, &mut self.transmit)
+    fn draw_random(&mut self, now: Now) {
+        let mut random = [0; 32];
+        let Err(error) = self.shared.node.runtime.random(&mut random) else {
+            return endpoint(&self.shared).handle_report(now, Report::Random(random));
+        };
+        if let Some(repeats) = self.warned.admit(now.mono, "randomness") {
+            tracing::error!(
+                target: "chinwag::security", "nothing is sent without randomness: {error}{repeats}"
+            );
+        }
     }
 
     /// Whether the datagram is off this task's hands.
@@ -305,23 +262,18 @@ impl NodeTask {
         true
     }
 
-    fn send_frame(&mut self, now: Now, to: Destination) {
-        let is_queued = match self.shared.links.find_or_dial(now, to) {
-            Ok(link) => link.gossip(now, &self.transmit).is_ok(),
-            Err(_) => false,
-        };
-        if !is_queued {
-            self.shared.node.inbox.post_failure(to);
+    fn send_frame(&mut self, now: Now, id: ConnectionId, to: Destination) {
+        if self.shared.links.get(id).is_none_or(|link| link.gossip(now, &self.transmit).is_err()) {
+            self.shared.node.inbox.report(Report::Undelivered(to));
         }
     }
 
-    fn publish(&mut self, now: Now) -> bool {
+    fn publish(&mut self) -> bool {
         let snapshot = {
-            let mut machine = lock(&self.shared.machine);
-            while let Some(event) = machine.poll_event() {
-                self.events.push(event);
-            }
-            (machine.version() != self.published).then(|| machine.snapshot())
+            let mut endpoint = endpoint(&self.shared);
+            self.events.extend(std::iter::from_fn(|| endpoint.poll_event()));
+            let membership = endpoint.membership();
+            (membership.version() != self.published).then(|| membership.snapshot())
         };
         if self.events.is_empty() && snapshot.is_none() {
             return false;
@@ -330,7 +282,7 @@ impl NodeTask {
             self.published = snapshot.version();
             self.shared.node.set_epoch(snapshot.local().epoch);
         }
-        self.shared.publish(now, snapshot, &self.events);
+        self.shared.publish(snapshot, &self.events);
         for event in std::mem::take(&mut self.events) {
             self.act_on(&event);
         }
@@ -370,9 +322,8 @@ impl NodeTask {
             has_progressed |= self.take_inbox(now);
             has_progressed |= self.receive(cx, now);
             has_progressed |= self.tick(cx, now);
-            self.observe(now);
             has_progressed |= self.send(cx, now);
-            has_progressed |= self.publish(now);
+            has_progressed |= self.publish();
             if !has_progressed {
                 return Poll::Pending;
             }
@@ -387,23 +338,8 @@ fn review(shared: &Shared, now: Now) -> Option<Instant> {
     shared.node.security.as_ref()?.review(now)
 }
 
-/// Gives a datagram to the machine: opened first, where the cluster has a secret.
-fn take_in(shared: &Shared, now: Now, from: SocketAddr, datagram: &mut [u8]) {
-    let Some(security) = &shared.node.security else {
-        return lock(&shared.machine).handle_datagram(now, from, datagram);
-    };
-    let Ok(opened) = security.open(now, from, datagram) else { return };
-    let payload = opened.payload(datagram);
-    // docs/protocol.md §2.9
-    if !opened.is_proven() {
-        let mut machine = lock(&shared.machine);
-        if !machine.handle_unproven(from, payload) {
-            return machine.ask_for_proof(now, payload);
-        }
-        drop(machine);
-        security.prove(&opened);
-    }
-    lock(&shared.machine).handle_datagram(now, from, payload);
+fn endpoint(shared: &Shared) -> MutexGuard<'_, Endpoint> {
+    shared.endpoint().expect("only a member has a node task")
 }
 
 impl Future for NodeTask {

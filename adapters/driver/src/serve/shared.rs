@@ -2,23 +2,24 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use chinwag_core::guest::View;
-use chinwag_core::membership::{Certified, Event, Member, Membership, Snapshot};
+use chinwag_core::endpoint::{self, Access, Table};
+use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
+use chinwag_core::seal::Seal;
 use chinwag_core::select::NodeSelector;
-use chinwag_core::time::{Instant, Now};
+use chinwag_core::time::Instant;
 
 use crate::base::life::{Ending, LeaveReport};
 use crate::base::retries::RetryBudget;
-use crate::base::secure::Security;
+use crate::base::secure::{Cipher, Security};
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::{Registration, lock};
 use crate::base::watch::Board;
-use crate::link::table::{Gone, Links};
+use crate::link::table::{Links, SharedTable};
 use crate::serve::guests::Guests;
 use crate::serve::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
@@ -27,15 +28,28 @@ use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::Meters;
 use crate::stats::trace::TraceIds;
 
-/// One node's common state. The node task and the user's verbs lock `machine`; connection tasks
-/// never do, so that calls do not wait for membership. Each lock in here and below is held for the
-/// length of a few statements, and never across an `await`. No two are held at once, except that
-/// the table of links, or their order for one-way messages, is locked before a link's state, and
-/// that before a pipe of its streams or the node's losses.
+/// A member's endpoint. Its seal and its table have locks of their own.
+pub(crate) type Endpoint = endpoint::Endpoint<Cipher, SharedSeal, SharedTable>;
+
+/// The seal as the endpoint reaches it. Handshakes and changes of keys use it too.
+pub(crate) struct SharedSeal(Arc<Security>);
+
+impl Access<Seal<Cipher>> for SharedSeal {
+    fn with<R>(&mut self, work: impl FnOnce(&mut Seal<Cipher>) -> R) -> R {
+        self.0.with_seal(work)
+    }
+}
+
+/// One node's common state. The node task and the user's verbs lock `endpoint`; calls and
+/// connection tasks never do, so they do not wait for membership. Each lock in here and below is
+/// held for the length of a few statements, and never across an `await`. They nest only in this
+/// order: the endpoint; the seal, the table of links, or their order for one-way messages; a link's
+/// state; a pipe of its streams, the node's losses, or the list of retired links.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,
-    pub(crate) machine: Mutex<Membership>,
+    /// A guest has none.
+    endpoint: Option<Mutex<Endpoint>>,
     pub(crate) board: Board,
     pub(crate) selector: ArcSwap<Box<dyn NodeSelector>>,
     pub(crate) registry: Registry,
@@ -81,7 +95,9 @@ impl Drop for EndsWithRuntime {
 /// What [`Shared::new`] is given.
 pub(crate) struct Parts {
     pub(crate) node: NodeParts,
-    pub(crate) machine: Membership,
+    /// A guest has none.
+    pub(crate) membership: Option<Membership>,
+    pub(crate) view: Snapshot,
     pub(crate) selector: Box<dyn NodeSelector>,
     pub(crate) seed: u64,
     pub(crate) call_timeout: Duration,
@@ -90,7 +106,7 @@ pub(crate) struct Parts {
 
 impl Shared {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
-        let Parts { node, machine, selector, seed, call_timeout, connections_max } = parts;
+        let Parts { node, membership, view, selector, seed, call_timeout, connections_max } = parts;
         let node = Arc::new(NodeState::new(node));
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
@@ -99,26 +115,36 @@ impl Shared {
         if !node.is_guest {
             registry.add(Guests).expect("it is the first service");
         }
-        let view = match node.is_guest {
-            true => View::new(machine.local()).snapshot(),
-            false => machine.snapshot(),
-        };
-        Arc::new_cyclic(|this: &Weak<Self>| Self {
-            links: Arc::new(Links::new(node.clone(), this.clone(), seed, connections_max)),
-            board: Board::new(view),
-            machine: Mutex::new(machine),
-            selector: ArcSwap::from_pointee(selector),
-            registry,
-            mailboxes: Mailboxes::default(),
-            meters: Meters::default(),
-            outbound,
-            inbound,
-            call_timeout,
-            nested_retries: Arc::default(),
-            callers: AtomicU64::new(0),
-            handle: OnceLock::new(),
-            node,
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            let links = Arc::new(Links::new(node.clone(), this.clone(), seed, connections_max));
+            let (seal, table) = (node.security.clone().map(SharedSeal), SharedTable(links.clone()));
+            Self {
+                endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
+                links,
+                board: Board::new(view),
+                selector: ArcSwap::from_pointee(selector),
+                registry,
+                mailboxes: Mailboxes::default(),
+                meters: Meters::default(),
+                outbound,
+                inbound,
+                call_timeout,
+                nested_retries: Arc::default(),
+                callers: AtomicU64::new(0),
+                handle: OnceLock::new(),
+                node,
+            }
         })
+    }
+
+    /// Locks the endpoint of a member.
+    pub(crate) fn endpoint(&self) -> Option<MutexGuard<'_, Endpoint>> {
+        self.endpoint.as_ref().map(lock)
+    }
+
+    /// Runs `work` on the membership of a member. No user code may run in it.
+    pub(crate) fn membership<R>(&self, work: impl FnOnce(&mut Membership) -> R) -> Option<R> {
+        Some(work(self.endpoint()?.membership_mut()))
     }
 
     /// A handle whose drop ends the node. To be called once.
@@ -149,36 +175,23 @@ impl Shared {
         }
     }
 
-    /// Publishes a view with the events that led to it, and has connections and encryption follow
-    /// them.
-    pub(crate) fn publish(&self, now: Now, snapshot: Option<Snapshot>, events: &[Event]) {
-        // Before anybody can see the view: a call that follows it goes to the run that it shows.
-        let mut over = Vec::new();
-        for event in events {
-            if let Some(security) = &self.node.security {
-                update_security(security, event);
+    /// Publishes a view with the events that led to it, which the seal and the table have seen.
+    pub(crate) fn publish(&self, snapshot: Option<Snapshot>, events: &[Event]) {
+        if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty()) {
+            for event in events {
+                if let Some(member) = event.live_member() {
+                    security.handle_member(member);
+                } else if let Event::Died(member) | Event::Left(member) = event {
+                    security.handle_gone(member.id);
+                }
             }
-            if let Event::Joined(member) = event {
-                self.links.forget_failures(member.addr);
+            if security.is_transitional() || security.certified() == Certified::Partly {
+                self.check_connections();
             }
-            if let Some(member) = held(event) {
-                over.extend(self.links.hold(member));
-            }
-        }
-        if let Some(security) = self.node.security.as_ref().filter(|_| !events.is_empty())
-            && (security.is_transitional() || security.certified() == Certified::Partly)
-        {
-            self.check_connections();
         }
         self.board.publish(snapshot, events);
-        // After that: whoever makes a call once more finds the run that is there now.
-        over.iter().for_each(|link| link.peer_gone(now));
-        for event in events {
-            match event {
-                Event::Died(member) => self.links.peer_gone(member, Gone::Died, now),
-                Event::Left(member) => self.links.peer_gone(member, Gone::Left, now),
-                _ => {}
-            }
+        if events.iter().any(|event| event.member().is_some()) {
+            self.links.table(Table::handle_published);
         }
     }
 
@@ -220,7 +233,7 @@ impl Shared {
         let life = &self.node.life;
         let (until, has_begun) = life.begin_leave(now.mono + self.node.rpc.drain_timeout);
         if has_begun {
-            lock(&self.machine).leave(now);
+            self.membership(|membership| membership.leave(now));
             self.node.inbox.bell.ring();
             self.links.drain(now);
         }
@@ -246,26 +259,5 @@ impl Shared {
             is_quiet && !self.links.is_busy(awaits_peers)
         };
         self.node.life.poll_left(cx, registration, || is_time_up || has_drained())
-    }
-}
-
-/// The run that membership holds after an event. A claim that has a node suspected, or that clears
-/// it, may be of another run than the one before.
-fn held(event: &Event) -> Option<&Member> {
-    match event {
-        Event::Joined(member)
-        | Event::Updated(member)
-        | Event::Suspected(member)
-        | Event::Recovered(member) => Some(member),
-        _ => None,
-    }
-}
-
-/// What an event says about who encrypts.
-fn update_security(security: &Security, event: &Event) {
-    if let Some(member) = held(event) {
-        security.handle_member(member);
-    } else if let Event::Died(member) | Event::Left(member) = event {
-        security.handle_gone(member.id);
     }
 }

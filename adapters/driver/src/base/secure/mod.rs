@@ -34,9 +34,9 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use chinwag_core::clock::Timestamp;
-use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
-use chinwag_core::seal::{self, KEY_ID_KEY, KeyId, Mode, Opened, Refusal, Seal};
+use chinwag_core::seal::{self, KEY_ID_KEY, KeyId, Mode, Refusal, Seal};
 use chinwag_core::time::Now;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
@@ -60,6 +60,9 @@ use crate::base::warned::Warned;
 
 /// The entry of a node's metadata that says that it has a certificate (docs/protocol.md §5.14.6).
 const CERTIFICATE_KEY: &str = "chinwag.certificate";
+
+/// The algorithms that seal datagrams.
+pub(crate) type Cipher = Ring;
 
 /// The encryption of one node.
 pub(crate) struct Security {
@@ -263,9 +266,7 @@ impl Security {
 
     /// This run is a member now, or says something else about itself.
     pub(crate) fn handle_member(&self, member: &Member) {
-        let key = key_of(member);
-        lock(&self.seal).handle_member(member.id, member.epoch, key);
-        if let Some(key) = key.filter(|key| !self.keys().contains(key)) {
+        if let Some(key) = key_of(member).filter(|key| !self.keys().contains(key)) {
             self.warn_of_key(self.runtime.now(), key, format_args!("node {} uses", member.id));
         }
         if self.certificates.is_some() {
@@ -285,7 +286,6 @@ impl Security {
     }
 
     pub(crate) fn handle_gone(&self, id: NodeId) {
-        lock(&self.seal).handle_gone(id);
         lock(&self.has_certificate).remove(&id);
     }
 
@@ -316,44 +316,15 @@ impl Security {
         self.plain.load(Ordering::Relaxed)
     }
 
-    /// Seals `payload` for the node `to`. False if it cannot be: then it must not be sent.
-    pub(crate) fn seal(&self, now: Now, epoch: Epoch, to: NodeId, payload: &mut Vec<u8>) -> bool {
-        let mut seal = lock(&self.seal);
-        if seal.poll_random(now) {
-            let mut random = [0; 32];
-            if let Err(error) = self.runtime.random(&mut random) {
-                // A subscriber of the log is user code.
-                drop(seal);
-                let repeats = lock(&self.warned).admit(now.mono, "randomness");
-                if let Some(repeats) = repeats {
-                    tracing::error!(
-                        target: "chinwag::security",
-                        "nothing is sent without randomness: {error}{repeats}"
-                    );
-                }
-                payload.clear();
-                return false;
-            }
-            seal.handle_random(now, epoch, &random);
-        }
-        seal.seal(to, payload)
+    pub(crate) fn with_seal<R>(&self, work: impl FnOnce(&mut Seal<Cipher>) -> R) -> R {
+        work(&mut lock(&self.seal))
     }
 
-    pub(crate) fn open(
-        &self,
-        now: Now,
-        from: SocketAddr,
-        datagram: &mut [u8],
-    ) -> Result<Opened, Refusal> {
-        let opened = lock(&self.seal).open(now, datagram);
-        if let Err(Refusal::UnknownKey(key)) = opened {
+    /// Logs why a datagram was not opened, if an operator can do something about it.
+    pub(crate) fn handle_refusal(&self, now: Now, from: SocketAddr, refusal: Refusal) {
+        if let Refusal::UnknownKey(key) = refusal {
             self.warn_of_key(now, key, format_args!("a datagram from {from} is sealed with"));
         }
-        opened
-    }
-
-    pub(crate) fn prove(&self, opened: &Opened) {
-        lock(&self.seal).prove(opened);
     }
 
     pub(crate) fn datagram_stats(&self) -> seal::Stats {

@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chinwag_core::id::Epoch;
 use chinwag_core::id::Fence;
 use chinwag_core::time::{Instant, WallTime};
 

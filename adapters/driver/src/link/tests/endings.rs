@@ -1,5 +1,7 @@
 //! Which connections end, and when.
 
+use chinwag_core::endpoint::Report;
+
 use super::*;
 use crate::base::limits::{BACKOFF_MAX, EARLY_ENDS_FREE, IDLE_MAX, WORKED_AFTER};
 
@@ -14,7 +16,7 @@ fn s4_15_1_a_lifeline_stays_however_long_it_is_idle() {
     pair.connect();
     let links = &pair.sides[0].links;
     for (wanted, count) in [(&[second()][..], 1), (&[], 0)] {
-        assert!(links.keep(pair.runtime.now(), wanted), "all are connected");
+        assert!(links.table(|it| it.keep(pair.runtime.now().mono, wanted)), "all are connected");
         // In steps, so that keepalives are answered.
         for _ in 0..2 * IDLE_MAX.as_secs() {
             pair.runtime.advance(Duration::from_secs(1));
@@ -32,14 +34,27 @@ fn s5_9_5_what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
     let now = pair.runtime.now();
     let link = near.find_or_dial(now, second()).expect("a link");
     link.gossip(now, b"acknowledged").expect("it waits");
-    near.peer_gone(&Member::new(NodeId::new(2), Epoch::new(1), addr(2)), Gone::Left, now);
+    publish(near, &membership::Event::Left(Member::new(NodeId::new(2), Epoch::new(1), addr(2))));
     pair.runtime.run();
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
     far.accept(now, Box::new(stream));
     pair.runtime.run();
-    assert_eq!(far.node.inbox.take().frames.len(), 1);
+    assert_eq!(
+        far.node
+            .inbox
+            .take()
+            .reports
+            .concat()
+            .iter()
+            .filter(|it| matches!(it, Report::Gossip(..)))
+            .count(),
+        1
+    );
     assert_eq!((near.len(), far.len()), (0, 0), "both have gone away, at once");
-    assert!(near.node.inbox.take().failures.is_empty(), "the gossip has arrived");
+    assert!(
+        !near.node.inbox.take().reports.concat().contains(&Report::Undelivered(second())),
+        "the gossip has arrived"
+    );
 }
 
 /// A handler may have given its stream to another task, which would wait for ever.
@@ -75,10 +90,10 @@ fn a_flush_that_fails_ends_the_connection() {
 #[test]
 fn s4_9_5_a_run_that_is_gone_keeps_no_other_run_out() {
     let pair = Pair::default();
-    let (links, now) = (&pair.sides[0].links, pair.runtime.now());
+    let links = &pair.sides[0].links;
     let gone = Member::new(NodeId::new(2), Epoch::new(9), addr(2));
-    hold(links, &gone, now);
-    links.peer_gone(&gone, Gone::Left, now);
+    hold(links, &gone);
+    publish(links, &membership::Event::Left(gone));
     assert!(pair.call(&pair.connect(), b"echo").result.is_ok());
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_core::clock::{SharedHlc, Timestamp};
+use chinwag_core::endpoint::Report;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{
     Config, Destination, Local, Member, Membership, Metadata, Plane, State, StreamPeer,
@@ -111,7 +112,9 @@ impl Pair {
                 Plane::Datagram => lock(&self.runtime.udp.to_node).push_back((sent, addr)),
                 Plane::Stream => {
                     let peer = StreamPeer { id, epoch, addr };
-                    assert!(self.node.shared().node.inbox.post_gossip(peer, sent.into()));
+                    assert!(
+                        self.node.shared().node.inbox.report(Report::Gossip(peer, sent.into()))
+                    );
                 }
             }
         }
@@ -373,6 +376,6 @@ fn refusals_count_only_at_an_address_of_the_own_host() {
         let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test");
         let start = start.advertise(([10, 0, 0, 9], 1).into()).start_on(runtime.clone());
         let node = runtime.block_on(start).expect("it starts");
-        assert_eq!(lock(&node.shared().machine).config().refusals, is_own);
+        assert_eq!(node.shared().membership(|it| it.config().refusals), Some(is_own));
     }
 }

@@ -100,8 +100,12 @@ fn the_log_names_a_key_that_the_node_lacks() {
         let (one, now) = (security(1), FakeRuntime::default().now());
         for _ in 0..3 {
             let mut datagram = vec![1; 64];
-            assert!(security(2).seal(now, Epoch::new(5), NodeId::new(1), &mut datagram));
-            assert!(one.open(now, addr, &mut datagram).is_err());
+            assert!(security(2).with_seal(|seal| {
+                seal.handle_random(now, Epoch::new(5), &[7; 32]);
+                seal.seal(NodeId::new(1), &mut datagram)
+            }));
+            let opened = one.with_seal(|seal| seal.open(now, &mut datagram));
+            one.handle_refusal(now, addr, opened.expect_err("it lacks the key"));
         }
     });
     for (log, who) in [(announced, "node 2 uses"), (sealed, "10.0.0.2:7000 is sealed with")] {

@@ -76,7 +76,8 @@ fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
     for (metadata, wanted) in [(plain, Some(false)), (sealed, Some(true)), (other, Some(false))] {
         let one = transitional(1);
         assert_eq!(one.encrypts(NodeId::new(2)), None);
-        one.handle_member(&member(2, 5, metadata));
+        let joined = chinwag_core::membership::Event::Joined(member(2, 5, metadata));
+        one.with_seal(|seal| seal.handle_event(&joined));
         assert_eq!(one.encrypts(NodeId::new(2)), wanted);
     }
 }

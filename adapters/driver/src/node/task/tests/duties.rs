@@ -31,7 +31,8 @@ fn a_task_that_yields_in_a_flood_comes_back_by_itself() {
 #[test]
 fn a_node_without_seeds_does_not_try_to_join() {
     let node = start(&Arc::default(), 1, &[]);
-    assert_ne!(lock(&node.shared().machine).timeout_reason(), Some(TimeoutReason::Join));
+    let reason = node.shared().membership(|it| it.timeout_reason()).expect("a member");
+    assert_ne!(reason, Some(TimeoutReason::Join));
 }
 
 #[test]
@@ -62,7 +63,7 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
         let addr = pair.other.local().addr;
         shared.node.inbox.post_dial_failure(DialFailure { addr, why: String::new(), is_refused });
         pair.runtime.run();
-        assert_eq!(lock(&shared.machine).poll_timeout().is_none(), is_refused);
+        assert_eq!(shared.membership(|it| it.poll_timeout().is_none()), Some(is_refused));
     }
 }
 

@@ -170,7 +170,10 @@ fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
         authority.revoke(&[], 2_100);
         let [near, far] = [3, 2].map(|id| change.start(&runtime, &authority, id));
         let hears_of = |member| {
-            near.shared().publish(runtime.now(), None, &[crate::Event::Updated(member)]);
+            let (shared, event) = (near.shared(), crate::Event::Updated(member));
+            shared.node.security.iter().for_each(|it| it.with_seal(|it| it.handle_event(&event)));
+            shared.links.table(|table| table.handle_event(&event));
+            shared.publish(None, &[event]);
             runtime.run();
         };
         let dial = || {
