@@ -1,244 +1,295 @@
 //! A driver of one's own: chinwag's core on one thread, with std's sockets and nothing
-//! asynchronous.
+//! asynchronous. This command joins the cluster of `quickstart --stay`:
 //!
 //! ```text
-//! cargo run --release --example custom_driver -- ID ADDR [SEED]...
-//! cargo run --release --example custom_driver -- 3 127.0.0.1:8003 127.0.0.1:8001
+//! cargo run --release --example custom_driver -- 4 127.0.0.1:7004 127.0.0.1:7001 \
+//!     --cluster demo --secret target/quickstart.key
 //! ```
 //!
-//! It is a member like any other: it joins agents, sees who dies, is found dead when it does, and
-//! leaves when its stdin ends (ctrl-D). Each turn passes input to the machines, sends their output,
-//! and waits at most until their next deadline. There is one [`Membership`], and one [`Connection`]
-//! for each TCP stream.
+//! It is a member like any other. It serves the README's greeter, calls that of each member that
+//! joins, and leaves when its stdin ends (ctrl-D). One [`Endpoint`] decides whom to dial and which
+//! connection to use. Each TCP stream has a [`Connection`], and with a secret a [`Session`].
 //!
-//! It leaves out much that the crate `chinwag` adds: encryption; services and calls, and with them
-//! `Connection::release` and `take_trash` (it answers each call with `UnknownService`); merging two
-//! connections to one peer; backoff between dials; and names of foreign clusters. std cannot wait
-//! for all sockets at once, so it waits for a datagram and polls the rest every few milliseconds.
+//! std cannot wait for all sockets at once, so this driver polls them, and dials and look-ups block
+//! it. With epoll it would sleep until a socket is ready, or until the earliest `poll_timeout`.
 
+use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::protocol::clock::SharedHlc;
-use chinwag::protocol::id::Epoch;
-use chinwag::protocol::membership::{
-    Config, Destination, Dialed, Event, Local, Member, Membership, Metadata, Plane,
-};
-use chinwag::protocol::rpc::{self, Code, Connection, Receiver, Side, Status, Transmit};
+use chinwag::protocol::endpoint::{Action, ConnectionId, Endpoint, Output, Report};
+use chinwag::protocol::membership::{Destination, Dialed, Local};
+use chinwag::protocol::rpc::{self, Body, Connection, Receiver, Request, Side, Transmit};
+use chinwag::protocol::seal::Seal;
 use chinwag::protocol::time::{Instant, Now, WallTime};
+use chinwag::secure::{Ring, Session, Tls};
+use chinwag::{Bytes, Code, Config, Epoch, Event, Member, Message, Metadata, Payload};
+use chinwag::{Secret, Status, Timestamp, View, message};
+use serde_json::json;
 
-/// How long a stream waits at most until it is looked at.
-const TURN_MAX: Duration = Duration::from_millis(5);
-/// std can dial only by blocking, and nothing else happens meanwhile.
+type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
+
+/// How long the driver waits for a datagram before it looks at everything else.
+const TURN: Duration = Duration::from_millis(2);
+const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(100);
 
-struct Driver {
-    membership: Membership,
-    streams: Vec<Stream>,
-    udp: UdpSocket,
-    listener: TcpListener,
+#[derive(clap::Parser)]
+struct Args {
+    id: u64,
+    addr: String,
+    seeds: Vec<String>,
+    #[arg(long, default_value = "chinwag")]
+    cluster: String,
+    /// The file with the cluster's secret
+    #[arg(long, value_name = "FILE")]
+    secret: Option<String>,
 }
 
-/// A TCP stream with its machine, and bytes that the machine has given out and TCP has not taken
-/// yet.
+#[message(name = "hello", reply = String)]
+struct Hello {
+    name: String,
+}
+
+struct Driver {
+    endpoint: Endpoint<Ring>,
+    streams: BTreeMap<ConnectionId, Stream>,
+    tls: Option<Tls>,
+    udp: UdpSocket,
+}
+
 struct Stream {
-    tcp: TcpStream,
     machine: Connection,
     receiver: Receiver,
-    dialed: Option<Destination>,
+    /// Bytes that the machine has given out and the socket has not taken yet.
     unsent: Transmit,
+    /// Where to dial and when, until there is a socket.
+    dial: Option<(SocketAddr, Instant)>,
+    socket: Option<Box<dyn Socket>>,
 }
 
+trait Socket: Read + Write {}
+impl<T: Read + Write> Socket for T {}
+
 /// Runs until it has left, or nobody reads its stdout.
-#[expect(clippy::disallowed_methods, reason = "std waits for stdin only by blocking a thread")]
-pub(crate) fn main() -> Result<(), Box<dyn Error>> {
-    let args: Vec<String> = std::env::args().collect();
-    let [_, id, addr, seeds @ ..] = args.as_slice() else {
-        return Err("custom_driver ID ADDR [SEED]...".into());
-    };
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O is a driver's job")]
+pub(crate) fn main() -> Result<()> {
+    let Args { id, addr, seeds, cluster, secret } = clap::Parser::parse();
     let stdin = std::thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
-    let clock = clock();
-    let mut driver = Driver::start(id.parse()?, addr, clock())?;
-    say("listening", &driver.membership.local())?;
+    let start = std::time::Instant::now();
+    let clock = || {
+        let wall = WallTime::UNIX_EPOCH + std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Now { mono: Instant::ZERO + start.elapsed(), wall }
+    };
+    let listener = TcpListener::bind(addr)?;
+    listener.set_nonblocking(true)?;
+    let (now, addr) = (clock(), listener.local_addr()?);
+    let udp = UdpSocket::bind(addr)?;
+    udp.set_read_timeout(Some(TURN))?;
+
+    // The seed decides all that is left to chance: any number that others do not have.
+    let (seed, id, started) = (now.wall.as_nanos() ^ id, id.into(), Timestamp::at(now.wall));
+    let secret = secret.map(Secret::from_file).transpose()?;
+    let seal = secret.as_ref().map(|secret| Seal::new(Ring, &cluster, id, secret.bytes(), started));
+    let tls = secret.map(|secret| Tls::new(&cluster, &secret, &[]));
+    let local = Local { id, epoch: Epoch::at(now.wall), addr, metadata: Metadata::new() };
+    let (config, hlc) = (Config { cluster, ..Config::local() }, SharedHlc::new(CLOCK_AHEAD_MAX));
+    let endpoint = Endpoint::new(config, local, seal, Arc::new(hlc), seed, now)?;
+    let mut driver = Driver { endpoint, streams: BTreeMap::new(), tls, udp };
+    driver.endpoint.membership_mut().join(now);
+    say("listening", &driver.endpoint.membership().local())?;
+
+    let mut datagram = vec![0; 65_536];
     loop {
-        let now = driver.wait(&clock)?;
-        driver.take_in(now, seeds);
-        if stdin.is_finished() {
-            driver.membership.leave(now);
+        // An error is the end of the wait, or concerns a datagram that was sent earlier.
+        let (received, now) = (driver.udp.recv_from(&mut datagram), clock());
+        if let Ok((len, from)) = received {
+            _ = driver.endpoint.handle_datagram(now, from, &mut datagram[..len]);
         }
-        driver.give_out(now);
-        while let Some(event) = driver.membership.poll_event() {
-            if let Some(member) = event.member() {
-                say(event.name(), member)?;
-            } else if let Event::LeaveCompleted { .. } = event {
-                return Ok(());
+        if let Ok((tcp, from)) = listener.accept()
+            && let Ok(id) = driver.endpoint.handle_accepted(now, from, |_| None)
+        {
+            driver.open(now, id, Side::Acceptor).socket =
+                socket(tcp, Side::Acceptor, driver.tls.as_ref());
+        }
+        // Input comes before time, or a pause of this node looks like the silence of others.
+        for (&id, stream) in &mut driver.streams {
+            match stream.dial.take_if(|(_, at)| *at <= now.mono).map(|(to, _)| (to, dial(to))) {
+                Some((_, Ok(tcp))) => {
+                    stream.socket = socket(tcp, Side::Dialer, driver.tls.as_ref())
+                }
+                Some((to, Err(Dialed::Refused))) => {
+                    driver.endpoint.handle_report(now, Report::Refused(to))
+                }
+                _ => {}
+            }
+            stream.read(now, id, &mut driver.endpoint)?;
+        }
+        let last_received = |id| Some(driver.streams.get(&id)?.machine.last_received());
+        driver.endpoint.handle_timeout(now, last_received);
+        if driver.endpoint.poll_lookup() {
+            let found = seeds.iter().filter_map(|seed| seed.to_socket_addrs().ok()).flatten();
+            driver.endpoint.handle_report(now, Report::Seeds(found.collect()));
+        }
+        if stdin.is_finished() {
+            driver.endpoint.membership_mut().leave(now);
+        }
+        while let Some(event) = driver.endpoint.poll_event() {
+            event.member().map(|member| say(event.name(), member)).transpose()?;
+            match event {
+                Event::Joined(member) => driver.greet(now, &member)?,
+                Event::LeaveCompleted { .. } => return Ok(()),
+                _ => {}
             }
         }
+        driver.carry_out(now)?;
+        driver.streams.values_mut().for_each(|stream| stream.write(now));
+        driver.streams.retain(|_, it| !it.machine.is_closed() || it.machine.has_events());
     }
 }
 
 impl Driver {
-    fn start(id: u64, addr: &str, now: Now) -> Result<Self, Box<dyn Error>> {
-        let listener = TcpListener::bind(addr)?;
-        listener.set_nonblocking(true)?;
-        let addr = listener.local_addr()?;
-        let local = Local {
-            id: id.into(),
-            epoch: Epoch::at(now.wall),
-            addr,
-            metadata: Metadata::default(),
-        };
-        let clock = Arc::new(SharedHlc::new(Duration::from_secs(1)));
-        // The seed decides everything that is left to chance: any number that others do not have.
-        let seed = now.wall.as_nanos() ^ id;
-        let mut membership = Membership::new(Config::local(), local, clock, seed, now)?;
-        membership.join(now);
-        Ok(Self { membership, streams: Vec::new(), udp: UdpSocket::bind(addr)?, listener })
-    }
-
-    /// Waits for a datagram until the next deadline, and takes it in.
-    fn wait(&mut self, clock: impl Fn() -> Now) -> io::Result<Now> {
-        let deadlines = self.streams.iter().filter_map(|stream| stream.machine.poll_timeout());
-        let deadline =
-            deadlines.chain(self.membership.poll_timeout()).min().unwrap_or(Instant::FAR_FUTURE);
-        // The system's timeout must not be zero, which it takes for none at all.
-        let wait = deadline.since(clock().mono).clamp(Duration::from_micros(1), TURN_MAX);
-        self.udp.set_read_timeout(Some(wait))?;
-        let mut datagram = [0; 65_536];
-        let received = self.udp.recv_from(&mut datagram);
-        let now = clock();
-        // An error is the end of the wait, or concerns a datagram sent earlier: a port that is
-        // closed, say.
-        if let Ok((len, from)) = received {
-            self.membership.handle_datagram(now, from, &datagram[..len]);
-        }
-        Ok(now)
-    }
-
-    /// What the world did besides: connections, bytes, names, time.
-    fn take_in(&mut self, now: Now, seeds: &[String]) {
-        if let Ok((tcp, _)) = self.listener.accept() {
-            self.open(now, tcp, None);
-        }
-        self.streams.iter_mut().for_each(|stream| stream.take_in(now, &mut self.membership));
-        if self.membership.poll_lookup() {
-            // Afresh at every try: a name may mean another address by now.
-            let found = seeds.iter().filter_map(|seed| seed.to_socket_addrs().ok()).flatten();
-            self.membership.handle_seeds(now, &found.collect::<Vec<_>>());
-        }
-        self.membership.handle_timeout(now);
-        // Whether a host refuses is evidence that no node runs there. A driver that dials without
-        // blocking also keeps the connections that `Membership::lifelines` names, and says when one
-        // breaks: then this node finds the dead at once by itself, and not only hears of them.
-        while let Some(addr) = self.membership.poll_dial() {
-            let dialed = match TcpStream::connect_timeout(&addr, DIAL_TIMEOUT) {
-                Ok(_) => Dialed::Connected,
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => Dialed::Refused,
-                Err(_) => Dialed::Failed,
-            };
-            self.membership.handle_dialed(now, addr, dialed);
-        }
-    }
-
-    /// What the machines want: datagrams, gossip on streams, bytes.
-    fn give_out(&mut self, now: Now) {
-        let mut payload = Vec::new();
-        while let Some(transmit) = self.membership.poll_transmit(now, &mut payload) {
-            match transmit.plane {
+    /// Does what the endpoint asks for.
+    fn carry_out(&mut self, now: Now) -> Result<()> {
+        let mut buf = Vec::new();
+        while let Some(output) = self.endpoint.poll_output(now, &mut buf) {
+            let mut report = None;
+            match output {
                 // What does not get out is lost, as on any network.
-                Plane::Datagram => _ = self.udp.send_to(&payload, transmit.to.addr),
-                Plane::Stream => self.gossip(now, transmit.to, &payload),
-            }
-        }
-        self.streams.iter_mut().for_each(|stream| stream.give_out(now));
-        for ended in self.streams.extract_if(.., |stream| stream.machine.is_closed()) {
-            // So that nobody waits for an answer on it.
-            ended.dialed.into_iter().for_each(|to| self.membership.handle_stream_failed(now, to));
-        }
-    }
-
-    /// On the stream there is, or on a new one.
-    fn gossip(&mut self, now: Now, to: Destination, payload: &[u8]) {
-        if !self.streams.iter().any(|stream| stream.leads_to(to)) {
-            match TcpStream::connect_timeout(&to.addr, DIAL_TIMEOUT) {
-                Ok(tcp) => self.open(now, tcp, Some(to)),
-                // Evidence that no node runs there, and no other error is.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    self.membership.handle_refused(now, to.addr);
+                Output::Datagram(to) => _ = self.udp.send_to(&buf, to),
+                Output::Gossip(id, to) => {
+                    let stream = self.streams.get_mut(&id);
+                    let is_lost = stream.is_none_or(|it| it.machine.gossip(now, &buf).is_err());
+                    report = is_lost.then_some(Report::Undelivered(to));
                 }
-                Err(_) => {}
+                Output::Action(Action::Dial { id, to, not_before, .. }) => {
+                    self.open(now, id, Side::Dialer).dial = Some((to.addr, not_before));
+                }
+                Output::Action(Action::Close(id, how)) => {
+                    self.streams.entry(id).and_modify(|it| how.apply(now, &mut it.machine));
+                }
+                Output::Probe(to) => {
+                    report = Some(Report::Probed(to, dial(to).err().unwrap_or(Dialed::Connected)));
+                }
+                Output::Random => report = Some(Report::Random(*Secret::generate()?.bytes())),
+                Output::Action(Action::Route(..)) | Output::Unsealed => {}
             }
+            report.into_iter().for_each(|report| self.endpoint.handle_report(now, report));
         }
-        let stream = self.streams.iter_mut().find(|stream| stream.leads_to(to));
-        if stream.is_none_or(|stream| stream.machine.gossip(now, payload).is_err()) {
-            self.membership.handle_stream_failed(now, to);
-        }
+        Ok(())
     }
 
-    fn open(&mut self, now: Now, tcp: TcpStream, dialed: Option<Destination>) {
-        if tcp.set_nonblocking(true).and_then(|()| tcp.set_nodelay(true)).is_ok() {
-            let side = if dialed.is_some() { Side::Dialer } else { Side::Acceptor };
-            let (machine, receiver) = self.membership.connection(side, Arc::default(), now);
-            self.streams.push(Stream { tcp, machine, receiver, dialed, unsent: Transmit::new() });
-        }
+    fn open(&mut self, now: Now, id: ConnectionId, side: Side) -> &mut Stream {
+        let (machine, receiver) = self.endpoint.membership().connection(side, Arc::default(), now);
+        let stream =
+            Stream { machine, receiver, unsent: Transmit::new(), dial: None, socket: None };
+        self.streams.entry(id).or_insert(stream)
+    }
+
+    /// Calls the member's greeter. The call waits in its connection until that is dialled.
+    fn greet(&mut self, now: Now, member: &Member) -> Result<()> {
+        let to = Destination::new(member.addr, Some(member.id));
+        let Ok(id) = self.endpoint.connect(now, to) else { return Ok(()) };
+        self.carry_out(now)?;
+        let body = encode(&Hello { name: "custom driver".into() })?;
+        let request = Request::new("greeter", Hello::NAME, Hello::FINGERPRINT, body);
+        // It fails only if the connection is ending. A greeting is not worth a second try.
+        self.streams.entry(id).and_modify(|it| _ = it.machine.request(now, request));
+        Ok(())
     }
 }
 
 impl Stream {
-    fn take_in(&mut self, now: Now, membership: &mut Membership) {
-        match self.tcp.read(self.receiver.buffer()) {
-            Ok(len) if len > 0 => self.machine.handle_received(now, &mut self.receiver, len),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+    /// Reads, and acts on the events of the machine.
+    fn read(&mut self, now: Now, id: ConnectionId, endpoint: &mut Endpoint<Ring>) -> Result<()> {
+        match self.socket.as_mut().map(|socket| socket.read(self.receiver.buffer())) {
+            Some(Ok(len @ 1..)) => self.machine.handle_received(now, &mut self.receiver, len),
+            Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
+            None if self.dial.is_some() => {}
             _ => self.machine.handle_closed(now),
         }
         self.machine.handle_timeout(now);
         while let Some(event) = self.machine.poll_event() {
-            if let rpc::Event::Request { id, .. } = event {
-                let unknown = Status::new(Code::UnknownService, "no service here");
-                // The caller may have given up: then there is nobody to notify.
-                _ = self.machine.respond(now, id, Err(unknown));
-            } else if let (rpc::Event::Gossip(payload), Some(peer)) = (event, self.machine.peer()) {
-                membership.handle_stream(now, peer.into(), &payload);
+            endpoint.handle_connection(now, id, &event);
+            match event {
+                rpc::Event::Request { id, method_id, body, .. } => {
+                    let answer = serve(self.machine.method(method_id), body);
+                    // It fails only if the caller has given up.
+                    _ = self.machine.respond(now, id, answer);
+                }
+                rpc::Event::Response { result, held, .. } => {
+                    let text = result.and_then(|body| View::<String>::new(body).map_err(failed));
+                    let text = text.map_or_else(|status| status.to_string(), |it| it.to_string());
+                    let by = self.machine.peer().map(|peer| peer.id.get());
+                    writeln!(
+                        io::stdout(),
+                        "{}",
+                        json!({"event": "reply", "id": by, "text": text})
+                    )?;
+                    self.machine.release(now, held);
+                }
+                rpc::Event::Chunk { held, .. } => self.machine.release(now, held),
+                _ => {}
             }
         }
+        Ok(())
     }
 
-    fn give_out(&mut self, now: Now) {
-        while !self.unsent.is_empty() || self.machine.poll_transmit(now, &mut self.unsent) > 0 {
-            let slices: Vec<_> = self.unsent.slices().map(IoSlice::new).collect();
-            // If the stream has room no more, or has failed, then reading will say which.
-            let Ok(len) = self.tcp.write_vectored(&slices) else { return };
-            self.unsent.advance(len);
+    /// Writes what the socket takes. If it has failed, the next read says so.
+    fn write(&mut self, now: Now) {
+        if let Some(socket) = &mut self.socket {
+            while !self.unsent.is_empty() || self.machine.poll_transmit(now, &mut self.unsent) > 0 {
+                let slices: Vec<_> = self.unsent.slices().map(IoSlice::new).collect();
+                let Ok(len @ 1..) = socket.write_vectored(&slices) else { break };
+                self.unsent.advance(len);
+            }
+            _ = socket.flush();
         }
+        // The bodies that were sent are freed here.
+        drop(self.machine.take_trash());
     }
+}
 
-    /// Whether the peer is where `to` is: as it says, or until then as it was dialled.
-    fn leads_to(&self, to: Destination) -> bool {
-        let addr =
-            self.machine.peer().map(|peer| peer.addr).or(self.dialed.map(|dialed| dialed.addr));
-        addr == Some(to.addr) && !self.machine.is_closed()
+/// The one service of this node.
+fn serve(name: Option<rpc::MethodName<'_>>, body: Bytes) -> Result<Body<'static>, Status> {
+    let name = name.map(|name| (name.service, name.method, name.fingerprint.get()));
+    if name != Some(("greeter", Hello::NAME, Hello::FINGERPRINT.get())) {
+        return Err(Status::new(Code::UnknownService, "no service here but `greeter`"));
     }
+    encode(&format!("Hello, {}!", View::<Hello>::new(body).map_err(failed)?.name))
+}
+
+fn encode(value: &impl Payload) -> Result<Body<'static>, Status> {
+    Ok(Body::Owned(Bytes::from_owner(rkyv::to_bytes(value).map_err(failed)?)))
+}
+
+fn failed(error: impl Error) -> Status {
+    Status::new(Code::Internal, error.to_string())
+}
+
+/// The stream as its machine sees it: through TLS, if the cluster has a secret.
+fn socket(tcp: TcpStream, side: Side, tls: Option<&Tls>) -> Option<Box<dyn Socket>> {
+    tcp.set_nonblocking(true).and_then(|()| tcp.set_nodelay(true)).ok()?;
+    Some(match (tls, side) {
+        (None, _) => Box::new(tcp),
+        (Some(tls), Side::Dialer) => Box::new(Session::over(tls.dial().ok()?, tcp)),
+        (Some(tls), Side::Acceptor) => Box::new(Session::over(tls.accept(), tcp)),
+    })
+}
+
+/// Only a refusal is evidence that no node runs at `addr`, so it is told from other failures.
+fn dial(addr: SocketAddr) -> Result<TcpStream, Dialed> {
+    TcpStream::connect_timeout(&addr, DIAL_TIMEOUT).map_err(|error| {
+        if error.kind() == ErrorKind::ConnectionRefused { Dialed::Refused } else { Dialed::Failed }
+    })
 }
 
 /// One line on stdout, as an agent's with `--json`.
 fn say(event: &str, Member { id, epoch, addr, .. }: &Member) -> io::Result<()> {
-    let (id, epoch) = (id.get(), epoch.get());
-    writeln!(io::stdout(), r#"{{"event":"{event}","id":{id},"epoch":{epoch},"addr":"{addr}"}}"#)
-}
-
-/// Where time comes from: the machines have none of their own.
-#[expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the outside world is a driver's"
-)]
-fn clock() -> impl Fn() -> Now {
-    let start = std::time::Instant::now();
-    move || {
-        let wall = WallTime::UNIX_EPOCH + std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        Now { mono: Instant::ZERO + start.elapsed(), wall }
-    }
+    let line = json!({"event": event, "id": id.get(), "epoch": epoch.get(), "addr": addr});
+    writeln!(io::stdout(), "{line}")
 }

@@ -99,6 +99,30 @@ pub struct Request<'a> {
     pub caller: u64,
 }
 
+impl<'a> Request<'a> {
+    /// A unary call that no handler makes, without headers, attachments or a deadline.
+    pub fn new(
+        service: &'a str,
+        method: &'a str,
+        fingerprint: Fingerprint,
+        body: Body<'a>,
+    ) -> Self {
+        Self {
+            service,
+            method,
+            fingerprint,
+            headers: Headers::new(),
+            deadline: None,
+            body,
+            attachments: &[],
+            shape: Shape::UNARY,
+            chunk_len_max: 0,
+            depth: 0,
+            caller: 0,
+        }
+    }
+}
+
 /// What happened. Bodies and attachments begin at 16-byte aligned addresses.
 #[derive(Debug)]
 pub enum Event {

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use chinwag::{NodeId, Secret, Status, View, message, service};
 use chinwag_examples::process::{Agent, Program};
+use chinwag_tokio::Node;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::common::{ANY_PORT, Cluster, PATIENCE, ask, fold, within};
 
-async fn start(id: u64, seeds: &[&str]) -> Agent {
+/// `more` is its seeds and its options.
+async fn start(id: u64, more: &[&str]) -> Agent {
     let program = Program::at(env!("CARGO_BIN_EXE_chinwag-custom-driver"));
     let id_text = id.to_string();
-    let args = [&[&*id_text, ANY_PORT], seeds].concat();
+    let args = [&[&*id_text, ANY_PORT], more].concat();
     // The port that it gets for TCP may be another's for UDP: then it ends, and the next is another
     // one.
     for _ in 0..5 {
@@ -38,7 +41,7 @@ async fn it_and_agents_find_each_other_and_find_each_other_dead() {
     for agent in cluster.iter_mut() {
         within("it joins", agent.reports("joined", 3, custom.epoch())).await;
     }
-    // Calls reach it, over the streams that gossip is on. It has no services.
+    // Calls reach it, over the streams that gossip is on. It has no echo.
     let answer = ask(&mut cluster[0], "call 3 hello").await;
     assert!(answer["error"].as_str().is_some_and(|error| error.contains("no service")), "{answer}");
     cluster.stay_without_deaths_but_of(&[], Duration::from_secs(4)).await;
@@ -81,6 +84,69 @@ async fn it_is_a_seed_too_and_sees_who_leaves_and_leaves() {
     for agent in [0, 2] {
         within("the leave is reported", cluster[agent].reports("left", 1, custom.epoch())).await;
         assert!(!cluster[agent].has_reported("died", 1));
+    }
+    assert!(within("it ends by itself", custom.ends()).await.success());
+}
+
+#[message(name = "hello", reply = String)]
+struct Hello {
+    name: String,
+}
+
+struct Greeter;
+
+#[service(name = "greeter")]
+impl Greeter {
+    async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
+        Ok(format!("Hello, {}!", hello.name))
+    }
+}
+
+/// The agents are started as the quickstart starts them, and the node as the README's program.
+#[tokio::test]
+async fn it_joins_an_encrypted_cluster_and_calls_and_answers() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (secret, path) = (Secret::generate().expect("random"), folder.path().join("cluster.key"));
+    secret.write_new(&path).expect("written");
+    let options = ["--cluster", "demo", "--secret", path.to_str().expect("UTF-8")];
+    let mut cluster = Cluster::empty();
+    let seed = [cluster.start_with(1, ANY_PORT, &[], &options).await.addr().to_owned()];
+    cluster.start_with(2, ANY_PORT, &seed, &options).await;
+    cluster.converges().await;
+
+    let mut custom = start(3, &[&[&*seed[0]], &options[..]].concat()).await;
+    for id in [1, 2] {
+        let is_reply = |event: &Value| event["event"] == "reply" && event["id"] == id;
+        within("its call is answered", custom.until(|events| events.iter().any(is_reply))).await;
+        let reply = custom.events().iter().find(|event| is_reply(event)).expect("it has come");
+        assert_eq!(reply["text"], "Hello, custom driver!");
+    }
+
+    // This node's only seed is the custom driver, which therefore accepts a TLS stream, too.
+    let builder = Node::builder(4, ANY_PORT.parse().expect("an address")).cluster("demo");
+    let node = builder.secret(secret).seeds([custom.addr()]).start().await.expect("it starts");
+    node.add_service(Greeter).expect("its first service");
+    node.wait_for(|view| view.members().len() == 3, PATIENCE).await.expect("it joins");
+    let greeter = GreeterClient(node.client(NodeId::new(3)).timeout(PATIENCE));
+    // The long name takes many TLS records, and more than a socket holds.
+    for name in ["Ada".to_owned(), "a".repeat(3 << 20)] {
+        let reply = greeter.hello(&Hello { name: name.clone() }).await.expect("it answers");
+        assert!(*reply == *format!("Hello, {name}!"));
+    }
+
+    // A probe is acknowledged in a sealed datagram, which only then gives a round trip.
+    let is_probed = || node.topology().rtt(NodeId::new(3)).is_some();
+    within("it answers a probe", async {
+        while !is_probed() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
+    })
+    .await;
+
+    custom.hang_up();
+    for agent in cluster.iter_mut() {
+        within("the leave is reported", agent.reports("left", 3, custom.epoch())).await;
     }
     assert!(within("it ends by itself", custom.ends()).await.success());
 }

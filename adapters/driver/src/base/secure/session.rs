@@ -1,5 +1,6 @@
 //! [`Session`]: one end of TLS 1.3, with bytes in and bytes out (`docs/protocol.md` §5.13).
 
+use std::borrow::BorrowMut;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
@@ -176,10 +177,11 @@ impl Session {
         }
     }
 
-    /// Returns the plain stream that this session makes of `socket`, which may block or not. One
-    /// write is held until the socket takes it, so call `flush` until it succeeds.
-    pub fn over<'a, S: Read + Write + 'a>(&'a mut self, socket: S) -> impl Read + Write + 'a {
-        Over { session: self, socket }
+    /// Returns the plain stream that a session, owned or borrowed, makes of `socket`. The socket
+    /// may block or not. One write is held until the socket takes it, so call `flush` until it
+    /// succeeds.
+    pub fn over(session: impl BorrowMut<Self>, socket: impl Read + Write) -> impl Read + Write {
+        Over { session, socket }
     }
 
     /// Returns whether the handshake still goes on.
@@ -239,14 +241,14 @@ impl Read for Input<'_> {
 }
 
 /// A session on a socket. The handshake goes on in whichever method is called.
-pub(super) struct Over<'a, S> {
-    pub(super) session: &'a mut Session,
+pub(super) struct Over<T, S> {
+    pub(super) session: T,
     pub(super) socket: S,
 }
 
-impl<S: Read + Write> Over<'_, S> {
+impl<T: BorrowMut<Session>, S: Read + Write> Over<T, S> {
     pub(super) fn handshake(&mut self) -> io::Result<()> {
-        while self.session.is_handshaking() {
+        while self.session.borrow_mut().is_handshaking() {
             if self.exchange()? == 0 {
                 let error = "the peer closed the connection before it was encrypted";
                 return Err(io::Error::new(ErrorKind::UnexpectedEof, error));
@@ -258,28 +260,28 @@ impl<S: Read + Write> Over<'_, S> {
     /// Sends what the peer may be waiting for, such as the answer to a change of keys, and reads.
     fn exchange(&mut self) -> io::Result<usize> {
         self.send_some()?;
-        self.session.read_tls(&mut self.socket).inspect_err(|_| self.send_alert())
+        self.session.borrow_mut().read_tls(&mut self.socket).inspect_err(|_| self.send_alert())
     }
 
     fn send_some(&mut self) -> io::Result<()> {
-        match self.session.write_tls(&mut self.socket) {
+        match self.session.borrow_mut().write_tls(&mut self.socket) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
             sent => sent,
         }
     }
 
     fn send_alert(&mut self) {
-        if self.session.failure.is_some() {
+        if self.session.borrow_mut().failure.is_some() {
             let _sent_or_not = self.send_some();
         }
     }
 }
 
-impl<S: Read + Write> Read for Over<'_, S> {
+impl<T: BorrowMut<Session>, S: Read + Write> Read for Over<T, S> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         self.handshake()?;
         loop {
-            match self.session.read(buf) {
+            match self.session.borrow_mut().read(buf) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.exchange()?,
                 read => return read.inspect_err(|_| self.send_alert()),
             };
@@ -287,7 +289,7 @@ impl<S: Read + Write> Read for Over<'_, S> {
     }
 }
 
-impl<S: Read + Write> Write for Over<'_, S> {
+impl<T: BorrowMut<Session>, S: Read + Write> Write for Over<T, S> {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         self.write_vectored(&[IoSlice::new(buf)])
     }
@@ -295,13 +297,13 @@ impl<S: Read + Write> Write for Over<'_, S> {
     fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
         self.handshake()?;
         // So what one write has encrypted is all that is held.
-        self.session.write_tls(&mut self.socket)?;
-        let len = self.session.write(bufs)?;
+        self.session.borrow_mut().write_tls(&mut self.socket)?;
+        let len = self.session.borrow_mut().write(bufs)?;
         self.send_some().map(|()| len)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.session.write_tls(&mut self.socket)?;
+        self.session.borrow_mut().write_tls(&mut self.socket)?;
         self.socket.flush()
     }
 }

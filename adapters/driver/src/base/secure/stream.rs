@@ -40,7 +40,7 @@ impl TlsStream {
     fn poll<T>(
         &mut self,
         cx: &mut Context<'_>,
-        work: impl FnOnce(&mut Over<'_, Io<'_, '_>>) -> io::Result<T>,
+        work: impl FnOnce(&mut Over<&mut Session, Io<'_, '_>>) -> io::Result<T>,
     ) -> Poll<io::Result<T>> {
         let socket = Io { stream: &mut *self.inner, cx };
         match work(&mut Over { session: &mut self.session, socket }) {
