@@ -70,6 +70,8 @@ struct Stream {
     /// Where to dial and when, until there is a socket.
     dial: Option<(SocketAddr, Instant)>,
     socket: Option<Box<dyn Socket>>,
+    /// The member that was called. A machine that has closed no longer knows its peer.
+    callee: Option<u64>,
 }
 
 trait Socket: Read + Write {}
@@ -118,15 +120,6 @@ pub(crate) fn main() -> Result<()> {
         }
         // Input comes before time, or a pause of this node looks like the silence of others.
         for (&id, stream) in &mut driver.streams {
-            match stream.dial.take_if(|(_, at)| *at <= now.mono).map(|(to, _)| (to, dial(to))) {
-                Some((_, Ok(tcp))) => {
-                    stream.socket = socket(tcp, Side::Dialer, driver.tls.as_ref())
-                }
-                Some((to, Err(Dialed::Refused))) => {
-                    driver.endpoint.handle_report(now, Report::Refused(to))
-                }
-                _ => {}
-            }
             stream.read(now, id, &mut driver.endpoint)?;
         }
         let last_received = |id| Some(driver.streams.get(&id)?.machine.last_received());
@@ -153,7 +146,7 @@ pub(crate) fn main() -> Result<()> {
 }
 
 impl Driver {
-    /// Does what the endpoint asks for.
+    /// Does what the endpoint asks for, and makes the dials whose backoff is over.
     fn carry_out(&mut self, now: Now) -> Result<()> {
         let mut buf = Vec::new();
         while let Some(output) = self.endpoint.poll_output(now, &mut buf) {
@@ -180,13 +173,21 @@ impl Driver {
             }
             report.into_iter().for_each(|report| self.endpoint.handle_report(now, report));
         }
+        for stream in self.streams.values_mut() {
+            let Some((to, _)) = stream.dial.take_if(|(_, at)| *at <= now.mono) else { continue };
+            match dial(to) {
+                Ok(tcp) => stream.socket = socket(tcp, Side::Dialer, self.tls.as_ref()),
+                Err(Dialed::Refused) => self.endpoint.handle_report(now, Report::Refused(to)),
+                Err(_) => {}
+            }
+        }
         Ok(())
     }
 
     fn open(&mut self, now: Now, id: ConnectionId, side: Side) -> &mut Stream {
         let (machine, receiver) = self.endpoint.membership().connection(side, Arc::default(), now);
-        let stream =
-            Stream { machine, receiver, unsent: Transmit::new(), dial: None, socket: None };
+        let unsent = Transmit::new();
+        let stream = Stream { machine, receiver, unsent, dial: None, socket: None, callee: None };
         self.streams.entry(id).or_insert(stream)
     }
 
@@ -197,8 +198,10 @@ impl Driver {
         self.carry_out(now)?;
         let body = encode(&Hello { name: "custom driver".into() })?;
         let request = Request::new("greeter", Hello::NAME, Hello::FINGERPRINT, body);
-        // It fails only if the connection is ending. A greeting is not worth a second try.
-        self.streams.entry(id).and_modify(|it| _ = it.machine.request(now, request));
+        if let Some(stream) = self.streams.get_mut(&id) {
+            // It fails only if the connection is ending. A greeting is not worth a second try.
+            stream.callee = stream.machine.request(now, request).ok().map(|_| member.id.get());
+        }
         Ok(())
     }
 }
@@ -224,12 +227,8 @@ impl Stream {
                 rpc::Event::Response { result, held, .. } => {
                     let text = result.and_then(|body| View::<String>::new(body).map_err(failed));
                     let text = text.map_or_else(|status| status.to_string(), |it| it.to_string());
-                    let by = self.machine.peer().map(|peer| peer.id.get());
-                    writeln!(
-                        io::stdout(),
-                        "{}",
-                        json!({"event": "reply", "id": by, "text": text})
-                    )?;
+                    let line = json!({"event": "reply", "id": self.callee, "text": text});
+                    writeln!(io::stdout(), "{line}")?;
                     self.machine.release(now, held);
                 }
                 rpc::Event::Chunk { held, .. } => self.machine.release(now, held),
