@@ -116,14 +116,8 @@
 //!         }
 //!     }
 //!     if let Some(stream) = to_call.take().and_then(|id| streams.get_mut(&(node, id))) {
-//!         let request = Request {
-//!             service: "echo",
-//!             method: "echo",
-//!             body: Body::Borrowed(b"hello"),
-//!             // ...
-//! #           fingerprint: rpc::Fingerprint::new(1), headers: rpc::Headers::new(), deadline: None,
-//! #           attachments: &[], shape: rpc::Shape::UNARY, chunk_len_max: 0, depth: 0, caller: 0,
-//!         };
+//!         let body = Body::Borrowed(b"hello");
+//!         let request = Request::new("echo", "echo", rpc::Fingerprint::new(1), body);
 //!         stream.machine.request(now, request).unwrap();
 //!     }
 //!

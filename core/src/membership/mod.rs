@@ -145,7 +145,8 @@
 //! # assert_eq!(near.events.last(), Some(&"died"), "refusal is faster than silence");
 //! ```
 //!
-//! In an encrypted cluster each datagram also passes through a [`Seal`](crate::seal::Seal).
+//! An [`Endpoint`](crate::endpoint::Endpoint) runs this loop for you. It also encrypts datagrams,
+//! and decides which connections to dial and to use.
 //!
 //! It is not a consensus protocol: views of different members differ for moments, and two sides of
 //! a partition both go on. Ownership of anything belongs to something that agrees.

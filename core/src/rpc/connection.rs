@@ -61,7 +61,7 @@ pub enum Side {
 /// # use std::{collections::VecDeque, sync::Arc, time::Duration};
 /// # use bytes::Bytes;
 /// # use chinwag_core::clock::SharedHlc;
-/// # use chinwag_core::rpc::{Config, Fingerprint, Headers, Hello, Request, Side};
+/// # use chinwag_core::rpc::{Config, Fingerprint, Hello, Request, Side};
 /// # use chinwag_core::time::{Instant, Now, WallTime};
 /// use std::io::{ErrorKind, IoSlice, Read, Write};
 ///
@@ -144,10 +144,8 @@ pub enum Side {
 /// #     turn(now, a, &mut Pipe(&mut back, &mut there), &mut answers);
 /// #     turn(now, &mut b, &mut Pipe(&mut there, &mut back), &mut chunks);
 /// # };
-/// # let request = |body, shape| Request {
-/// #     service: "demo", method: "demo", fingerprint: Fingerprint::new(1), deadline: None,
-/// #     headers: Headers::new(), body, attachments: &[], shape, chunk_len_max: 0, depth: 0,
-/// #     caller: 0,
+/// # let request = |body, shape| {
+/// #     Request { shape, ..Request::new("demo", "demo", Fingerprint::new(1), body) }
 /// # };
 /// # let body = Bytes::from(b"hello".to_vec());
 /// # a.0.request(now, request(Body::Owned(body.clone()), Shape::UNARY)).unwrap();
