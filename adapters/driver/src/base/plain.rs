@@ -79,6 +79,10 @@ impl Security {
         match *self {}
     }
 
+    pub(crate) fn random(&self, _: Now) -> Option<[u8; 32]> {
+        match *self {}
+    }
+
     pub(crate) fn handle_refusal(&self, _: Now, _: SocketAddr, _: Refusal) {
         match *self {}
     }

@@ -230,15 +230,9 @@ impl NodeTask {
         true
     }
 
-    fn draw_random(&mut self, now: Now) {
-        let mut random = [0; 32];
-        let Err(error) = self.shared.node.runtime.random(&mut random) else {
-            return endpoint(&self.shared).handle_report(now, Report::Random(random));
-        };
-        if let Some(repeats) = self.warned.admit(now.mono, "randomness") {
-            tracing::error!(
-                target: "chinwag::security", "nothing is sent without randomness: {error}{repeats}"
-            );
+    fn draw_random(&self, now: Now) {
+        if let Some(random) = self.shared.node.security.as_ref().and_then(|it| it.random(now)) {
+            endpoint(&self.shared).handle_report(now, Report::Random(random));
         }
     }
 

@@ -320,6 +320,17 @@ impl Security {
         work(&mut lock(&self.seal))
     }
 
+    /// Returns random bytes for the seal, or logs why there are none.
+    pub(crate) fn random(&self, now: Now) -> Option<[u8; 32]> {
+        let mut random = [0; 32];
+        let Err(error) = self.runtime.random(&mut random) else { return Some(random) };
+        let repeats = lock(&self.warned).admit(now.mono, "randomness")?;
+        tracing::error!(
+            target: "chinwag::security", "nothing is sent without randomness: {error}{repeats}"
+        );
+        None
+    }
+
     /// Logs why a datagram was not opened, if an operator can do something about it.
     pub(crate) fn handle_refusal(&self, now: Now, from: SocketAddr, refusal: Refusal) {
         if let Refusal::UnknownKey(key) = refusal {
