@@ -32,102 +32,48 @@ impl Wanted {
     }
 }
 
-pub(crate) fn start(
-    _: Wanted,
-    _: &Arc<dyn Runtime>,
-    _: &str,
-    _: NodeId,
-    _: Timestamp,
-) -> Result<Option<Arc<Security>>, Fault> {
-    Ok(None)
+/// Methods that nobody can call, because there is no `self`.
+macro_rules! never_called {
+    ($(fn $name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
+        $(pub(crate) fn $name(&self, $(_: $argument),*) $(-> $result)? { match *self {} })*
+    };
 }
 
 impl Security {
-    pub(crate) fn connect(
-        self: &Arc<Self>,
-        _: SocketAddr,
-        _: Option<NodeId>,
-    ) -> BoxFuture<io::Result<Box<dyn Stream>>> {
-        match **self {}
-    }
-
-    pub(crate) fn accept(&self, _: Box<dyn Stream>) -> Box<dyn Stream> {
-        match *self {}
-    }
-
-    pub(crate) fn certificate_trouble(&self) -> Option<Distrust> {
-        match *self {}
-    }
-
-    pub(crate) fn trust_changes(&self) -> u64 {
-        match *self {}
-    }
-
-    pub(crate) fn renewals(&self) -> u64 {
-        match *self {}
-    }
-
-    pub(crate) fn check_again(&self, _: &dyn Stream, _: bool) -> Result<(), Distrust> {
-        match *self {}
-    }
-
-    pub(crate) fn can_upgrade(&self, _: &dyn Stream, _: NodeId) -> Option<bool> {
-        match *self {}
+    pub(crate) fn new(
+        _: Wanted,
+        _: Arc<dyn Runtime>,
+        _: &str,
+        _: NodeId,
+        _: Timestamp,
+    ) -> Result<Option<Self>, Fault> {
+        Ok(None)
     }
 
     pub(crate) fn with_seal<R>(&self, _: impl FnOnce(&mut Seal<Cipher>) -> R) -> R {
         match *self {}
     }
 
-    pub(crate) fn random(&self, _: Now) -> Option<[u8; 32]> {
-        match *self {}
-    }
-
-    pub(crate) fn handle_refusal(&self, _: Now, _: SocketAddr, _: Refusal) {
-        match *self {}
-    }
-
-    pub(crate) fn handle_member(&self, _: &Member) {
-        match *self {}
-    }
-
-    pub(crate) fn handle_gone(&self, _: NodeId) {
-        match *self {}
-    }
-
-    pub(crate) fn own(&self, _: &Metadata) -> Result<Metadata, MetadataError> {
-        match *self {}
-    }
-
-    pub(crate) fn is_transitional(&self) -> bool {
-        match *self {}
-    }
-
-    pub(crate) fn certified(&self) -> Certified {
-        match *self {}
-    }
-
-    pub(crate) fn connections_plain(&self) -> u64 {
-        match *self {}
-    }
-
-    pub(crate) fn key_in_use(&self) -> seal::KeyId {
-        match *self {}
-    }
-
-    pub(crate) fn datagram_stats(&self) -> seal::Stats {
-        match *self {}
-    }
-
-    pub(crate) fn review(&self, _: Now) -> Option<Instant> {
-        match *self {}
-    }
-
-    pub(crate) fn certificate_validity(&self) -> Option<(u64, u64)> {
-        match *self {}
-    }
-
-    pub(crate) fn handshakes_refused(&self) -> u64 {
-        match *self {}
+    never_called! {
+        fn connect(SocketAddr, Option<NodeId>) -> BoxFuture<io::Result<Box<dyn Stream>>>;
+        fn accept(Box<dyn Stream>) -> Box<dyn Stream>;
+        fn certificate_trouble() -> Option<Distrust>;
+        fn trust_changes() -> u64;
+        fn renewals() -> u64;
+        fn check_again(&dyn Stream, bool) -> Result<(), Distrust>;
+        fn can_upgrade(&dyn Stream, NodeId) -> Option<bool>;
+        fn random(Now) -> Option<[u8; 32]>;
+        fn handle_refusal(Now, SocketAddr, Refusal);
+        fn handle_member(&Member);
+        fn handle_gone(NodeId);
+        fn own(&Metadata) -> Result<Metadata, MetadataError>;
+        fn is_transitional() -> bool;
+        fn certified() -> Certified;
+        fn connections_plain() -> u64;
+        fn key_in_use() -> seal::KeyId;
+        fn datagram_stats() -> seal::Stats;
+        fn review(Now) -> Option<Instant>;
+        fn certificate_validity() -> Option<(u64, u64)>;
+        fn handshakes_refused() -> u64;
     }
 }

@@ -62,8 +62,9 @@ impl<R> Builder<R> {
         let clock = Arc::new(SharedHlc::resume(self.clock_floor, self.drift_max));
         let cluster = self.config.cluster.clone();
         let started = clock.tick(now.wall);
-        let security = secure::start(self.encryption, &runtime, &cluster, self.id, started);
-        let security = security.map_err(StartError::of_security)?;
+        let security =
+            secure::Security::new(self.encryption, runtime.clone(), &cluster, self.id, started);
+        let security = security.map_err(StartError::of_security)?.map(Arc::new);
         if let Some(security) = &security {
             metadata = security.own(&metadata).map_err(StartError::Metadata)?;
             // What travels keeps to the limit, and sealing adds to it.

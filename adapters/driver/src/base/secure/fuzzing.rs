@@ -10,7 +10,7 @@ use chinwag_core::seal::{Cryptography, Mode, Seal};
 
 use super::cipher::Ring;
 use super::transition::Basis;
-use super::{Secret, Security, SecurityParts};
+use super::{Secret, Security, Wanted};
 use crate::base::runtime::{Runtime, Stream};
 
 /// What seals and opens the datagrams of node `id` of the cluster `demo`.
@@ -28,19 +28,9 @@ impl Encryption {
     /// # Errors
     /// The algorithms lack something.
     pub fn new(runtime: Arc<dyn Runtime>, secret: Secret, mode: Mode) -> io::Result<Self> {
-        let provider = runtime.crypto_provider();
-        let parts = SecurityParts {
-            runtime,
-            cluster: "demo".into(),
-            id: NodeId::new(1),
-            secret,
-            certificates: None,
-            mode,
-            provider,
-            started: Timestamp::default(),
-        };
-        let made = Security::new(parts);
-        made.map(Self).map_err(|fault| io::Error::other(format!("{fault:?}")))
+        let wanted = Wanted { secret: Some(secret), mode, ..Wanted::default() };
+        let made = Security::new(wanted, runtime, "demo", NodeId::new(1), Timestamp::default());
+        Ok(Self(made.map_err(io::Error::other)?.expect("it has a secret")))
     }
 
     /// The stream that the node has dialled, encrypted.

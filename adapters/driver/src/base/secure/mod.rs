@@ -36,7 +36,7 @@ use arc_swap::ArcSwap;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Certified, Member, Metadata, MetadataError};
-use chinwag_core::seal::{self, KEY_ID_KEY, KeyId, Mode, Refusal, Seal};
+use chinwag_core::seal::{self, KEY_ID_KEY, KEYS_MAX, KeyId, Mode, Refusal, Seal};
 use chinwag_core::time::Now;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
@@ -108,12 +108,21 @@ impl SetUp {
 }
 
 /// Why encryption was not set up.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The algorithms lack something, or there are too many secrets.
+    #[error("{0}")]
     Algorithms(String),
-    Certificates(CertificateFault),
-    Keyring(SecretError),
+    #[error(transparent)]
+    Certificates(#[from] CertificateFault),
+    #[error(transparent)]
+    Keyring(#[from] SecretError),
+}
+
+impl From<rustls::Error> for Fault {
+    fn from(error: rustls::Error) -> Self {
+        Self::Algorithms(error.to_string())
+    }
 }
 
 /// The encryption settings of a builder.
@@ -135,109 +144,70 @@ impl Wanted {
     }
 }
 
-/// The encryption of a node, if it has a secret.
-pub(crate) fn start(
-    wanted: Wanted,
-    runtime: &Arc<dyn Runtime>,
-    cluster: &str,
-    id: NodeId,
-    started: Timestamp,
-) -> Result<Option<Arc<Security>>, Fault> {
-    let Wanted { secret, also_accepted, keyring_file, certificates, mode, provider } = wanted;
-    let mut secrets: Vec<Secret> = secret.into_iter().chain(also_accepted).collect();
-    let too_many = || Fault::Algorithms(format!("a node has {} secrets at most", seal::KEYS_MAX));
-    if secrets.len() > seal::KEYS_MAX {
-        return Err(too_many());
-    }
-    let mut file = None;
-    if let Some(path) = keyring_file {
-        let id_of = |secret: &Secret| secret.key_id(cluster);
-        let opened = KeyringFile::open(path, &secrets, id_of).map_err(Fault::Keyring)?;
-        (file, secrets) = (Some(opened.0), opened.1);
-    }
-    let Some(secret) = secrets.first().cloned() else {
-        let is_asked = certificates.is_some();
-        return if is_asked {
-            Err(Fault::Certificates(CertificateFault::NoSecret))
-        } else {
-            Ok(None)
-        };
-    };
-    let (runtime, cluster) = (runtime.clone(), cluster.to_owned());
-    let provider = provider.unwrap_or_else(|| runtime.crypto_provider());
-    let parts =
-        SecurityParts { runtime, cluster, id, secret, certificates, mode, provider, started };
-    let security = Security::new(parts)?;
-    for secret in &secrets[1..] {
-        security.install(secret).map_err(|_| too_many())?;
-    }
-    Ok(Some(Arc::new(Security { keyring_file: file, ..security })))
-}
-
-/// What [`Security::new`] is given.
-pub(crate) struct SecurityParts {
-    pub(crate) runtime: Arc<dyn Runtime>,
-    pub(crate) cluster: String,
-    pub(crate) id: NodeId,
-    pub(crate) secret: Secret,
-    pub(crate) certificates: Option<Certificates>,
-    pub(crate) mode: Mode,
-    pub(crate) provider: Arc<CryptoProvider>,
-    pub(crate) started: Timestamp,
-}
-
 impl Security {
-    pub(crate) fn new(parts: SecurityParts) -> Result<Self, Fault> {
-        let SecurityParts { runtime, cluster, id, secret, certificates, mode, provider, started } =
-            parts;
+    /// The encryption of a node, if it has a secret.
+    pub(crate) fn new(
+        wanted: Wanted,
+        runtime: Arc<dyn Runtime>,
+        cluster: &str,
+        id: NodeId,
+        started: Timestamp,
+    ) -> Result<Option<Self>, Fault> {
+        let Wanted { secret, also_accepted, keyring_file, certificates, mode, provider } = wanted;
+        let secrets: Vec<Secret> = secret.into_iter().chain(also_accepted).collect();
+        let too_many = || Fault::Algorithms(format!("a node has {KEYS_MAX} secrets at most"));
+        if secrets.len() > KEYS_MAX {
+            return Err(too_many());
+        }
+        let open = |path| KeyringFile::open(path, &secrets, |secret| secret.key_id(cluster));
+        let (keyring_file, saved) = keyring_file.map(open).transpose()?.unzip();
+        let secrets = saved.unwrap_or(secrets);
+        let Some((secret, others)) = secrets.split_first() else {
+            return certificates.map_or(Ok(None), |_| Err(CertificateFault::NoSecret.into()));
+        };
+        let provider = provider.unwrap_or_else(|| runtime.crypto_provider());
         let time: Arc<dyn TimeProvider> = Arc::new(WallTimeOf(runtime.clone()));
-        let mut seal = Seal::new(Ring, &cluster, id, secret.bytes(), started);
+        let mut seal = Seal::new(Ring, cluster, id, secret.bytes(), started);
         seal.set_mode(mode);
-        let lacks = |error: rustls::Error| Fault::Algorithms(error.to_string());
-        let identity = Identity::new(&cluster, &secret, &provider);
-        let identity = identity.map_err(lacks)?;
+        let identities = vec![Identity::new(cluster, secret, &provider)?];
+        let of_secret = || Tls::of_secrets(identities.clone(), &provider, &time);
         let set_up = match &certificates {
-            None => {
-                let tls = Tls::of_secrets(vec![identity.clone()], &provider, &time);
-                SetUp { tls: tls.map_err(lacks)?, of_secret: None, trust: None }
-            }
+            None => SetUp { tls: of_secret()?, of_secret: None, trust: None },
             Some(certificates) => {
-                let credentials = certificates.read(&cluster, &time, &provider);
-                let credentials = credentials.map_err(Fault::Certificates)?;
-                certificates.check_own(&credentials, id).map_err(Fault::Certificates)?;
+                let credentials = certificates.read(cluster, &time, &provider)?;
+                certificates.check_own(&credentials, id)?;
                 certificates.warn_of_open_key();
-                let tls = Tls::of_certificates(&credentials, &provider, &time);
-                let of_secret = certificates.is_transitional.then(|| {
-                    Tls::of_secrets(vec![identity.clone()], &provider, &time).map_err(lacks)
-                });
                 SetUp {
-                    tls: tls.map_err(lacks)?,
-                    of_secret: of_secret.transpose()?,
+                    tls: Tls::of_certificates(&credentials, &provider, &time)?,
+                    of_secret: certificates.is_transitional.then(of_secret).transpose()?,
                     trust: Some(Trust::new(credentials)),
                 }
             }
         };
-        let refusals = Arc::new(Refusals::new(id, runtime.clone()));
         let security = Self {
+            refusals: Arc::new(Refusals::new(id, runtime.clone())),
             certificates,
             id,
-            cluster,
+            cluster: cluster.to_owned(),
             runtime,
             provider,
             time,
             seal: Mutex::new(seal),
-            identities: Mutex::new(vec![identity]),
+            identities: Mutex::new(identities),
             set_up: ArcSwap::from_pointee(set_up),
             trust_changes: AtomicU64::new(0),
             renewals: AtomicU64::new(0),
-            refusals,
+            // The file has these keys already.
             keyring_file: None,
             warned: Mutex::default(),
             plain: Arc::default(),
             has_certificate: Mutex::default(),
         };
         security.review(security.runtime.now());
-        Ok(security)
+        for secret in others {
+            security.install(secret).map_err(|_| too_many())?;
+        }
+        Ok(Some(Self { keyring_file, ..security }))
     }
 
     pub(crate) fn mode(&self) -> Mode {

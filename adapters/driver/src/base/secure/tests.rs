@@ -26,26 +26,26 @@ fn security(secret: u8) -> Security {
     security_of("demo", secret)
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    FakeRuntime::default().crypto_provider()
-}
-
 fn dial(security: &Security, stream: impl Stream + 'static) -> Box<dyn Stream> {
     Box::new(security.dial(Box::new(stream), Basis::Own).expect("set up"))
 }
 
 fn security_of(cluster: &str, secret: u8) -> Security {
-    let parts = SecurityParts {
-        runtime: Arc::new(FakeRuntime::default()),
-        cluster: cluster.into(),
-        id: NodeId::new(1),
-        secret: Secret::from_bytes([secret; 32]),
-        certificates: None,
-        mode: Mode::Required,
-        provider: provider(),
-        started: Timestamp::default(),
-    };
-    Security::new(parts).expect("it can be set up")
+    started(&Arc::default(), cluster, 1, with_secret(secret)).expect("it can be set up")
+}
+
+fn with_secret(secret: u8) -> Wanted {
+    Wanted { secret: Some(Secret::from_bytes([secret; 32])), ..Wanted::default() }
+}
+
+fn started(
+    runtime: &Arc<FakeRuntime>,
+    cluster: &str,
+    id: u64,
+    wanted: Wanted,
+) -> Result<Security, Fault> {
+    let made = Security::new(wanted, runtime.clone(), cluster, id.into(), Timestamp::default());
+    Ok(made?.expect("it has a secret"))
 }
 
 /// The bytes of one datagram: those of the test of the same name in `core::seal`, which uses

@@ -123,16 +123,7 @@ pub(super) fn node_on(
     id: u64,
     certificates: Certificates,
 ) -> Result<Security, Fault> {
-    Security::new(SecurityParts {
-        runtime: runtime.clone(),
-        cluster: "demo".into(),
-        id: NodeId::new(id),
-        secret: Secret::from_bytes([1; 32]),
-        certificates: Some(certificates),
-        mode: Mode::Required,
-        provider: provider(),
-        started: Timestamp::default(),
-    })
+    started(runtime, "demo", id, Wanted { certificates: Some(certificates), ..with_secret(1) })
 }
 
 pub(super) fn fault(certificates: Certificates) -> String {
@@ -298,7 +289,7 @@ fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     let certificates = Some(authority.certificates("1"));
     let wanted = Wanted { certificates, ..Wanted::default() };
     let id = NodeId::new(1);
-    let started = super::super::start(wanted, &runtime, "demo", id, Timestamp::default());
+    let started = Security::new(wanted, runtime, "demo", id, Timestamp::default());
     assert!(matches!(started, Err(Fault::Certificates(CertificateFault::NoSecret))));
 }
 

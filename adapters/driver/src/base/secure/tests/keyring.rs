@@ -16,7 +16,7 @@ fn key(seed: u8) -> KeyId {
 }
 
 /// Starts a node with the file at `path`, and with these secrets.
-fn started(path: &Path, seeds: &[u8]) -> Result<Arc<Security>, Fault> {
+fn started(path: &Path, seeds: &[u8]) -> Result<Security, Fault> {
     let mut secrets = seeds.iter().copied().map(secret);
     let wanted = Wanted {
         secret: secrets.next(),
@@ -25,8 +25,7 @@ fn started(path: &Path, seeds: &[u8]) -> Result<Arc<Security>, Fault> {
         ..Wanted::default()
     };
     let runtime: Arc<dyn Runtime> = Arc::new(FakeRuntime::default());
-    let started =
-        super::super::start(wanted, &runtime, "demo", NodeId::new(1), Timestamp::default());
+    let started = Security::new(wanted, runtime, "demo", NodeId::new(1), Timestamp::default());
     started.map(|security| security.expect("it has a secret"))
 }
 

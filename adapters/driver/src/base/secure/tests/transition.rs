@@ -86,16 +86,7 @@ fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
 #[test]
 fn s2_10_4_a_stranger_is_dialled_with_tls_first() {
     let runtime = Arc::new(FakeRuntime::default());
-    let one = Security::new(SecurityParts {
-        runtime: runtime.clone(),
-        cluster: "demo".into(),
-        id: NodeId::new(1),
-        secret: Secret::from_bytes([1; 32]),
-        certificates: None,
-        mode: Mode::Transitional,
-        provider: provider(),
-        started: Timestamp::default(),
-    });
+    let one = started(&runtime, "demo", 1, Wanted { mode: Mode::Transitional, ..with_secret(1) });
     let one = Arc::new(one.expect("it can be set up"));
     let addr: SocketAddr = ([10, 0, 0, 9], 7_000).into();
     let cx = &mut Context::from_waker(Waker::noop());
