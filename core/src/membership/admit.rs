@@ -21,9 +21,10 @@ use crate::membership::claims::holder::{Answer, Decision};
 use crate::membership::claims::{ClaimInputs, Claims, Effect};
 use crate::membership::reports::Reports;
 use crate::membership::state::check::{Asked, Check, Claim};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::exchanges::Asker;
 use crate::membership::state::outbox::{Body, Destination, Outbox, Plane};
+use crate::membership::state::pings::{Pings, Purpose};
 use crate::membership::state::speaker::{Speaker, Via};
 use crate::membership::state::table::LOCAL;
 use crate::membership::{CHECK_TRIES, CHECKS_MAX, Cause, Death, Member, Membership};
@@ -76,11 +77,6 @@ impl Checks {
         self.questions().any(|asked| asked.run == run && asked.addr == addr)
     }
 
-    /// Whether `run` was sent a ping with this number.
-    pub(crate) fn awaits(&self, seq: u32, run: Run) -> bool {
-        self.questions().any(|asked| asked.seq == seq && asked.run == run)
-    }
-
     fn refresh(&mut self) {
         self.due = self.open.iter().map(Check::due).min();
     }
@@ -90,8 +86,9 @@ impl Checks {
         self.open.iter_mut().find(|check| check.claim.run == run && !check.is_admitted)
     }
 
-    fn remove(&mut self, at: usize) -> Check {
-        let check = self.open.swap_remove(at);
+    fn remove(&mut self, at: usize, pings: &mut Pings) -> Check {
+        let mut check = self.open.swap_remove(at);
+        pings.retain(|ping| check.asked().all(|asked| asked.seq != ping.seq));
         self.refresh();
         check
     }
@@ -171,7 +168,7 @@ impl Checks {
         let held = held.filter(|&(_, addr)| addr != claim.addr);
         let [claimed, mut held] = [claimed, held].map(|asked| {
             asked.map(|(run, addr)| Asked {
-                seq: cx.out.next_seq(),
+                seq: cx.expect_ack(run, Purpose::Check, Instant::FAR_FUTURE),
                 run,
                 addr,
                 answer: Answer::Open,
@@ -292,7 +289,7 @@ impl Checks {
                 self.refresh();
                 return None;
             }
-            let (check, is_alive) = (self.remove(at), answer == Answer::Alive);
+            let (check, is_alive) = (self.remove(at, cx.pings), answer == Answer::Alive);
             return match check.is_admitted {
                 true => self.end_admission(cx, &check, is_alive),
                 false => self.end_rivalry(cx, &check.claim, is_alive),
@@ -319,7 +316,7 @@ impl Checks {
             self.refresh();
             return held.map(|(held, addr)| Settled::Suspect { held, addr, asker });
         }
-        let check = self.remove(at);
+        let check = self.remove(at, cx.pings);
         match decision {
             Decision::Take => return Some(Settled::Apply(Via::Decided, check)),
             Decision::Merge => return Some(Settled::Apply(check.via, check)),
@@ -422,8 +419,7 @@ impl Checks {
 impl Membership {
     pub(super) fn ask(&mut self, now: Now, update: &Update<'_>, via: Via) {
         let wait = self.prober.answer_wait(&self.config);
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.checks.keep(&mut cx, wait, update, via);
+        self.checks.keep(&mut context!(self, now), wait, update, via);
     }
 
     /// A connection to `addr` was refused (ECONNREFUSED): nothing listens there. Every other
@@ -432,8 +428,7 @@ impl Membership {
         let addr = SocketAddr::from(addr.into());
         self.contact.refused();
         self.checks.refused(addr, now.mono + self.prober.round_trip.refusal_wait());
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.leave.refused(&mut cx, addr);
+        self.leave.refused(&mut context!(self, now), addr);
     }
 
     pub(super) fn on_checks_due(&mut self, now: Now) {
@@ -446,7 +441,7 @@ impl Membership {
     }
 
     pub(super) fn resolve(&mut self, now: Now, at: usize) {
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         match self.checks.resolve(&mut cx, at) {
             None => {}
             Some(Settled::Apply(via, Check { claim, asker, .. })) => {

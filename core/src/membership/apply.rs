@@ -3,10 +3,11 @@
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Effect};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::context;
+use crate::membership::state::outbox::Plane;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::Via;
-use crate::membership::state::table::LOCAL;
+use crate::membership::state::table::{LOCAL, Table};
 use crate::membership::{EPOCH_AHEAD_MAX, Event, Membership, State};
 use crate::time::Now;
 use crate::wire::update::Update;
@@ -15,17 +16,18 @@ impl Membership {
     /// Takes one claim in.
     #[inline]
     pub(super) fn apply(&mut self, now: Now, update: &Update<'_>, via: Via) -> ClaimOutcome {
-        if !update.state.is_live() && self.is_of_the_future(now, update) {
+        if !update.state.is_live() && is_of_the_future(self.claims.table(), now, update) {
             self.out.stats.count_claim(ClaimOutcome::Refused);
             return ClaimOutcome::Refused;
         }
-        if self.is_accusation(update) && self.hear_accusation(now, update, via) {
+        if self.claims.is_accusation(update) && self.hear_accusation(now, update, via) {
             return ClaimOutcome::Other;
         }
         if update.state == State::Suspect {
-            self.hear_of_suspect(update);
+            self.claims.hear_accusers(&update.accusers);
+            self.fitness.hear_of_suspect(&self.claims, update);
         }
-        let is_for_connections = self.is_for_connections(update);
+        let is_for_connections = self.out.certified.passes_on(&context!(self, now), update);
         let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         self.claims.apply(&mut inputs, update, via, &mut self.changed);
         let outcome = core::mem::take(&mut self.changed.outcome);
@@ -37,16 +39,6 @@ impl Membership {
             self.carry_out_one(now, Effect::PassOn(update.id));
         }
         outcome
-    }
-
-    /// Whether a run that is not held here would begin in a day or later (§4.9.10). Of its own runs
-    /// a node with a clock that is behind must hear, to go past them.
-    fn is_of_the_future(&self, now: Now, update: &Update<'_>) -> bool {
-        let table = self.claims.table();
-        let is_held = |slot| table.get(slot).epoch == update.epoch;
-        update.id != table.local().id
-            && update.epoch > Epoch::at(now.wall + EPOCH_AHEAD_MAX)
-            && !table.find(update.id).is_some_and(is_held)
     }
 
     /// Does what a claim asks for. What it changed is emptied for the next one.
@@ -107,8 +99,8 @@ impl Membership {
     fn emit_change(&mut self, now: Now, event: Event) {
         if let Some(member) = event.member() {
             self.checks.hasten(now.mono, member.id);
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-            self.watch.review(&cx, member);
+            let mut cx = context!(self, now);
+            self.crashes.review(&cx, member);
             self.contact.review(&cx, &event);
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
@@ -124,18 +116,21 @@ impl Membership {
     /// Does one thing that a change asks for.
     #[inline]
     pub(super) fn carry_out_one(&mut self, now: Now, effect: Effect) {
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         match effect {
             Effect::EndSolitude => self.end_solitude(now),
             Effect::SyncSoon(id) => self.sync.soon_with(&mut cx, id),
             Effect::Isolate => self.join.begin_again(&mut cx),
             Effect::Gossip => self.arm_gossip(now),
             Effect::Reconnect => self.reconnect.arm(&mut cx),
-            Effect::Warn(slot) => _ = cx.out.warn(cx.table, slot),
-            Effect::PassOn(id) => self.watch.pass_on(&mut cx, id, false),
+            Effect::Warn(slot) => {
+                let seq = cx.out.next_seq();
+                cx.out.warn(cx.table, slot, seq, Plane::Datagram);
+            }
+            Effect::PassOn(id) => self.crashes.pass_on(&mut cx, id, false),
             Effect::LookInto(slot) => {
                 let ping_wait = self.prober.round_trip.refusal_wait();
-                self.watch.look_into(&cx, ping_wait, slot);
+                self.crashes.look_into(&cx, ping_wait, slot);
                 self.carry_out_refusals(now);
             }
             // `carry_out_claim` has the claim, and asks.
@@ -158,4 +153,13 @@ impl Membership {
             }
         }
     }
+}
+
+/// Whether a run that is not held here would begin in a day or later (§4.9.10). Of its own runs a
+/// node with a clock that is behind must hear, to go past them.
+fn is_of_the_future(table: &Table, now: Now, update: &Update<'_>) -> bool {
+    let is_held = |slot| table.get(slot).epoch == update.epoch;
+    update.id != table.local().id
+        && update.epoch > Epoch::at(now.wall + EPOCH_AHEAD_MAX)
+        && !table.find(update.id).is_some_and(is_held)
 }

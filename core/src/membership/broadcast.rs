@@ -7,13 +7,15 @@ use crate::id::NodeId;
 use crate::membership::BroadcastError;
 use crate::membership::SendError;
 use crate::membership::state::broadcasts::Verdict;
+use crate::membership::state::context::context;
 use crate::membership::state::outbox::{Body, Intent, Plane};
 use crate::membership::state::ring::Slot;
 use crate::membership::state::rumors::Broadcast;
 use crate::membership::state::speaker::Speaker;
 use crate::membership::state::table::LOCAL;
 use crate::membership::{
-    BROADCAST_LEN_MAX, BROADCASTS_MAX, Event, MESSAGE_LEN_MAX, Membership, RELAYED_BROADCASTS_MAX,
+    BROADCAST_LEN_MAX, BROADCASTS_KEPT_MAX, BROADCASTS_MAX, Event, MESSAGE_LEN_MAX, Membership,
+    RELAYED_BROADCASTS_MAX,
 };
 use crate::time::Now;
 use crate::wire::datagram::{HEADER_LEN, MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
@@ -106,13 +108,14 @@ impl Membership {
             return self.take_broadcast(now, origin, number, stamp, payload);
         }
         // A forged broadcast would use up the number of a true one.
-        self.ask_address(now, speaker);
-        let payload = Bytes::copy_from_slice(payload);
-        if !self
-            .addresses
-            .keep_broadcast(speaker, Broadcast { origin, seq: number, stamp, payload })
-        {
-            self.out.stats.broadcasts_stale += 1;
+        let wait = self.prober.answer_wait(&self.config);
+        self.addresses.ask_unproven(&mut context!(self, now), wait, &self.checks, speaker);
+        match self.pings.question(speaker).map(|question| &mut question.broadcasts) {
+            Some(kept) if kept.len() < BROADCASTS_KEPT_MAX => {
+                let payload = Bytes::copy_from_slice(payload);
+                kept.push(Broadcast { origin, seq: number, stamp, payload });
+            }
+            _ => self.out.stats.broadcasts_stale += 1,
         }
     }
 

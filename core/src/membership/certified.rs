@@ -2,8 +2,7 @@
 //! (`docs/protocol.md` §4.9.12).
 
 use crate::id::NodeId;
-use crate::membership::claims::Effect;
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::death::is_own_word;
 use crate::membership::state::outbox::Plane;
 use crate::membership::state::speaker::{Speaker, rank};
@@ -33,6 +32,32 @@ impl Certified {
             Self::Partly | Self::All => Plane::Stream,
         }
     }
+
+    /// Whether a claim is refused because it came in a datagram. If it is true, its speaker says so
+    /// over a connection, too.
+    #[inline]
+    pub(super) fn refuses(self, cx: &Context<'_>, plane: Plane, update: &Update<'_>) -> bool {
+        self == Self::All && plane == Plane::Datagram && needs_proof(cx.table, cx.config, update)
+    }
+
+    /// Whether others have to hear of a claim over connections, as it is now.
+    #[inline]
+    pub(super) fn passes_on(self, cx: &Context<'_>, update: &Update<'_>) -> bool {
+        self != Self::Nobody && needs_proof(cx.table, cx.config, update)
+    }
+
+    /// Whether `speaker` is an evicted run that sends a datagram. Its certificate may be revoked,
+    /// so that it cannot hear of its eviction: without answers it knows that it is cut off.
+    #[inline]
+    pub(super) fn shuts_out(self, table: &Table, speaker: &Speaker) -> bool {
+        let is_evicted = |slot| {
+            let rank = table.get(slot).rank();
+            rank.is_eviction() && rank.epoch == speaker.run.epoch
+        };
+        self == Self::All
+            && speaker.plane == Plane::Datagram
+            && speaker.slot.is_some_and(is_evicted)
+    }
 }
 
 impl Membership {
@@ -43,48 +68,11 @@ impl Membership {
         self.out.certified = certified;
     }
 
-    /// Whether a claim is refused because `speaker` has proved nothing. If it is true, the speaker
-    /// says so over a connection, too.
-    pub(super) fn is_unproven(&mut self, now: Now, speaker: &Speaker, update: &Update<'_>) -> bool {
-        if speaker.plane == Plane::Stream
-            || self.out.certified != Certified::All
-            || !needs_proof(self.claims.table(), &self.config, update)
-        {
-            return false;
-        }
-        self.out.stats.updates_refused += 1;
-        if self.claims.table().find(speaker.run.id).is_some() {
-            self.carry_out_one(now, Effect::SyncSoon(speaker.run.id));
-        }
-        true
-    }
-
-    /// Whether `speaker` is an evicted run that sends a datagram. Its certificate may be revoked,
-    /// so that it cannot hear of its eviction: without answers it knows that it is cut off.
-    #[inline]
-    pub(super) fn is_shut_out(&self, speaker: &Speaker) -> bool {
-        let is_evicted = |slot| {
-            let rank = self.claims.table().get(slot).rank();
-            rank.is_eviction() && rank.epoch == speaker.run.epoch
-        };
-        self.out.certified == Certified::All
-            && speaker.plane == Plane::Datagram
-            && speaker.slot.is_some_and(is_evicted)
-    }
-
-    /// Whether others have to hear of a claim over connections, as it is now.
-    #[inline]
-    pub(super) fn is_for_connections(&self, update: &Update<'_>) -> bool {
-        self.out.certified != Certified::Nobody
-            && needs_proof(self.claims.table(), &self.config, update)
-    }
-
     /// What ends a run, or puts it elsewhere, is known of `id`: the neighbours hear of it over
     /// connections.
     pub(super) fn gossip_certified(&mut self, now: Now, id: NodeId) {
         if self.out.certified != Certified::Nobody {
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-            self.watch.pass_on(&mut cx, id, true);
+            self.crashes.pass_on(&mut context!(self, now), id, true);
         }
     }
 }

@@ -14,11 +14,13 @@ use core::time::Duration;
 
 use crate::id::NodeId;
 use crate::membership::state::context::Context;
-use crate::membership::state::outbox::{Body, Plane};
+use crate::membership::state::outbox::{Body, Destination, Plane};
+use crate::membership::state::pings::{Ping, Purpose};
 use crate::membership::state::speaker::Speaker;
 use crate::membership::state::table::LOCAL;
 use crate::membership::{Cause, Config, Event, Membership};
 use crate::time::Instant;
+use crate::wire::datagram::Run;
 
 /// Rounds of pings before the verdict. With half of all packets lost each way, the 20 pings of a
 /// cluster of five or more are all unanswered once in 300 times.
@@ -59,6 +61,12 @@ fn quiet(config: &Config) -> Duration {
     wanted.max(2 * interval + timeout)
 }
 
+fn ping(cx: &mut Context<'_>, seq: u32, target: Run, to: Destination, plane: Plane) {
+    let (sent, ends) = (cx.now, cx.now + quiet(cx.config));
+    cx.pings.insert(Ping { seq, target, purpose: Purpose::Contact, sent, ends });
+    cx.out.answer(to, plane, Body::Ping { seq, target });
+}
+
 impl Contact {
     #[inline]
     pub(crate) const fn due(&self) -> Option<Instant> {
@@ -70,11 +78,6 @@ impl Contact {
 
     const fn is_cut_off(&self) -> bool {
         matches!(self.stage, Stage::CutOff { .. })
-    }
-
-    /// Whether a ping with this number was sent from here.
-    pub(crate) fn has_pinged(&self, seq: u32) -> bool {
-        self.seq == Some(seq)
     }
 
     fn restart(&mut self, cx: &Context<'_>) {
@@ -131,7 +134,7 @@ impl Contact {
             && !cx.table.has_left()
         {
             *ping_at = cx.now + cx.config.probe_timeout_max;
-            cx.out.answer(speaker.reply, speaker.plane, Body::Ping { seq, target: speaker.run });
+            ping(cx, seq, speaker.run, speaker.reply, speaker.plane);
         }
     }
 
@@ -154,8 +157,7 @@ impl Contact {
         // Datagrams alone may be blocked.
         let plane = if rounds_left == ROUNDS - 1 { Plane::Stream } else { Plane::Datagram };
         for slot in asked {
-            let ping = Body::Ping { seq, target: table.run(slot) };
-            cx.out.answer(table.destination(slot), plane, ping);
+            ping(cx, seq, table.run(slot), table.destination(slot), plane);
         }
     }
 

@@ -16,11 +16,12 @@ use core::time::Duration;
 use crate::address::Address;
 use crate::id::NodeId;
 use crate::membership::state::config::{Config, SEED_TRIES_MAX, SEED_TRY_INTERVAL, SEEDS_MAX};
-use crate::membership::state::context::Context;
-use crate::membership::state::outbox::{Destination, Outbox};
+use crate::membership::state::context::{Context, context};
+use crate::membership::state::outbox::{Destination, Outbox, Plane};
+use crate::membership::state::pings::Purpose;
 use crate::membership::state::since::jitter;
 use crate::membership::state::table::{LOCAL, Table};
-use crate::membership::sync::Sync;
+use crate::membership::sync::AntiEntropy;
 use crate::membership::{Event, Membership};
 use crate::time::{Instant, Now};
 
@@ -102,7 +103,7 @@ impl Join {
     }
 
     /// Begins the round that is due, if one is, and as many tries as may begin now.
-    pub(crate) fn pass(&mut self, cx: &mut Context<'_>, sync: &mut Sync) {
+    pub(crate) fn pass(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         if cx.table.has_left() {
             (self.due, self.try_at) = (None, None);
             return;
@@ -139,7 +140,7 @@ impl Join {
     }
 
     /// Begins as many tries as may begin now (§4.8.4).
-    fn try_seeds(&mut self, cx: &mut Context<'_>, sync: &mut Sync) {
+    fn try_seeds(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         let waits_until = self.try_at.take();
         let is_time = waits_until.is_some_and(|at| at <= cx.now);
         self.burst = self.burst.max(usize::from(is_time));
@@ -215,8 +216,6 @@ impl Join {
 pub(crate) struct Reconnect {
     /// When one is tried next; `None` while none is remembered.
     at: Option<Instant>,
-    /// The last ping: its number and whom it was for.
-    asked: Option<(u32, NodeId)>,
 }
 
 impl Reconnect {
@@ -239,34 +238,9 @@ impl Reconnect {
         self.at = None;
         self.arm(cx);
         if let Some(slot) = cx.table.random_dead(cx.rng) {
-            self.asked = Some((cx.out.warn(cx.table, slot), cx.table.get(slot).id));
+            let seq = cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);
+            cx.out.warn(cx.table, slot, seq, Plane::Datagram);
         }
-    }
-
-    /// Whether this is the number of the last ping, and whom it was for.
-    pub(crate) fn awaits(&self, seq: u32, id: NodeId) -> bool {
-        self.asked == Some((seq, id))
-    }
-
-    /// An ack of `from`; answers whether a dead member has answered. It may not have been able to
-    /// say more: to one that has moved since it last heard of it, an answer is no longer than the
-    /// question (§4.6). So the two exchange tables, over a stream, which proves where both are.
-    pub(crate) fn acked(
-        &mut self,
-        cx: &mut Context<'_>,
-        seq: u32,
-        from: NodeId,
-        sync: &mut Sync,
-    ) -> bool {
-        if !self.awaits(seq, from) {
-            return false;
-        }
-        self.asked = None;
-        let slot = cx.table.find(from).filter(|&slot| !cx.table.get(slot).state.is_live());
-        if let Some(slot) = slot {
-            sync.begin(cx, cx.table.destination(slot));
-        }
-        true
     }
 }
 
@@ -293,7 +267,7 @@ impl Membership {
     /// [`SEEDS_MAX`], each round takes the next ones.
     pub fn handle_seeds(&mut self, now: Now, addrs: &[SocketAddr]) {
         if !self.has_left() {
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+            let mut cx = context!(self, now);
             self.join.set_seeds(&mut cx, addrs);
             self.join.try_seeds(&mut cx, &mut self.sync);
         }
@@ -303,7 +277,7 @@ impl Membership {
     pub(super) fn end_solitude(&mut self, now: Now) {
         if self.live_count() == 1 {
             self.join.is_isolation_reported = false;
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+            let mut cx = context!(self, now);
             self.prober.probe.resume(cx.now, jitter(cx.rng, cx.config.probe_interval));
             self.sync.start(&mut cx);
         }
@@ -319,7 +293,7 @@ mod tests {
     #[test]
     fn seeds_are_tried_a_few_at_once_and_then_one_by_one() {
         let mut bench = Bench::new(0);
-        let (mut join, mut sync) = (Join::new(&Config::lan()), Sync::default());
+        let (mut join, mut sync) = (Join::new(&Config::lan()), AntiEntropy::default());
         join.due = Some(Instant::ZERO);
         join.pass(&mut bench.at(0), &mut sync);
         assert!(join.is_lookup_wanted);

@@ -12,18 +12,20 @@ use core::net::SocketAddr;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
+use crate::membership::addresses::Addresses;
 use crate::membership::claims::ClaimInputs;
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::outbox::{Body, Destination, Intent, Outbox, Plane};
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::Speaker;
 use crate::membership::state::table::{LOCAL, Table};
-use crate::membership::sync::Sync;
+use crate::membership::sync::AntiEntropy;
 use crate::membership::{
     BROADCAST_LEN_MAX, BROADCASTS_MAX, Certified, Event, Membership, STREAM_LEN_MAX,
 };
 use crate::time::{Instant, Now};
-use crate::wire::datagram::{NACK_LEN, Run};
+use crate::wire::Reader;
+use crate::wire::datagram::{self, Message, NACK_LEN, Next, Run};
 
 /// Why a member was not evicted; nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,7 +153,7 @@ impl Leave {
 
     /// Begins the farewell. A node that has no members yet says goodbye to the seeds that it has
     /// asked for the table: they may have let it in (`docs/protocol.md` §4.11.3).
-    fn begin(&mut self, cx: &mut Context<'_>, sync: &mut Sync) {
+    fn begin(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         let (config, is_joined) = (cx.config, cx.table.live_count() > 0);
         let seq = cx.out.next_seq();
         let awaited = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
@@ -259,6 +261,50 @@ impl Leave {
     }
 }
 
+/// A member says goodbye; its departure stands beside this message in the same payload.
+pub(super) fn acknowledge(
+    cx: &mut Context<'_>,
+    addresses: &mut Addresses,
+    speaker: &Speaker,
+    seq: u32,
+) {
+    // A stranger has nothing to leave, unless it is a member that is not known here yet.
+    let is_member = speaker.plane == Plane::Stream || cx.table.find_run(speaker.run).is_some();
+    // §4.9.12: a departure in a datagram was not believed, and comes again over a connection.
+    let is_heard = speaker.plane == Plane::Stream || cx.out.certified != Certified::All;
+    if !is_member || !is_heard || !addresses.take_answer(speaker, NACK_LEN) {
+        cx.out.stats.misdirected += 1;
+        return;
+    }
+    cx.out.send(Intent {
+        to: speaker.reply,
+        plane: speaker.plane,
+        body: Body::AckFor { seq, subject: speaker.run },
+        peer: None,
+        // `docs/protocol.md` §4.11.2: of two that leave together none waits for the other.
+        has_own_claim: cx.table.has_left() && speaker.is_proven,
+        carries_rumors: false,
+    });
+}
+
+/// Reads a payload after this node has left. Others that leave as well may wait for its word.
+pub(super) fn answer_farewells(
+    cx: &mut Context<'_>,
+    addresses: &mut Addresses,
+    speaker: &Speaker,
+    reader: &mut Reader<'_>,
+) {
+    loop {
+        match datagram::next(reader) {
+            Next::Message(Message::Leave { seq }) => {
+                return acknowledge(cx, addresses, speaker, seq);
+            }
+            Next::Message(_) | Next::UnknownKind => {}
+            Next::Malformed | Next::End => return cx.out.stats.misdirected += 1,
+        }
+    }
+}
+
 impl Membership {
     /// Leaves the cluster. [`Event::LeaveCompleted`] says when enough members know; a second call
     /// changes nothing.
@@ -270,7 +316,7 @@ impl Membership {
         self.claims.depart(&mut inputs);
         self.claims.queue(LOCAL);
         self.prober.probe.abandon(Instant::FAR_FUTURE);
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.reconnect.arm(&mut cx);
         self.leave.begin(&mut cx, &mut self.sync);
         self.arm_gossip(now);
@@ -300,9 +346,8 @@ impl Membership {
         // already, if many members have gone at the same moment.
         let table = self.claims.table();
         if let Some(slot) = table.find(id) {
-            let body = Body::Warning { seq: self.out.next_seq(), target: table.run(slot) };
-            let plane = self.out.certified.plane();
-            self.out.send(Intent::to_member(table, slot, plane, body));
+            let (seq, plane) = (self.out.next_seq(), self.out.certified.plane());
+            self.out.warn(table, slot, seq, plane);
         }
         self.gossip_certified(now, id);
         Ok(())
@@ -315,28 +360,6 @@ impl Membership {
         self.out.emit(Event::Evicted);
         self.out.emit(Event::LeaveCompleted { acked: 0, needed: 0 });
     }
-
-    /// A member says goodbye; its departure stands beside this message in the same payload.
-    pub(super) fn on_leave(&mut self, speaker: &Speaker, seq: u32) {
-        // A stranger has nothing to leave, unless it is a member that is not known here yet.
-        let is_member =
-            speaker.plane == Plane::Stream || self.claims.table().find_run(speaker.run).is_some();
-        // §4.9.12: a departure in a datagram was not believed, and comes again over a connection.
-        let is_heard = speaker.plane == Plane::Stream || self.out.certified != Certified::All;
-        if !is_member || !is_heard || !self.addresses.take_answer(speaker, NACK_LEN) {
-            self.out.stats.misdirected += 1;
-            return;
-        }
-        self.out.send(Intent {
-            to: speaker.reply,
-            plane: speaker.plane,
-            body: Body::AckFor { seq, subject: speaker.run },
-            peer: None,
-            // `docs/protocol.md` §4.11.2: of two that leave together none waits for the other.
-            has_own_claim: self.has_left() && speaker.is_proven,
-            carries_rumors: false,
-        });
-    }
 }
 
 #[cfg(test)]
@@ -348,7 +371,7 @@ mod tests {
     #[test]
     fn a_farewell_ends_with_acks_and_refusals() {
         let mut bench = Bench::new(3);
-        let (mut leave, mut sync) = (Leave::default(), Sync::default());
+        let (mut leave, mut sync) = (Leave::default(), AntiEntropy::default());
         leave.begin(&mut bench.at(0), &mut sync);
         let (seq, own) = (leave.running.as_ref().unwrap().seq, bench.claims.table().run(LOCAL));
         assert!(leave.acked(&mut bench.at(1), Bench::node(1).0, seq, own));

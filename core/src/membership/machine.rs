@@ -11,28 +11,29 @@ use crate::membership::addresses::Addresses;
 use crate::membership::admit::Checks;
 use crate::membership::claims::{Changed, ClaimInputs, Claims};
 use crate::membership::contact::Contact;
+use crate::membership::crashes::CrashDetector;
+use crate::membership::foreign::Foreigners;
 use crate::membership::join::{Join, Reconnect};
 use crate::membership::leave::Leave;
 use crate::membership::probe::Prober;
-use crate::membership::refuse::Watch;
-use crate::membership::relay::Relays;
 use crate::membership::state::broadcasts::Broadcasts;
-use crate::membership::state::context::Context;
+use crate::membership::state::context::context;
 use crate::membership::state::fitness::Fitness;
 use crate::membership::state::local::is_reachable;
 use crate::membership::state::member::Rank;
 use crate::membership::state::outbox::Outbox;
+use crate::membership::state::pings::Pings;
 use crate::membership::state::push::Ticks;
 use crate::membership::state::since::{Since, jitter};
 use crate::membership::state::table::{Entry, LOCAL};
-use crate::membership::sync::Sync;
+use crate::membership::sync::AntiEntropy;
 use crate::membership::{
     AdvertiseError, Config, ConfigError, Event, GoneMember, Local, Member, Metadata, MetadataError,
     Sizes, Snapshot, State, Stats,
 };
 use crate::rng::Rng;
 use crate::rpc::{self, Connection, Hello, Receiver, Side};
-use crate::time::{Instant, Now};
+use crate::time::Now;
 use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
 
 /// The membership machine of one node. See the [module](crate::membership) for the loop that drives
@@ -47,24 +48,23 @@ pub struct Membership {
     pub(super) clock: Arc<SharedHlc>,
     pub(super) rng: Rng,
     pub(super) out: Outbox,
+    pub(super) pings: Pings,
     pub(super) claims: Claims,
     /// What the claim that is being applied asks for; empty between two.
     pub(super) changed: Changed,
     pub(super) checks: Checks,
     pub(super) addresses: Addresses,
     pub(super) prober: Prober,
-    pub(super) relays: Relays,
-    pub(super) watch: Watch,
+    pub(super) crashes: CrashDetector,
     pub(super) fitness: Fitness,
     pub(super) contact: Contact,
     pub(super) gossip: Ticks,
     pub(super) broadcasts: Broadcasts,
-    pub(super) sync: Sync,
+    pub(super) sync: AntiEntropy,
     pub(super) join: Join,
     pub(super) reconnect: Reconnect,
     pub(super) leave: Leave,
-    /// Nodes of foreign clusters already reported, and the clusters' names where known.
-    pub(super) foreign: Vec<(SocketAddr, Option<Arc<str>>, Instant)>,
+    pub(super) foreign: Foreigners,
 }
 
 /// What the local node says it speaks, and whether a refusal at its address says that it has ended.
@@ -111,22 +111,22 @@ impl Membership {
             fence: Fence::of(&config.cluster),
             clock,
             out: Outbox::new(config.planes, first_seq),
+            pings: Pings::default(),
             claims,
             changed: Changed::default(),
             checks: Checks::default(),
             addresses: Addresses::default(),
             prober: Prober::new(&config, first_probe),
-            relays: Relays::default(),
-            watch: Watch::default(),
+            crashes: CrashDetector::default(),
             fitness: Fitness::default(),
             contact: Contact::default(),
             gossip: Ticks::default(),
             broadcasts: Broadcasts::default(),
-            sync: Sync::new(&config, now.mono),
+            sync: AntiEntropy::new(&config, now.mono),
             join: Join::new(&config),
             reconnect: Reconnect::default(),
             leave: Leave::default(),
-            foreign: Vec::new(),
+            foreign: Foreigners::default(),
             rng,
             config,
         })
@@ -154,8 +154,8 @@ impl Membership {
         let changed = self.claims.set_metadata(&mut inputs, metadata);
         self.carry_out(now, changed);
         // It may be in another data centre now.
-        let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.watch.arm_seats(&cx);
+        let cx = context!(self, now);
+        self.crashes.arm_walk(&cx);
         Ok(())
     }
 
@@ -284,10 +284,10 @@ impl Membership {
             origins: self.broadcasts.origins_len(),
             messages,
             events,
-            relays: self.relays.len(),
+            relays: self.pings.relays_len(),
             checks: self.checks.kept_len(),
-            addresses: self.addresses.len(),
-            refusals: self.watch.refusals.len(),
+            addresses: self.pings.addresses().count(),
+            refusals: self.crashes.refusals.len(),
             conflicts: self.checks.reports.len(),
             exchanges: self.sync.exchanges_len(),
             transfers: self.sync.transfers_len(),

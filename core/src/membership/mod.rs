@@ -6,8 +6,8 @@
 //!         handle_*                                           v
 //!             v      +------------------------------- Membership -------------------------------+
 //!             +----->| Claims { Table, Rumors, Suspicions }   Checks   Addresses   Broadcasts   |
-//!                    | Prober   Relays   Watch { Refusals }   Sync   Join   Reconnect   Leave   |
-//!                    | Fitness { LinkCheck }   Contact   Ticks                                  |
+//!                    | Prober   CrashDetector { Refusals }   AntiEntropy   Join   Reconnect     |
+//!                    | Leave   Fitness { LinkCheck }   Contact   Ticks   Foreigners   Pings     |
 //!                    +----------------------------------v---------------------------------------+
 //!                                                    Outbox
 //!                               v                        v                         v
@@ -16,7 +16,8 @@
 //!
 //! Each of these parts owns its state and its rules, and can be read and tested alone: it is given
 //! the time, the table and what else it needs with each input, and writes into the outbox.
-//! [`Membership`] hands each input to its part, and does what the part leaves to others.
+//! [`Membership`] hands each input to its part, and does what the part leaves to others. All pings
+//! stand in one table, which says whose an ack is.
 //!
 //! [`Membership`] is SWIM with all of Lifeguard: probes on a wall-clock schedule with indirect and
 //! stream-plane pings, suspicions that shrink with independent confirmations, refutation, rumours
@@ -158,6 +159,8 @@ mod broadcast;
 mod certified;
 mod claims;
 mod contact;
+mod crashes;
+mod foreign;
 mod join;
 mod leave;
 mod machine;
@@ -165,7 +168,6 @@ mod probe;
 mod quarantine;
 mod receive;
 mod refusal;
-mod refuse;
 mod relay;
 mod reports;
 mod state;

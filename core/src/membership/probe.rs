@@ -13,19 +13,22 @@
 
 use core::time::Duration;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{ClaimInputs, Claims};
+use crate::membership::claims::Claims;
+use crate::membership::relay;
 use crate::membership::state::awareness::{Awareness, RoundTrip};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::outbox::{Body, Intent, Plane};
 use crate::membership::state::pace::Pace;
+use crate::membership::state::pings::{Ping, Purpose};
 use crate::membership::state::ring::Slot;
-use crate::membership::state::round::{Probe, Round, Sent, Stage};
+use crate::membership::state::round::{Probe, Round, Stage};
 use crate::membership::state::speaker::Speaker;
 use crate::membership::state::table::Table;
 use crate::membership::{Config, Membership, PINGS_MAX, Planes};
+use crate::rng::Rng;
 use crate::time::{Instant, Now};
 use crate::wire::datagram::Run;
 
@@ -66,7 +69,7 @@ impl Prober {
             // §4.3.6: it lives, whatever became of the pings.
             Probe::Running(round) if round.is_heard => {
                 cx.out.stats.probes_heard += 1;
-                self.rest(cx.now, cx.config);
+                self.rest(cx);
             }
             Probe::Running(Round { stage: Stage::Direct, due, helped_at, .. })
                 if due < helped_at =>
@@ -80,18 +83,20 @@ impl Prober {
     }
 
     /// Sets when the next round begins: the one in progress, if there is one, is over.
-    fn rest(&mut self, now: Instant, config: &Config) {
+    fn rest(&mut self, cx: &mut Context<'_>) {
+        cx.pings.sweep(cx.now);
         let due = match &self.probe {
-            Probe::Running(round) if config.probes_as_published => round.ends,
+            Probe::Running(round) if cx.config.probes_as_published => round.ends,
             _ => self.pace.at,
         };
         // A turn that has passed during the round is no sign of a pause (§4.4.1).
-        self.probe.abandon(due.max(now));
+        self.probe.abandon(due.max(cx.now));
     }
 
     /// Sends the first ping of a round (`docs/protocol.md` §4.3.1).
     fn begin(&mut self, cx: &mut Context<'_>, next: Option<Slot>) {
         let (now, config, table) = (cx.now, cx.config, cx.table);
+        cx.pings.sweep(now);
         let Some(slot) = next else { return self.probe.abandon(now + config.probe_interval) };
         let wait = self.ping_wait(config);
         // A stream repeats by itself what is lost, so there is one ping, and helpers come next.
@@ -102,20 +107,22 @@ impl Prober {
             }
             Planes::StreamOnly => wait,
         };
-        let sent = Sent { seq: cx.out.next_seq(), at: now, is_timed: true };
+        let (target, ends) = (table.run(slot), now + self.awareness.scale(config.verdict_after()));
+        let seq = cx.expect_ack(target, Purpose::Probe { is_timed: true }, ends);
         self.probe = Probe::Running(Round {
             due: now + wait,
             helped_at: now + direct,
-            ends: now + self.awareness.scale(config.verdict_after()),
-            target: table.run(slot),
+            ends,
+            target,
             slot,
             life: table.get(slot).rank().life(),
-            pings: smallvec![sent],
+            seq,
+            began: now,
             is_heard: false,
             stage: Stage::Direct,
         });
         cx.out.stats.probes += 1;
-        cx.out.ping(table, slot, sent.seq, Plane::Datagram);
+        cx.out.ping(table, slot, seq, Plane::Datagram);
     }
 
     /// How long a ping waits for its ack before the next one (`docs/protocol.md` §4.3.1).
@@ -129,11 +136,10 @@ impl Prober {
 
     /// Pings the target once more: a lost datagram is no reason to ask others.
     fn repeat_ping(&mut self, cx: &mut Context<'_>) {
-        let (seq, wait) = (cx.out.next_seq(), self.ping_wait(cx.config));
-        let slot = self.target(cx.table);
+        let (slot, wait) = (self.target(cx.table), self.ping_wait(cx.config));
         let Probe::Running(round) = &mut self.probe else { return };
         round.due = (round.due + wait).min(round.helped_at);
-        round.pings.push(Sent { seq, at: cx.now, is_timed: true });
+        let seq = cx.expect_ack(round.target, Purpose::Probe { is_timed: true }, round.ends);
         if let Some(slot) = slot {
             cx.out.stats.pings_repeated += 1;
             cx.out.ping(cx.table, slot, seq, Plane::Datagram);
@@ -147,7 +153,6 @@ impl Prober {
             Some(slot) => table.draw_live(cx.rng, config.indirect_probes, slot),
             None => SmallVec::new(),
         };
-        let by_stream = cx.out.next_seq();
         let Probe::Running(round) = &mut self.probe else { return };
         round.due = round.ends;
         round.stage = Stage::Indirect {
@@ -155,8 +160,8 @@ impl Prober {
             nacks: SmallVec::new(),
             witnesses: SmallVec::new(),
         };
-        let (seq, target, left) = (round.seq(), round.target, round.ends.since(cx.now));
-        round.pings.push(Sent { seq: by_stream, at: cx.now, is_timed: false });
+        let (seq, target, left) = (round.seq, round.target, round.ends.since(cx.now));
+        let by_stream = cx.expect_ack(target, Purpose::Probe { is_timed: false }, round.ends);
         let Some(slot) = slot else { return };
         let budget_ms = if config.nacks { whole_millis(left) } else { 0 };
         for relay in drawn {
@@ -177,7 +182,7 @@ impl Prober {
             true => SmallVec::new(),
             false => round.witnesses().into(),
         };
-        self.rest(cx.now, cx.config);
+        self.rest(cx);
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
         // D4 of other implementations: a failed probe counts, and missing nacks count once more
@@ -197,32 +202,39 @@ impl Prober {
         (record.epoch == round.target.epoch && record.state.is_live()).then_some(slot)
     }
 
-    /// An ack of `from`. Ends the round if it is to it; answers whether it was.
-    fn acked(
+    /// The member whose turn it is, and sets the next turn. In the published order, which has no
+    /// turns, the next member.
+    fn next(
         &mut self,
-        inputs: &ClaimInputs<'_>,
+        now: Now,
+        config: &Config,
         claims: &mut Claims,
-        from: Run,
-        seq: u32,
-        subject: Run,
-    ) -> bool {
-        let is_direct = from == subject;
-        let Some((round, sent)) = self.probe.awaiting(seq, subject) else { return false };
-        if !is_direct && !round.relays().contains(&from.id) {
-            return false;
+        rng: &mut Rng,
+    ) -> Option<Slot> {
+        if config.probes_as_published {
+            return claims.next_probe(rng);
         }
-        // A late ack is a sample, too: without those the wait would never grow to a round trip
-        // longer than itself.
-        if is_direct && sent.is_timed {
-            let sample = inputs.now.since(sent.at);
-            self.round_trip.observe(sample);
-            if let Some(slot) = self.target(claims.table()) {
-                claims.observe_round_trip(slot, sample, inputs.now);
-            }
+        let turn = self.pace.current(now, config.probe_interval);
+        // `docs/protocol.md` §4.4: whoever trusts itself less probes less often.
+        let next = turn.saturating_add(1 + u64::from(self.awareness.score()));
+        let after = claims.probed(next)?;
+        self.pace.wait_for(now, config.probe_interval, next, claims.table().get(after).id);
+        claims.probed(turn)
+    }
+
+    /// Whether the round that runs takes an ack of `from`: its target, or a member that was asked.
+    fn takes_ack(&self, from: Run) -> bool {
+        let round = self.probe.round();
+        round.is_some_and(|round| from == round.target || round.relays().contains(&from.id))
+    }
+
+    /// The target has answered after `sample`. A late ack counts, too: without those the wait would
+    /// never grow to a round trip longer than itself.
+    fn observe(&mut self, now: Instant, sample: Duration, claims: &mut Claims) {
+        self.round_trip.observe(sample);
+        if let Some(slot) = self.target(claims.table()) {
+            claims.observe_round_trip(slot, sample, now);
         }
-        self.awareness.better();
-        self.rest(inputs.now, inputs.config);
-        true
     }
 }
 
@@ -236,7 +248,7 @@ impl Membership {
     /// [`handle_timeout`](Self::handle_timeout).
     pub fn on_trial(&self) -> Option<(NodeId, Epoch, Instant)> {
         let round = self.prober.probe.round()?;
-        Some((round.target.id, round.target.epoch, round.pings[0].at))
+        Some((round.target.id, round.target.epoch, round.began))
     }
 
     /// Something has come from this run since it is [`on_trial`](Self::on_trial), of whatever kind:
@@ -256,31 +268,19 @@ impl Membership {
     }
 
     pub(super) fn on_probe_due(&mut self, now: Now) {
-        let began = self.prober.probe.round().map(|round| round.pings[0].at);
-        let next = if began.is_none() { self.next_probed(now) } else { None };
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        if let Some((slot, witnesses)) = self.prober.pass(&mut cx, next) {
-            self.probe_missed(now, began);
+        let began = self.prober.probe.round().map(|round| round.began);
+        let next = match began {
+            None => self.prober.next(now, &self.config, &mut self.claims, &mut self.rng),
+            Some(_) => None,
+        };
+        let mut cx = context!(self, now);
+        if let Some((began, (slot, witnesses))) = began.zip(self.prober.pass(&mut cx, next)) {
+            self.fitness.probe_missed(&cx, began);
             // §4.16.3: in quarantine the fault is the node's own.
             if !self.fitness.is_in_quarantine() {
                 self.accuse(now, slot, &witnesses);
             }
         }
-    }
-
-    /// The member whose turn it is, and sets the next turn. In the published order, which has no
-    /// turns, the next member.
-    fn next_probed(&mut self, now: Now) -> Option<Slot> {
-        if self.config.probes_as_published {
-            return self.claims.next_probe(&mut self.rng);
-        }
-        let (pace, interval) = (&mut self.prober.pace, self.config.probe_interval);
-        let turn = pace.current(now, interval);
-        // `docs/protocol.md` §4.4: whoever trusts itself less probes less often.
-        let next = turn.saturating_add(1 + u64::from(self.prober.awareness.score()));
-        let after = self.claims.probed(next)?;
-        pace.wait_for(now, interval, next, self.claims.table().get(after).id);
-        self.claims.probed(turn)
     }
 
     /// An ack about `subject`. What it says of an incarnation is the speaker's own.
@@ -292,36 +292,42 @@ impl Membership {
         subject: Run,
         incarnation: Incarnation,
     ) {
-        let inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        if self.prober.acked(&inputs, &mut self.claims, speaker.run, seq, subject) {
-            return self.probe_answered(now);
-        }
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        if self.leave.acked(&mut cx, speaker.run.id, seq, subject) {
-            return;
-        }
-        if speaker.run == subject {
-            let until = now.mono + self.prober.round_trip.refusal_wait();
-            let is_occupant = self.checks.occupied(seq, speaker, until);
-            if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
-                return self.resolve(now, at);
+        let until = now.mono + self.prober.round_trip.refusal_wait();
+        let is_direct = speaker.run == subject;
+        let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
+        let mut cx = context!(self, now);
+        let Some(Ping { purpose, sent, ends, .. }) = cx.pings.answer(speaker, seq, subject) else {
+            let is_matched = is_occupant || self.leave.acked(&mut cx, speaker.run.id, seq, subject);
+            return self.out.stats.acks_unmatched += u64::from(!is_matched);
+        };
+        match purpose {
+            Purpose::Probe { is_timed } if self.prober.takes_ack(speaker.run) => {
+                if is_direct && is_timed {
+                    self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
+                }
+                self.prober.awareness.better();
+                self.prober.rest(&mut context!(self, now));
+                if !self.has_left() && self.fitness.answered() {
+                    self.come_back(now);
+                }
             }
-            if let Some(kept) = self.addresses.acked(&mut cx, seq, subject, speaker.reply.addr) {
-                for it in kept {
+            Purpose::Probe { .. } => self.out.stats.acks_unmatched += 1,
+            Purpose::Relay(relay) => relay::acked(&mut cx, &relay, subject, ends),
+            Purpose::Check => {
+                if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
+                    self.resolve(now, at);
+                }
+            }
+            Purpose::Address(question) => {
+                for it in self.addresses.acked(&mut cx, subject, *question) {
                     self.take_broadcast(now, it.origin, it.seq, it.stamp, &it.payload);
                 }
-                return;
             }
-            if self.relays.acked(now.mono, seq, subject, cx.out)
-                || self.reconnect.acked(&mut cx, seq, subject.id, &mut self.sync)
-                || self.fitness.acked(seq, subject.id)
-                || self.watch.refusals.acked(seq, subject)
-                || self.contact.has_pinged(seq)
-                || is_occupant
-            {
-                return;
-            }
+            Purpose::Reconnect => self.sync.begin_with_dead(&mut cx, subject.id),
+            Purpose::Link => self.fitness.acked(sent),
+            Purpose::Observe => self.crashes.refusals.acked(subject, sent),
+            // Any ack shows contact, and was counted for that.
+            Purpose::Contact => {}
         }
-        self.out.stats.acks_unmatched += 1;
     }
 }

@@ -1,44 +1,70 @@
 //! A node with a bad link takes itself out, and comes back once its link is good
-//! (`docs/protocol.md` §4.16). When, is decided by
-//! [`Fitness`](crate::membership::state::fitness::Fitness).
+//! (`docs/protocol.md` §4.16). When, is decided by [`Fitness`].
 
 use alloc::sync::Arc;
 
-use crate::membership::claims::ClaimInputs;
+use crate::membership::claims::{ClaimInputs, Claims};
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::death::is_own_word;
-use crate::membership::state::fitness::{FitnessInputs, Step};
+use crate::membership::state::fitness::{Fitness, FitnessInputs, Step};
 use crate::membership::state::member::Rank;
 use crate::membership::state::outbox::Plane;
+use crate::membership::state::pings::Purpose;
 use crate::membership::state::speaker::{Speaker, Via, rank};
 use crate::membership::state::table::LOCAL;
-use crate::membership::{Cause, Death, Event, Membership, Planes, State};
+use crate::membership::{Cause, Config, Death, Event, Membership, Planes, State};
 use crate::time::{Instant, Now};
 use crate::wire::update::Update;
 
-impl Membership {
-    pub(super) fn fitness_inputs(&self, now: Now) -> FitnessInputs {
-        FitnessInputs {
-            now: now.mono,
-            members: self.claims.cluster_size(),
-            probe_interval: self.config.probe_interval,
-            suspicion_min: self.config.suspicion_min(),
-            probe_timeout_min: self.config.probe_timeout_min,
-            pause_forgiven: self.config.pause_forgiven,
+impl FitnessInputs {
+    pub(super) fn of(now: Instant, config: &Config, claims: &Claims) -> Self {
+        Self {
+            now,
+            members: claims.cluster_size(),
+            probe_interval: config.probe_interval,
+            suspicion_min: config.suspicion_min(),
+            probe_timeout_min: config.probe_timeout_min,
+            pause_forgiven: config.pause_forgiven,
+        }
+    }
+}
+
+/// Whether this node may go into quarantine at all (§4.16.4).
+fn judges_itself(config: &Config, claims: &Claims) -> bool {
+    config.quarantine && config.planes == Planes::Both && !claims.table().has_left()
+}
+
+impl Fitness {
+    /// Another member is accused, so this node is not the only one with trouble.
+    pub(super) fn hear_of_suspect(&mut self, claims: &Claims, update: &Update<'_>) {
+        let own = claims.table().local().id;
+        if update.id != own && !update.accusers.is_empty() && !update.accusers.contains(&own) {
+            self.other_accused(update.id, claims.cluster_size());
         }
     }
 
-    /// Whether this node may go into quarantine at all (§4.16.4).
-    fn judges_itself(&self) -> bool {
-        self.config.quarantine && self.config.planes == Planes::Both && !self.has_left()
+    /// A payload has been read.
+    #[inline]
+    pub(super) fn hear_of_member(&mut self, cx: &Context<'_>, speaker: &Speaker) {
+        // It may have made its own record forgotten.
+        if speaker.is_proven
+            && speaker.slot.is_some()
+            && let Some(slot) = cx.table.find_from(speaker.slot, speaker.run.id)
+        {
+            let is_live = cx.table.get(slot).state.is_live();
+            self.heard(cx.now, is_live, speaker.plane == Plane::Datagram, cx.config.pause_forgiven);
+        }
     }
 
-    /// Whether `update` is an accusation of this node: its own word, that it is in quarantine, is
-    /// none.
-    pub(super) fn is_accusation(&self, update: &Update<'_>) -> bool {
-        let own = self.claims.table().local();
-        update.id == own.id && update.state != State::Alive && rank(update) != own.rank()
+    /// A probe of this node that began at `since` was not answered.
+    pub(super) fn probe_missed(&mut self, cx: &Context<'_>, since: Instant) {
+        if judges_itself(cx.config, cx.claims) {
+            self.missed(FitnessInputs::of(cx.now, cx.config, cx.claims), since);
+        }
     }
+}
 
+impl Membership {
     /// This node is accused. Returns whether there is nothing to refute: because it goes into
     /// quarantine over it, or hears more soon.
     pub(super) fn hear_accusation(&mut self, now: Now, update: &Update<'_>, via: Via) -> bool {
@@ -47,13 +73,14 @@ impl Membership {
             && !claim.is_eviction()
             && matches!(claim.state, State::Suspect | State::Dead)
             && update.details.is_none_or(|said| said.addr == self.claims.table().addr(LOCAL));
-        if !is_of_this_run || !self.judges_itself() {
+        if !is_of_this_run || !judges_itself(&self.config, &self.claims) {
             return false;
         }
         if self.lateness(now).is_some() {
             self.fitness.excuse();
         }
-        let (inputs, is_news) = (self.fitness_inputs(now), claim > own);
+        let (inputs, is_news) =
+            (FitnessInputs::of(now.mono, &self.config, &self.claims), claim > own);
         if claim.state == State::Dead
             && is_news
             && let Some(cause) = self.fitness.judge_death(inputs, update.cause, &update.accusers)
@@ -74,43 +101,15 @@ impl Membership {
         false
     }
 
-    /// Another member is accused: its accusers can send, and it is not the only one with trouble.
-    pub(super) fn hear_of_suspect(&mut self, update: &Update<'_>) {
-        self.claims.hear_accusers(&update.accusers);
-        let own = self.local_id();
-        if update.id != own && !update.accusers.is_empty() && !update.accusers.contains(&own) {
-            self.fitness.other_accused(update.id, self.claims.cluster_size());
-        }
-    }
-
-    /// A payload has been read.
-    #[inline]
-    pub(super) fn hear_of_member(&mut self, now: Now, speaker: &Speaker) {
-        if !speaker.is_proven || speaker.slot.is_none() {
-            return;
-        }
-        // It may have made its own record forgotten.
-        let table = self.claims.table();
-        if let Some(slot) = table.find_from(speaker.slot, speaker.run.id) {
-            let is_live = table.get(slot).state.is_live();
-            let is_datagram = speaker.plane == Plane::Datagram;
-            self.fitness.heard(now.mono, is_live, is_datagram, self.config.pause_forgiven);
-        }
-    }
-
-    #[inline]
-    pub(super) fn quarantine_due(&self) -> Option<Instant> {
-        self.fitness.due().filter(|_| !self.has_left())
-    }
-
     pub(super) fn on_quarantine_due(&mut self, now: Now) {
-        match self.fitness.next(self.fitness_inputs(now)) {
+        match self.fitness.next(FitnessInputs::of(now.mono, &self.config, &self.claims)) {
             Some(Step::Ping) => {
-                let table = self.claims.table();
-                let Some(&slot) = table.draw_live(&mut self.rng, 1, LOCAL).first() else { return };
-                let seq = self.out.next_seq();
-                self.fitness.pinged(seq, table.get(slot).id);
-                self.out.ping(table, slot, seq, Plane::Datagram);
+                let mut cx = context!(self, now);
+                let Some(&slot) = cx.table.draw_live(cx.rng, 1, LOCAL).first() else { return };
+                // Later than the end of its check.
+                let ends = cx.now + cx.config.suspicion_min() + cx.config.probe_timeout_max;
+                let seq = cx.expect_ack(cx.table.run(slot), Purpose::Link, ends);
+                cx.out.ping(cx.table, slot, seq, Plane::Datagram);
             }
             Some(Step::Withdraw(cause)) => {
                 self.withdraw(now, self.claims.table().local().rank(), cause);
@@ -122,7 +121,7 @@ impl Membership {
 
     /// The node holds itself dead from now on, in a life past `claim`.
     fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
-        self.fitness.begin(self.fitness_inputs(now));
+        self.fitness.begin(FitnessInputs::of(now.mono, &self.config, &self.claims));
         let death = Arc::new(Death::new(cause, [self.local_id()]));
         let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         let changed = self.claims.withdraw(&mut inputs, claim, death);
@@ -132,21 +131,7 @@ impl Membership {
         self.out.emit(Event::Quarantined { cause });
     }
 
-    /// A probe of this node that began at `since` was not answered.
-    pub(super) fn probe_missed(&mut self, now: Now, since: Option<Instant>) {
-        if let Some(since) = since.filter(|_| self.judges_itself()) {
-            self.fitness.missed(self.fitness_inputs(now), since);
-        }
-    }
-
-    /// A probe of this node was answered. Its quarantine may be over.
-    pub(super) fn probe_answered(&mut self, now: Now) {
-        if !self.has_left() && self.fitness.answered() {
-            self.come_back(now);
-        }
-    }
-
-    fn come_back(&mut self, now: Now) {
+    pub(super) fn come_back(&mut self, now: Now) {
         self.fitness.end(now.mono);
         let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         let changed = self.claims.come_back(&mut inputs);

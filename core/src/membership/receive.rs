@@ -1,7 +1,6 @@
 //! Taking messages in: who speaks, may it speak here, and which part of the machine it speaks to
 //! (`docs/protocol.md` §2.3).
 
-use alloc::sync::Arc;
 use core::mem::replace;
 use core::net::SocketAddr;
 
@@ -9,18 +8,20 @@ use bytes::Bytes;
 
 use crate::address::Address;
 use crate::id::Incarnation;
-use crate::membership::claims::ClaimOutcome;
-use crate::membership::state::context::Context;
+use crate::membership::claims::{ClaimOutcome, Effect};
+use crate::membership::state::context::context;
 use crate::membership::state::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::state::parts::{Parts, Theirs};
+use crate::membership::state::pings::Purpose;
 use crate::membership::state::speaker::{Speaker, Via};
 use crate::membership::state::table::LOCAL;
 use crate::membership::{
-    CONFLICT_QUIET, Cause, Event, FOREIGN_MAX, HEARSAY_MAX, MESSAGE_LEN_MAX, Membership, StreamPeer,
+    Cause, Event, HEARSAY_MAX, MESSAGE_LEN_MAX, MESSAGES_KEPT_MAX, Membership, StreamPeer, leave,
+    relay,
 };
 use crate::time::Now;
 use crate::wire::Reader;
-use crate::wire::datagram::{self, ACK_LEN_MAX, Header, HeaderError, Mark, Message, Next, Run};
+use crate::wire::datagram::{self, ACK_LEN_MAX, Header, HeaderError, Mark, Message, Next};
 use crate::wire::update::Update;
 
 impl Membership {
@@ -40,20 +41,22 @@ impl Membership {
         let mut reader = Reader::new(bytes);
         let Ok(header) = Header::decode(&mut reader) else { return false };
         let reply = Destination::new(from.into().into(), Some(header.sender));
-        let mut speaker = self.speaker(&header, reply, Plane::Datagram);
-        if self.is_shut_out(&speaker) {
+        let table = self.claims.table();
+        let mut speaker = self.addresses.speaker(table, None, &header, reply, Plane::Datagram);
+        if self.out.certified.shuts_out(table, &speaker) {
             return false;
         }
         (speaker.slot, speaker.is_proven) = (None, false);
         let (sender, mut pinged) = (speaker.run, None);
+        // Only a ping that this node has sent for itself counts.
+        let awaits =
+            |seq, subject| !matches!(self.pings.find(seq, subject), None | Some(Purpose::Relay(_)));
         loop {
             match datagram::next(&mut reader) {
-                Next::Message(Message::Ack { seq, .. }) if self.awaits_ack(seq, sender) => {
+                Next::Message(Message::Ack { seq, .. }) if awaits(seq, sender) => {
                     return true;
                 }
-                Next::Message(Message::AckFor { seq, subject })
-                    if self.awaits_ack(seq, subject) =>
-                {
+                Next::Message(Message::AckFor { seq, subject }) if awaits(seq, subject) => {
                     return true;
                 }
                 Next::Message(Message::Ping { seq, target }) => pinged = Some((seq, target)),
@@ -70,17 +73,6 @@ impl Membership {
         false
     }
 
-    /// Whether a ping with this number is under way to `subject`, sent by this node for itself.
-    fn awaits_ack(&mut self, seq: u32, subject: Run) -> bool {
-        self.prober.probe.awaiting(seq, subject).is_some()
-            || self.checks.awaits(seq, subject)
-            || self.watch.refusals.has_pinged(seq, subject)
-            || self.reconnect.awaits(seq, subject.id)
-            || self.addresses.awaits(seq, subject)
-            || self.fitness.awaits(seq, subject.id)
-            || self.contact.has_pinged(seq)
-    }
-
     /// A gossip frame came over a connection from `peer`. A payload that claims another sender is
     /// dropped.
     pub fn handle_stream(&mut self, now: Now, peer: StreamPeer, bytes: &[u8]) {
@@ -94,14 +86,14 @@ impl Membership {
         let mut reader = Reader::new(bytes);
         let header = match Header::decode(&mut reader) {
             _ if datagram::is_too_old(bytes, self.fence) => {
-                return self.hear_too_old(now, reply.addr);
+                return self.foreign.hear_too_old(&mut context!(self, now), reply.addr);
             }
             Ok(header) => header,
             Err(HeaderError::Malformed) => return self.out.stats.malformed += 1,
             Err(HeaderError::ForeignVersion) => return self.out.stats.foreign_version += 1,
         };
         if header.fence != self.fence {
-            return self.hear_foreigner(now, reply.addr, None);
+            return self.foreign.hear(&mut context!(self, now), reply.addr, None);
         }
         let is_own_run =
             header.sender == self.local_id() && header.epoch == self.claims.table().local().epoch;
@@ -111,50 +103,24 @@ impl Membership {
         if self.clock.observe(now.wall, header.stamp).is_err() {
             self.out.stats.stamps_refused += 1;
         }
-        let speaker = self.speaker(&header, reply, plane);
-        if self.is_shut_out(&speaker) {
+        // On a quiet network every other datagram is the ack of whom the node has just pinged.
+        let (table, guess) = (self.claims.table(), self.prober.probe.round().map(|it| it.slot));
+        let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
+        if self.out.certified.shuts_out(table, &speaker) {
             return self.out.stats.misdirected += 1;
         }
         self.addresses.answer_len_max = bytes.len();
         if self.is_done() {
-            return self.answer_farewells(&speaker, &mut reader);
+            let mut cx = context!(self, now);
+            return leave::answer_farewells(&mut cx, &mut self.addresses, &speaker, &mut reader);
         }
         if speaker.is_proven {
             self.handle_heard(speaker.run.id, speaker.run.epoch);
         }
         self.read_messages(now, &speaker, &mut reader);
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.contact.heard(&mut cx, &speaker);
         self.leave.review(&mut cx);
-    }
-
-    /// This node has left. Others that leave as well may wait for its word (§4.11).
-    fn answer_farewells(&mut self, speaker: &Speaker, reader: &mut Reader<'_>) {
-        loop {
-            match datagram::next(reader) {
-                Next::Message(Message::Leave { seq }) => return self.on_leave(speaker, seq),
-                Next::Message(_) | Next::UnknownKind => {}
-                Next::Malformed | Next::End => return self.out.stats.misdirected += 1,
-            }
-        }
-    }
-
-    #[inline]
-    fn speaker(&self, header: &Header, reply: Destination, plane: Plane) -> Speaker {
-        // On a quiet network every other datagram is the ack of whom the node has just pinged.
-        let (table, tried) = (self.claims.table(), self.prober.probe.round());
-        let slot = table.find_from(tried.map(|round| round.slot), header.sender);
-        let is_at_home = slot.is_some_and(|slot| table.addr(slot) == reply.addr);
-        let run = Run { id: header.sender, epoch: header.epoch };
-        Speaker {
-            run,
-            reply: Destination { id: Some(header.sender), ..reply },
-            plane,
-            slot,
-            is_proven: is_at_home
-                || plane == Plane::Stream
-                || self.addresses.is_proven(run, reply.addr),
-        }
     }
 
     fn read_messages(&mut self, now: Now, speaker: &Speaker, reader: &mut Reader<'_>) {
@@ -168,7 +134,7 @@ impl Membership {
         let mut finer: &[u8] = &[];
         loop {
             if let Some(update) = datagram::next_update(reader) {
-                is_accused |= self.is_accusation(&update);
+                is_accused |= self.claims.is_accusation(&update);
                 self.hear_claim(now, speaker, &update, via, &mut hearsay);
                 continue;
             }
@@ -190,7 +156,9 @@ impl Membership {
                     if self.sync.is_asked(speaker, exchange) {
                         hearsay = None;
                     }
-                    self.on_sync_busy(now, speaker, exchange);
+                    if self.take_exchange(now, speaker, exchange).is_some() {
+                        self.sync.ask_elsewhere(&mut context!(self, now));
+                    }
                 }
                 // §4.6: an answer is as long as its question, so a stranger gets one and not one
                 // for each that a payload holds.
@@ -212,11 +180,12 @@ impl Membership {
                 Next::End => break,
             }
         }
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.sync.end(&mut cx);
-        self.ask_address(now, speaker);
-        self.hear_of_member(now, speaker);
-        if self.watch.heard(now.mono, speaker) {
+        let wait = self.prober.answer_wait(cx.config);
+        self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+        self.fitness.hear_of_member(&cx, speaker);
+        if self.crashes.heard(now.mono, speaker) {
             self.carry_out_refusals(now);
         }
         if is_accused || self.claims.table().local().rank().life() != lives {
@@ -245,7 +214,11 @@ impl Membership {
                 return self.ask(now, update, via);
             }
         }
-        if self.is_unproven(now, speaker, update) {
+        if self.out.certified.refuses(&context!(self, now), speaker.plane, update) {
+            self.out.stats.updates_refused += 1;
+            if self.claims.table().find(speaker.run.id).is_some() {
+                self.carry_out_one(now, Effect::SyncSoon(speaker.run.id));
+            }
             return;
         }
         if self.claims.is_repetition(update) {
@@ -253,19 +226,20 @@ impl Membership {
         }
         let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
         let table = self.claims.table();
-        let is_admitted = !is_refused || self.watch.admits_claim(now.mono, table, update);
+        let is_admitted = !is_refused || self.crashes.admits_claim(now.mono, table, update);
         self.apply(now, update, if is_admitted { via } else { Via::Gossip });
     }
 
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
             self.contact.answered(&mut cx, speaker);
         }
         match *message {
             Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
             Message::PingReq { seq, target, budget_ms } => {
-                self.on_ping_req(now, speaker, seq, target, budget_ms);
+                let (addresses, awareness) = (&mut self.addresses, self.prober.awareness);
+                relay::ask(&mut cx, addresses, awareness, speaker, seq, target, budget_ms);
             }
             Message::Ack { seq, incarnation } => {
                 self.on_ack(now, speaker, seq, speaker.run, incarnation);
@@ -274,8 +248,8 @@ impl Membership {
                 self.on_ack(now, speaker, seq, subject, Incarnation::ZERO);
             }
             Message::Nack { seq, subject } => {
-                let round = self.prober.probe.awaiting(seq, subject);
-                if !round.is_some_and(|(round, _)| round.nacked(now.mono, speaker.run.id)) {
+                let is_probe = matches!(cx.pings.find(seq, subject), Some(Purpose::Probe { .. }));
+                if !is_probe || !self.prober.probe.nacked(now.mono, speaker.run.id) {
                     self.out.stats.acks_unmatched += 1;
                 }
             }
@@ -294,19 +268,25 @@ impl Membership {
                 self.out.stats.misdirected += 1;
             }
             Message::Payload { payload, .. } if !speaker.is_proven => {
-                self.ask_address(now, speaker);
-                if !self.addresses.keep(speaker, payload) {
-                    self.out.stats.misdirected += 1;
+                let wait = self.prober.answer_wait(cx.config);
+                self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+                match cx.pings.question(speaker).map(|question| &mut question.messages) {
+                    Some(kept) if kept.len() < MESSAGES_KEPT_MAX => {
+                        kept.push(Bytes::copy_from_slice(payload));
+                    }
+                    _ => cx.out.stats.misdirected += 1,
                 }
             }
             Message::Payload { payload, .. } => {
                 let payload = Bytes::copy_from_slice(payload);
                 self.out.emit(Event::Message { from: speaker.run.id, payload });
             }
-            Message::Leave { seq } => self.on_leave(speaker, seq),
+            Message::Leave { seq } => {
+                leave::acknowledge(&mut cx, &mut self.addresses, speaker, seq);
+            }
             Message::Vote { subject, vote } => {
                 let ping_wait = self.prober.round_trip.refusal_wait();
-                self.watch.voted(&mut cx, ping_wait, speaker, subject, vote);
+                self.crashes.voted(&mut cx, ping_wait, speaker, subject, vote);
                 self.carry_out_refusals(now);
             }
             Message::Conflict { rival, addr, is_awaited } => {
@@ -360,7 +340,11 @@ impl Membership {
             return;
         }
         if !speaker.is_proven {
-            return self.addresses.note_accuser(speaker);
+            // It is answered once its address has.
+            if let Some(question) = self.pings.question(speaker) {
+                question.is_accuser = true;
+            }
+            return;
         }
         let table = self.claims.table();
         let last = self.out.last_to(speaker.reply.addr);
@@ -378,37 +362,6 @@ impl Membership {
     /// The peer of a stream at `from` said in its hello that it is in another cluster, called
     /// `cluster`. The connection has ended over it; this reports it.
     pub fn handle_foreign_hello(&mut self, now: Now, from: SocketAddr, cluster: &str) {
-        self.hear_foreigner(now, from, Some(cluster));
-    }
-
-    fn hear_foreigner(&mut self, now: Now, from: SocketAddr, cluster: Option<&str>) {
-        self.out.stats.foreign_cluster += 1;
-        if self.is_new_foreigner(now, from, cluster) {
-            self.out.emit(Event::ForeignCluster { from, cluster: cluster.map(Arc::from) });
-        }
-    }
-
-    fn hear_too_old(&mut self, now: Now, from: SocketAddr) {
-        self.out.stats.foreign_version += 1;
-        if self.is_new_foreigner(now, from, None) {
-            self.out.emit(Event::TooOld { from });
-        }
-    }
-
-    /// Remembers a node that this one cannot talk to. Returns whether to report it.
-    fn is_new_foreigner(&mut self, now: Now, from: SocketAddr, cluster: Option<&str>) -> bool {
-        // A dialler's port is new every time, so streams are told apart by the name.
-        let is_known = self.foreign.iter().any(|(addr, name, _)| match cluster {
-            Some(cluster) => name.as_deref() == Some(cluster),
-            None => *addr == from,
-        });
-        if self.foreign.len() == FOREIGN_MAX && !is_known {
-            self.foreign.retain(|(.., reported)| now.mono.since(*reported) < CONFLICT_QUIET);
-        }
-        let is_new = self.foreign.len() < FOREIGN_MAX && !is_known;
-        if is_new {
-            self.foreign.push((from, cluster.map(Arc::from), now.mono));
-        }
-        is_new
+        self.foreign.hear(&mut context!(self, now), from, Some(cluster));
     }
 }

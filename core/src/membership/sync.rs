@@ -22,7 +22,7 @@ use crate::id::NodeId;
 use crate::membership::claims::ClaimOutcome;
 use crate::membership::claims::holder::{Answers, Decision, decide};
 use crate::membership::state::config::{Config, STREAM_LEN_MAX};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::death::is_own_word;
 use crate::membership::state::exchanges::{Asker, Exchange, Transfer};
 use crate::membership::state::outbox::{Body, Destination, Plane};
@@ -37,7 +37,7 @@ use crate::wire::update::{Details, Update};
 
 /// Exchanges, transfers, and when the next exchange begins.
 #[derive(Debug, Default)]
-pub(crate) struct Sync {
+pub(crate) struct AntiEntropy {
     due: Option<Instant>,
     pub(crate) interval: Duration,
     /// Whom to ask next, if not somebody at random.
@@ -62,7 +62,7 @@ fn interval_max(cx: &Context<'_>) -> Duration {
     cx.config.sync_interval.saturating_mul(log2_up.saturating_sub(4).max(1))
 }
 
-impl Sync {
+impl AntiEntropy {
     pub(crate) fn new(config: &Config, now: Instant) -> Self {
         let (interval, retry) = (config.sync_interval_min, config.sync_interval_min);
         let allowance = i64::from(config.sync_rate_max) * 2;
@@ -148,6 +148,21 @@ impl Sync {
         });
         cx.out.stats.syncs += 1;
         cx.out.answer(to, Plane::Stream, Body::SyncRequest { exchange: number, is_joining });
+    }
+
+    /// A dead member has answered a ping (§4.8.2). It may not have been able to say more: to one
+    /// that has moved since it last heard of it, an answer is no longer than the question (§4.6).
+    /// So the two exchange tables, over a stream, which proves where both are.
+    pub(crate) fn begin_with_dead(&mut self, cx: &mut Context<'_>, id: NodeId) {
+        if let Some(slot) = cx.table.find(id).filter(|&slot| !cx.table.get(slot).state.is_live()) {
+            self.begin(cx, cx.table.destination(slot));
+        }
+    }
+
+    /// The answerer has sent its share. It has named members, which the same payload brings.
+    pub(crate) fn ask_elsewhere(&mut self, cx: &mut Context<'_>) {
+        self.interval = cx.config.sync_interval_min;
+        self.due = Some(cx.now + jitter(cx.rng, cx.config.gossip_interval));
     }
 
     /// Ends the exchanges that have failed. Returns whether one was with a seed where nobody has
@@ -319,7 +334,7 @@ impl Membership {
     /// A stream to `to` could not be opened, or broke before the frame was out: whatever waits for
     /// it need not wait on.
     pub fn handle_stream_failed(&mut self, now: Now, to: Destination) {
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.sync.transfers.retain(|transfer| !transfer.to.is_place_of(&to));
         if self.sync.fail(&mut cx, |exchange| exchange.to.is_place_of(&to)) {
             self.join.tried(now.mono);
@@ -364,20 +379,18 @@ impl Membership {
         }
         if is_joining && own.state.is_live() && outcome == ClaimOutcome::Applied {
             let wait = self.prober.answer_wait(&self.config);
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-            self.checks.ask_admitted(&mut cx, wait, own, asker);
+            self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
         }
         let parts = Parts::differing(theirs, self.claims.table());
         if parts.is_empty() {
             self.claims.end_burst(&self.config);
         }
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.sync.reply(&mut cx, asker, parts);
+        self.sync.reply(&mut context!(self, now), asker, parts);
     }
 
     /// Somebody with the local node's own id asks for the table.
     fn meet_rival(&mut self, now: Now, speaker: &Speaker, details: &Details<'_>) {
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         let (rival, addr) = (cx.table.run(LOCAL), cx.table.addr(LOCAL));
         if details.addr == addr {
             // The node's own past: it dialled itself, or a packet was late.
@@ -408,26 +421,22 @@ impl Membership {
             self.out.stats.syncs_equal += 1;
             self.claims.end_burst(&self.config);
         }
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.sync.answered(&mut cx, speaker, ours, parts, is_last);
         if ours.is_joining { Via::FirstTransfer } else { via }
     }
 
-    /// The answerer has sent its share; it has named members, which the same payload brings.
-    pub(super) fn on_sync_busy(&mut self, now: Now, speaker: &Speaker, exchange: u32) {
-        if self.take_exchange(now, speaker, exchange).is_some() {
-            self.sync.interval = self.config.sync_interval_min;
-            let wait = jitter(&mut self.rng, self.config.gossip_interval);
-            self.sync.due = Some(now.mono + wait);
-        }
-    }
-
     /// The exchange of this node that the speaker answers, if there is one.
-    fn take_exchange(&mut self, now: Now, speaker: &Speaker, exchange: u32) -> Option<Exchange> {
+    pub(super) fn take_exchange(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        exchange: u32,
+    ) -> Option<Exchange> {
         let at = self.sync.find(exchange, speaker.run.id)?;
         let ours = self.sync.exchanges.swap_remove(at);
         self.join.answered(now.mono, ours.to.addr, speaker.run.id);
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let mut cx = context!(self, now);
         self.sync.start(&mut cx);
         Some(ours)
     }

@@ -2,12 +2,11 @@
 
 use core::time::Duration;
 
-use crate::membership::Membership;
-use crate::membership::TimeoutReason;
-use crate::membership::state::context::Context;
+use crate::membership::state::context::context;
 use crate::membership::state::due::First;
 use crate::membership::state::outbox::{Body, Intent, Plane};
 use crate::membership::state::table::LOCAL;
+use crate::membership::{Membership, TimeoutReason, relay};
 use crate::time::{Instant, Now};
 
 impl Membership {
@@ -34,10 +33,10 @@ impl Membership {
             first.offer(Some(self.prober.probe.due()), TimeoutReason::Probe);
         }
         first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
-        first.offer(self.relays.due(), TimeoutReason::Relay);
+        first.offer(self.pings.due(), TimeoutReason::Relay);
         first.offer(self.checks.due(), TimeoutReason::Check);
-        first.offer(self.watch.due(), TimeoutReason::Refusal);
-        first.offer(self.quarantine_due(), TimeoutReason::Quarantine);
+        first.offer(self.crashes.due(), TimeoutReason::Refusal);
+        first.offer(self.fitness.due().filter(|_| !has_left), TimeoutReason::Quarantine);
         first.offer(self.contact.due().filter(|_| !has_left), TimeoutReason::Contact);
         first.offer(self.gossip.due(), TimeoutReason::Gossip);
         first.offer(self.sync.due(), TimeoutReason::Sync);
@@ -59,14 +58,14 @@ impl Membership {
         // reason is all there is to do, but for suspicions and tombstones, of which many
         // may be due.
         while let Some((_, reason)) = self.next_timeout().filter(|&(at, _)| at <= now.mono) {
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+            let mut cx = context!(self, now);
             match reason {
                 TimeoutReason::Probe => self.on_probe_due(now),
                 TimeoutReason::Suspicion => self.on_suspicion_due(now),
-                TimeoutReason::Relay => self.relays.pass(now.mono, cx.out),
+                TimeoutReason::Relay => relay::pass(&mut cx),
                 TimeoutReason::Check => self.on_checks_due(now),
                 TimeoutReason::Refusal => {
-                    self.watch.pass(&cx, self.prober.round_trip.refusal_wait());
+                    self.crashes.pass(&cx, self.prober.round_trip.refusal_wait());
                     self.carry_out_refusals(now);
                 }
                 TimeoutReason::Quarantine => self.on_quarantine_due(now),
@@ -92,9 +91,10 @@ impl Membership {
         self.out.stats.pauses += 1;
         self.prober.awareness.worse();
         self.claims.extend_suspicions(late);
-        self.relays.drop_overdue(now.mono);
+        // Relayed pings that are overdue get no nack.
+        self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
         self.checks.extend_all(late);
-        self.watch.refusals.forget_cases();
+        self.crashes.refusals.forget_cases();
         self.fitness.excuse();
         self.contact.extend(late);
         if !self.has_left() {

@@ -2,10 +2,15 @@
 
 use alloc::vec::Vec;
 
-use crate::membership::state::context::Context;
+use crate::clock::SharedHlc;
+use crate::id::Fence;
+use crate::membership::claims::Claims;
+use crate::membership::state::context::context;
 use crate::membership::state::outbox::{Body, Intent, Plane, Transmit};
 use crate::membership::state::table::LOCAL;
-use crate::membership::{Membership, STREAM_LEN_MAX, State};
+use crate::membership::sync::AntiEntropy;
+use crate::membership::{Config, Membership, STREAM_LEN_MAX, State};
+use crate::rng::Rng;
 use crate::time::Now;
 use crate::wire::datagram::{Header, encode};
 
@@ -17,28 +22,43 @@ impl Membership {
     /// goes. A datagram is never longer than the configured maximum; a stream payload never
     /// longer than [`STREAM_LEN_MAX`].
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
+        let Self { config, fence, clock, rng, claims, sync, .. } = self;
+        let mut encoder = Encoder { now, config, fence: *fence, clock, rng, claims, sync };
         while let Some(intent) = self.out.next() {
             buf.clear();
-            if self.write(now, &intent, buf) {
+            if encoder.write(&intent, buf) {
                 self.out.stats.count_out(intent.plane, buf.len());
                 return Some(Transmit { to: intent.to, plane: intent.plane });
             }
         }
         buf.clear();
-        let to = self.sync.next_receiver()?;
-        self.write_header(now, self.claims.table().version_of(to.id, None), buf);
-        let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
+        let to = encoder.sync.next_receiver()?;
+        encoder.write_header(encoder.claims.table().version_of(to.id, None), buf);
+        let cx = context!(self, now);
         self.sync.write_chunk(&cx, buf);
         self.out.stats.count_out(Plane::Stream, buf.len());
         Some(Transmit { to, plane: Plane::Stream })
     }
+}
 
+/// Writes messages from what the node knows at this moment.
+struct Encoder<'a> {
+    now: Now,
+    config: &'a Config,
+    fence: Fence,
+    clock: &'a SharedHlc,
+    rng: &'a mut Rng,
+    claims: &'a mut Claims,
+    sync: &'a AntiEntropy,
+}
+
+impl Encoder<'_> {
     /// Writes one message; false if there turned out to be nothing to say.
-    fn write(&mut self, now: Now, intent: &Intent, buf: &mut Vec<u8>) -> bool {
+    fn write(&mut self, intent: &Intent, buf: &mut Vec<u8>) -> bool {
         let version = self.claims.table().version_of(intent.to.id, intent.peer);
-        self.write_header(now, version, buf);
+        self.write_header(version, buf);
         let header_len = buf.len();
-        self.write_body(now, intent, buf);
+        self.write_body(intent, buf);
         // A message of the user may leave no room for what goes along. A later one will have some.
         let limit = match intent.plane {
             Plane::Datagram => self.config.datagram_len_max,
@@ -46,7 +66,7 @@ impl Membership {
         };
         let mut write_fitting = |slot, with_details| {
             let len = buf.len();
-            self.claims.write_record(slot, now.mono, with_details, buf);
+            self.claims.write_record(slot, self.now.mono, with_details, buf);
             if buf.len() > limit {
                 buf.truncate(len);
             }
@@ -66,25 +86,25 @@ impl Membership {
         if intent.carries_rumors {
             // A stream payload takes no more of them than a datagram would: the rest go to others.
             let limit = limit.min(self.config.datagram_len_max);
-            self.claims.write_rumors(now.mono, &self.config, limit, buf);
+            self.claims.write_rumors(self.now.mono, self.config, limit, buf);
         }
         debug_assert!(buf.len() <= limit, "a payload fits its datagram or gossip frame");
         buf.len() > header_len
     }
 
-    fn write_header(&mut self, now: Now, version: u8, buf: &mut Vec<u8>) {
+    fn write_header(&self, version: u8, buf: &mut Vec<u8>) {
         let own = self.claims.table().local();
         let header = Header {
             version,
             fence: self.fence,
             sender: own.id,
             epoch: own.epoch,
-            stamp: self.clock.tick(now.wall),
+            stamp: self.clock.tick(self.now.wall),
         };
         header.encode(buf);
     }
 
-    fn write_body(&mut self, now: Now, intent: &Intent, buf: &mut Vec<u8>) {
+    fn write_body(&mut self, intent: &Intent, buf: &mut Vec<u8>) {
         match &intent.body {
             Body::Ping { seq, target } | Body::Warning { seq, target } => {
                 encode::ping(buf, *seq, *target);
@@ -105,7 +125,7 @@ impl Membership {
             }
             Body::Claim(id) => {
                 if let Some(slot) = self.claims.table().find(*id) {
-                    self.claims.write_record(slot, now.mono, false, buf);
+                    self.claims.write_record(slot, self.now.mono, false, buf);
                 }
             }
             Body::Over { run, incarnation } => encode::over(buf, *run, *incarnation),
@@ -113,11 +133,11 @@ impl Membership {
             Body::Payload { target, payload } => encode::payload(buf, *target, payload),
             Body::SyncRequest { exchange, is_joining } => {
                 if !is_joining
-                    && let Some(finer) = self.sync.finer_digest(&self.config, self.claims.table())
+                    && let Some(finer) = self.sync.finer_digest(self.config, self.claims.table())
                 {
                     encode::finer(buf, &finer);
                 }
-                let own = self.claims.update_of(LOCAL, now.mono, true);
+                let own = self.claims.update_of(LOCAL, self.now.mono, true);
                 if let Some(own) = own {
                     encode::sync_request(
                         buf,
@@ -132,9 +152,9 @@ impl Membership {
                 encode::sync_busy(buf, *exchange);
                 let table = self.claims.table();
                 let asker = intent.to.id.and_then(|id| table.find(id)).unwrap_or(LOCAL);
-                let others = table.draw_live(&mut self.rng, ALTERNATIVES, asker);
+                let others = table.draw_live(self.rng, ALTERNATIVES, asker);
                 for slot in core::iter::once(LOCAL).chain(others) {
-                    self.claims.write_record(slot, now.mono, true, buf);
+                    self.claims.write_record(slot, self.now.mono, true, buf);
                 }
             }
             Body::Leave { seq } => encode::leave(buf, *seq),

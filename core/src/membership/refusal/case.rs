@@ -1,4 +1,4 @@
-//! [`Case`]: what is known of one member whose process may have ended.
+//! [`CrashCheck`]: what is known of one member whose process may have ended.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,8 +8,8 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::{
-    ACCEPTED_AGAIN, ACCEPTED_AGAIN_MAX, AGAIN_AFTER, Dialed, Effect, Juror, Jury, OTHERS_MAX,
-    PINGS, RefusalInputs,
+    ACCEPTED_AGAIN, ACCEPTED_AGAIN_MAX, AGAIN_AFTER, Dialed, Effect, OTHERS_MAX, Observer,
+    Observers, PINGS, RefusalInputs,
 };
 use crate::id::NodeId;
 use crate::membership::{ACCUSERS_MAX, Cause, Death};
@@ -28,14 +28,12 @@ enum Stage {
 }
 
 #[derive(Debug)]
-pub(super) struct Case {
+pub(super) struct CrashCheck {
     pub(super) subject: Run,
     pub(super) addr: SocketAddr,
     /// When it is given up.
     pub(super) ends: Instant,
-    /// The numbers of its pings.
-    pub(super) seqs: SmallVec<[u32; 8]>,
-    /// Whether one of them was answered.
+    /// Whether a ping was answered that was sent since it began.
     pub(super) has_acked: bool,
     /// As it was reported; then the node needs no other observer.
     pub(super) reported: Option<Arc<Death>>,
@@ -50,7 +48,7 @@ pub(super) struct Case {
     has_lost: bool,
     is_alone: bool,
     /// The other observers, and what they say.
-    jury: SmallVec<[(Juror, Option<Vote>); 8]>,
+    votes: SmallVec<[(Observer, Option<Vote>); 8]>,
     /// Dials to other members, and whether one has shown that the node's own network is well.
     others: u8,
     is_own_network_well: bool,
@@ -58,13 +56,12 @@ pub(super) struct Case {
     votes_until: Option<Instant>,
 }
 
-impl Case {
+impl CrashCheck {
     pub(super) fn new(subject: Run, addr: SocketAddr, ends: Instant) -> Self {
         Self {
             subject,
             addr,
             ends,
-            seqs: SmallVec::new(),
             reported: None,
             stage: Stage::Dialing,
             has_acked: false,
@@ -73,7 +70,7 @@ impl Case {
             again_at: None,
             has_lost: false,
             is_alone: false,
-            jury: SmallVec::new(),
+            votes: SmallVec::new(),
             others: 0,
             is_own_network_well: false,
             votes_until: None,
@@ -81,14 +78,19 @@ impl Case {
     }
 
     /// The node's own connection with the member was lost.
-    pub(super) fn lose(&mut self, inputs: RefusalInputs, jury: Jury, out: &mut Vec<Effect>) {
+    pub(super) fn lose(
+        &mut self,
+        inputs: RefusalInputs,
+        observers: Observers,
+        out: &mut Vec<Effect>,
+    ) {
         self.has_lost = true;
-        match jury {
-            Jury::Nobody => self.is_alone = true,
-            Jury::Members(members) => {
-                for juror in members {
-                    if !self.jury.iter().any(|(known, _)| known.id == juror.id) {
-                        self.jury.push((juror, None));
+        match observers {
+            Observers::Nobody => self.is_alone = true,
+            Observers::Members(members) => {
+                for observer in members {
+                    if !self.votes.iter().any(|(known, _)| known.id == observer.id) {
+                        self.votes.push((observer, None));
                     }
                 }
             }
@@ -130,23 +132,23 @@ impl Case {
 
     /// Sends `vote` to those observers for whose own vote `is_wanted` holds.
     fn vote(&self, vote: Vote, is_wanted: impl Fn(Option<Vote>) -> bool, out: &mut Vec<Effect>) {
-        let wanted = self.jury.iter().filter(|(_, said)| is_wanted(*said));
-        out.extend(wanted.map(|(juror, _)| Effect::Vote(juror.id, self.subject, vote)));
+        let wanted = self.votes.iter().filter(|(_, said)| is_wanted(*said));
+        out.extend(wanted.map(|(observer, _)| Effect::Vote(observer.id, self.subject, vote)));
     }
 
-    pub(super) fn take_vote(&mut self, juror: Juror, vote: Vote, out: &mut Vec<Effect>) {
+    pub(super) fn take_vote(&mut self, observer: Observer, vote: Vote, out: &mut Vec<Effect>) {
         if vote == Vote::Dead && self.has_lost && !self.is_accused() {
             // Dials that were accepted before the accuser was refused do not contradict it.
             self.accepted_pause = None;
         }
-        let known = self.jury.iter_mut().find(|(known, _)| known.id == juror.id);
+        let known = self.votes.iter_mut().find(|(known, _)| known.id == observer.id);
         let is_asked = match known {
             Some((_, said)) => {
                 *said = Some(vote);
                 true
             }
             None => {
-                self.jury.push((juror, Some(vote)));
+                self.votes.push((observer, Some(vote)));
                 false
             }
         };
@@ -157,7 +159,7 @@ impl Case {
             _ => None,
         };
         if let Some(own) = own.filter(|_| vote == Vote::Dead) {
-            out.push(Effect::Vote(juror.id, self.subject, own));
+            out.push(Effect::Vote(observer.id, self.subject, own));
         }
     }
 
@@ -208,7 +210,7 @@ impl Case {
     }
 
     fn is_accused(&self) -> bool {
-        self.jury.iter().any(|(_, vote)| *vote == Some(Vote::Dead))
+        self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Dead))
     }
 
     fn dial_other(&mut self, out: &mut Vec<Effect>) {
@@ -253,7 +255,7 @@ impl Case {
         }
         if self.votes_until.is_some_and(|at| at <= inputs.now) {
             // Whoever is silent knows nothing.
-            self.jury.iter_mut().for_each(|(_, vote)| _ = vote.get_or_insert(Vote::Unknown));
+            self.votes.iter_mut().for_each(|(_, vote)| _ = vote.get_or_insert(Vote::Unknown));
         }
     }
 
@@ -284,7 +286,7 @@ impl Case {
             self.votes_until = Some(inputs.now + inputs.vote_wait);
             self.vote(Vote::Dead, |_| true, out);
         }
-        if self.jury.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
+        if self.votes.iter().any(|(_, vote)| *vote == Some(Vote::Alive)) {
             return true;
         }
         if self.has_open_votes() {
@@ -292,11 +294,11 @@ impl Case {
         }
         // Two on one host share its firewall, unless there is no other host to ask.
         let own = inputs.own.host;
-        let is_one_host = self.jury.iter().all(|(juror, _)| juror.host == own);
-        let accusers = || self.jury.iter().filter(|(_, vote)| *vote == Some(Vote::Dead));
-        let is_dead = accusers().any(|(juror, _)| is_one_host || juror.host != own);
+        let is_one_host = self.votes.iter().all(|(observer, _)| observer.host == own);
+        let accusers = || self.votes.iter().filter(|(_, vote)| *vote == Some(Vote::Dead));
+        let is_dead = accusers().any(|(observer, _)| is_one_host || observer.host != own);
         if is_dead {
-            out.push(self.declare_dead(inputs, accusers().map(|(juror, _)| juror.id)));
+            out.push(self.declare_dead(inputs, accusers().map(|(observer, _)| observer.id)));
         }
         is_dead
     }
@@ -317,6 +319,6 @@ impl Case {
     }
 
     fn has_open_votes(&self) -> bool {
-        self.jury.iter().any(|(_, vote)| vote.is_none())
+        self.votes.iter().any(|(_, vote)| vote.is_none())
     }
 }

@@ -18,7 +18,7 @@
 //! [`Refusals`] does not know its parent. It is given what happened, and answers with [`Effect`]s.
 
 mod case;
-pub(crate) mod seats;
+pub(crate) mod rings;
 #[cfg(test)]
 mod tests;
 
@@ -32,13 +32,13 @@ use smallvec::SmallVec;
 
 use crate::id::NodeId;
 use crate::membership::Death;
-use crate::membership::refusal::case::Case;
+use crate::membership::refusal::case::CrashCheck;
 use crate::time::Instant;
 use crate::wire::datagram::{Run, Vote};
 
 /// Time from one walk over the table that finds observers to the next, up to 256 members; grows
 /// with their number beyond, so that the walks cost the same at any size.
-pub(crate) const SEATS_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const WALK_INTERVAL: Duration = Duration::from_millis(200);
 /// Pings that a member has to leave unanswered: at a fifth of loss each way, all four are lost once
 /// in sixty times, and at two observers once in 3,500.
 const PINGS: u32 = 4;
@@ -51,7 +51,7 @@ const ACCEPTED_AGAIN: Duration = Duration::from_millis(10);
 /// it falls within 100 ms of the listener's end.
 const ACCEPTED_AGAIN_MAX: Duration = Duration::from_millis(30);
 /// What a case may take. A dial whose first packet is lost comes to something after a second.
-const CASE_LIFETIME: Duration = Duration::from_secs(3);
+pub(crate) const CASE_LIFETIME: Duration = Duration::from_secs(3);
 /// Cases at once; those of further members go by silence. Far above the members that one node
 /// observes, and below what would matter in memory.
 pub(crate) const CASES_MAX: usize = 64;
@@ -99,12 +99,12 @@ pub(crate) struct RefusalInputs {
     /// How long the other observers have to vote.
     pub(crate) vote_wait: Duration,
     /// The local node, as an observer.
-    pub(crate) own: Juror,
+    pub(crate) own: Observer,
 }
 
 /// Another observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Juror {
+pub(crate) struct Observer {
     pub(crate) id: NodeId,
     pub(crate) host: IpAddr,
 }
@@ -112,10 +112,10 @@ pub(crate) struct Juror {
 /// The observers of a member but the local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "there is one for a moment when a connection breaks")]
-pub(crate) enum Jury {
+pub(crate) enum Observers {
     /// The local node and the accused are the whole cluster.
     Nobody,
-    Members(SmallVec<[Juror; 8]>),
+    Members(SmallVec<[Observer; 8]>),
 }
 
 /// What has to be done.
@@ -143,15 +143,13 @@ struct Subject {
     /// When the last datagram of this run came.
     heard: Option<Instant>,
     ping_at: Instant,
-    /// The number of the last ping.
-    seq: Option<u32>,
 }
 
 /// The members that the local node observes, and those that may be dead.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     subjects: SmallVec<[Subject; 8]>,
-    cases: Vec<Case>,
+    cases: Vec<CrashCheck>,
     dials: VecDeque<(Instant, IpAddr, bool)>,
     deaths: VecDeque<(Instant, IpAddr)>,
     reported: VecDeque<(Instant, Run)>,
@@ -188,7 +186,7 @@ impl Refusals {
             .map(|&(run, addr)| {
                 let known = known.iter().find(|subject| (subject.run, subject.addr) == (run, addr));
                 let ping_at = now + ping_first;
-                let fresh = Subject { run, addr, heard: None, ping_at, seq: None };
+                let fresh = Subject { run, addr, heard: None, ping_at };
                 known.copied().unwrap_or(fresh)
             })
             .collect();
@@ -225,7 +223,7 @@ impl Refusals {
     /// (§4.15.8)
     #[cold]
     fn lives(&mut self, now: Instant, run: Run, out: &mut Vec<Effect>) {
-        let is_it = |case: &Case| case.subject == run && case.is_heard();
+        let is_it = |case: &CrashCheck| case.subject == run && case.is_heard();
         let Some(at) = self.cases.iter().position(is_it) else { return };
         let case = self.cases.swap_remove(at);
         case.answer(Vote::Alive, out);
@@ -247,27 +245,10 @@ impl Refusals {
         is_news
     }
 
-    /// Whether a ping with this number was sent to `run` from here.
-    pub(crate) fn has_pinged(&self, seq: u32, run: Run) -> bool {
-        let is_case = |case: &Case| case.subject == run && case.seqs.contains(&seq);
-        self.subjects.iter().any(|subject| subject.run == run && subject.seq == Some(seq))
-            || self.cases.iter().any(is_case)
-    }
-
-    /// `run` has acked a ping with this number. Returns whether it was sent from here.
-    pub(crate) fn acked(&mut self, seq: u32, run: Run) -> bool {
+    /// `run` has acked a ping that was `sent` then.
+    pub(crate) fn acked(&mut self, run: Run, sent: Instant) {
         for case in self.cases.iter_mut().filter(|case| case.subject == run) {
-            case.has_acked |= case.seqs.contains(&seq);
-        }
-        self.has_pinged(seq, run)
-    }
-
-    /// A ping that was asked for has this number.
-    pub(crate) fn pinged(&mut self, seq: u32, run: Run) {
-        if let Some(case) = self.cases.iter_mut().find(|case| case.subject == run) {
-            case.seqs.push(seq);
-        } else if let Some(subject) = self.subjects.iter_mut().find(|subject| subject.run == run) {
-            subject.seq = Some(seq);
+            case.has_acked |= sent + CASE_LIFETIME >= case.ends;
         }
     }
 
@@ -276,7 +257,7 @@ impl Refusals {
         &mut self,
         inputs: RefusalInputs,
         run: Run,
-        jury: Jury,
+        observers: Observers,
         out: &mut Vec<Effect>,
     ) {
         let subject = self.subjects.iter().find(|subject| subject.run == run);
@@ -285,7 +266,7 @@ impl Refusals {
         };
         let Some(addr) = subject.filter(is_heard).map(|subject| subject.addr) else { return };
         if let Some(case) = self.case(inputs, run, addr, out) {
-            case.lose(inputs, jury, out);
+            case.lose(inputs, observers, out);
         }
         self.refresh();
     }
@@ -311,7 +292,7 @@ impl Refusals {
         &mut self,
         inputs: RefusalInputs,
         (run, addr): (Run, SocketAddr),
-        juror: Juror,
+        observer: Observer,
         vote: Vote,
         out: &mut Vec<Effect>,
     ) {
@@ -320,7 +301,7 @@ impl Refusals {
             return;
         }
         let Some(case) = self.case(inputs, run, addr, out) else { return };
-        case.take_vote(juror, vote, out);
+        case.take_vote(observer, vote, out);
         self.judge(inputs, out);
     }
 
@@ -331,13 +312,13 @@ impl Refusals {
         run: Run,
         addr: SocketAddr,
         out: &mut Vec<Effect>,
-    ) -> Option<&mut Case> {
+    ) -> Option<&mut CrashCheck> {
         let known = self.cases.iter().position(|case| case.subject == run);
         let at = match known {
             Some(at) => at,
             None if self.cases.len() >= CASES_MAX => return None,
             None => {
-                self.cases.push(Case::new(run, addr, inputs.now + CASE_LIFETIME));
+                self.cases.push(CrashCheck::new(run, addr, inputs.now + CASE_LIFETIME));
                 out.push(Effect::Dial(addr));
                 self.cases.len() - 1
             }
@@ -423,6 +404,6 @@ impl Refusals {
 
     fn refresh(&mut self) {
         let pings = self.subjects.iter().map(|subject| subject.ping_at);
-        self.due = pings.chain(self.cases.iter().map(Case::due)).min();
+        self.due = pings.chain(self.cases.iter().map(CrashCheck::due)).min();
     }
 }

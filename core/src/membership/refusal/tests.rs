@@ -25,8 +25,8 @@ fn home(id: u8) -> SocketAddr {
     SocketAddr::new(host(id), 7_000)
 }
 
-fn juror(id: u8) -> Juror {
-    Juror { id: NodeId::new(id.into()), host: host(id) }
+fn observer(id: u8) -> Observer {
+    Observer { id: NodeId::new(id.into()), host: host(id) }
 }
 
 /// Node 1, which observes node 9 beside nodes 2 and 3.
@@ -46,16 +46,16 @@ impl Bench {
 
     fn inputs(&self) -> RefusalInputs {
         let ping_wait = Duration::from_millis(20);
-        RefusalInputs { now: self.now, ping_wait, vote_wait: VOTED, own: juror(1) }
+        RefusalInputs { now: self.now, ping_wait, vote_wait: VOTED, own: observer(1) }
     }
 
     fn lost(&mut self) -> &mut Self {
-        self.lost_with(Jury::Members([juror(2), juror(3)].into_iter().collect()))
+        self.lost_with(Observers::Members([observer(2), observer(3)].into_iter().collect()))
     }
 
-    fn lost_with(&mut self, jury: Jury) -> &mut Self {
+    fn lost_with(&mut self, observers: Observers) -> &mut Self {
         let inputs = self.inputs();
-        self.machine.lost(inputs, SUBJECT, jury, &mut self.said);
+        self.machine.lost(inputs, SUBJECT, observers, &mut self.said);
         self
     }
 
@@ -67,7 +67,7 @@ impl Bench {
 
     fn voted(&mut self, id: u8, vote: Vote) -> &mut Self {
         let inputs = self.inputs();
-        self.machine.voted(inputs, (SUBJECT, home(9)), juror(id), vote, &mut self.said);
+        self.machine.voted(inputs, (SUBJECT, home(9)), observer(id), vote, &mut self.said);
         self
     }
 
@@ -191,10 +191,10 @@ fn whoever_does_not_vote_is_waited_for_and_no_longer() {
 /// Two on one host share its firewall; where there is one host only, they do for two.
 #[test]
 fn accusers_are_on_two_hosts_if_there_are_two() {
-    let neighbour = Juror { id: NodeId::new(2), host: host(1) };
-    for (others, dies) in [([neighbour, juror(3)], false), ([neighbour; 2], true)] {
+    let neighbour = Observer { id: NodeId::new(2), host: host(1) };
+    for (others, dies) in [([neighbour, observer(3)], false), ([neighbour; 2], true)] {
         let mut bench = Bench::new();
-        bench.lost_with(Jury::Members(others.into_iter().collect()));
+        bench.lost_with(Observers::Members(others.into_iter().collect()));
         bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);
         let inputs = bench.inputs();
         bench.machine.voted(inputs, (SUBJECT, home(9)), neighbour, Vote::Dead, &mut bench.said);
@@ -206,7 +206,7 @@ fn accusers_are_on_two_hosts_if_there_are_two() {
 #[test]
 fn alone_it_takes_two_refusals() {
     let mut bench = Bench::new();
-    bench.lost_with(Jury::Nobody).dialed(9, Dialed::Refused).pass(PINGED);
+    bench.lost_with(Observers::Nobody).dialed(9, Dialed::Refused).pass(PINGED);
     assert_eq!(bench.death(), None);
     bench.pass(AGAIN_AFTER);
     let dials = bench.said.iter().filter(|&effect| *effect == Effect::Dial(home(9))).count();
@@ -255,9 +255,8 @@ fn a_silent_member_is_dialled_until_its_listener_closes_or_it_answers() {
             assert!(bench.said.contains(&Effect::Dial(home(9))));
         }
         assert!(bench.said.contains(&Effect::Ping(SUBJECT, home(9))));
-        bench.machine.pinged(7, SUBJECT);
         if has_answered {
-            assert!(bench.machine.acked(7, SUBJECT));
+            bench.machine.acked(SUBJECT, bench.now);
             assert_eq!(bench.heard().machine.len(), 0);
         }
         bench.dialed(9, Dialed::Refused).dialed(4, Dialed::Connected).pass(PINGED);

@@ -52,7 +52,7 @@ pub(crate) struct FitnessInputs {
 /// What is to be done now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Ping a random member, and call [`Fitness::pinged`].
+    /// Ping a random member.
     Ping,
     /// The node's link is bad: it goes into quarantine.
     Withdraw(Cause),
@@ -182,27 +182,9 @@ impl Fitness {
         }
     }
 
-    /// A ping of the check was sent under this number.
-    pub(crate) fn pinged(&mut self, seq: u32, id: NodeId) {
-        if let Some(check) = &mut self.check {
-            check.pinged(seq, id);
-        }
-    }
-
-    /// Whether an answer to this ping would count.
-    pub(crate) fn awaits(&self, seq: u32, id: NodeId) -> bool {
-        self.check.as_ref().is_some_and(|check| check.awaits(seq, id))
-    }
-
-    /// An ack has come. Returns whether it is one to the check.
-    pub(crate) fn acked(&mut self, seq: u32, id: NodeId) -> bool {
-        let Some(check) = self.check.as_mut().filter(|check| check.awaits(seq, id)) else {
-            return false;
-        };
-        if check.answered(seq, id) {
-            self.check = None;
-        }
-        true
+    /// A ping of a check was answered, which was `sent` then.
+    pub(crate) fn acked(&mut self, sent: Instant) {
+        self.check.take_if(|check| check.answered(sent));
     }
 
     /// The node was asleep: neither silence nor missing answers say anything about its link.

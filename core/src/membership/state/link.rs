@@ -6,7 +6,6 @@
 //! all others are accused as often as one with a bad link in a good network.
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use smallvec::SmallVec;
@@ -35,14 +34,13 @@ const OTHERS_SHARE: usize = 4;
 /// A check that is under way.
 #[derive(Debug)]
 pub(crate) struct LinkCheck {
+    began: Instant,
     interval: Duration,
     /// For how long the last pings may take to be answered.
     wait: Duration,
     next_at: Instant,
     sent: u32,
     answered: u32,
-    /// Pings without an answer: their numbers, and whom they are for.
-    open: Vec<(u32, NodeId)>,
     /// The first members that accuse the node.
     accusers: SmallVec<[NodeId; ACCUSERS]>,
     /// Others that are accused, and not by this node.
@@ -55,12 +53,12 @@ impl LinkCheck {
     /// A check that begins at `now`, takes `span`, and waits for so long for the last answers.
     pub(crate) fn new(now: Instant, span: Duration, wait: Duration) -> Self {
         Self {
+            began: now,
             interval: span / EVEN,
             wait,
             next_at: now,
             sent: 0,
             answered: 0,
-            open: Vec::new(),
             accusers: SmallVec::new(),
             others: BTreeSet::new(),
             is_in_touch: false,
@@ -86,20 +84,10 @@ impl LinkCheck {
         true
     }
 
-    /// The ping was sent under this number.
-    pub(crate) fn pinged(&mut self, seq: u32, id: NodeId) {
-        self.open.push((seq, id));
-    }
-
-    /// Whether an answer to this ping would count.
-    pub(crate) fn awaits(&self, seq: u32, id: NodeId) -> bool {
-        self.open.contains(&(seq, id))
-    }
-
-    /// A ping was answered. Returns whether the link is good.
-    pub(crate) fn answered(&mut self, seq: u32, id: NodeId) -> bool {
-        self.open.retain(|&open| open != (seq, id));
-        self.answered += 1;
+    /// A ping was answered. It counts if it was `sent` for this check, and not for an earlier one.
+    /// Returns whether the link is good.
+    pub(crate) fn answered(&mut self, sent: Instant) -> bool {
+        self.answered += u32::from(sent >= self.began);
         self.answered >= ANSWERS_GOOD
     }
 

@@ -108,6 +108,14 @@ impl Metadata {
         self.get(DATA_CENTER_KEY).unwrap_or_default()
     }
 
+    /// The bytes of [`data_center`](Self::data_center). It checks no UTF-8, for walks over a table.
+    #[inline]
+    pub(crate) fn data_center_bytes(&self) -> &[u8] {
+        let mut reader = Reader::new(self.as_bytes());
+        let mut pairs = core::iter::from_fn(|| reader.slice().zip(reader.slice()));
+        pairs.find(|(key, _)| *key == DATA_CENTER_KEY.as_bytes()).map_or(&[], |(_, value)| value)
+    }
+
     /// What people call the member, empty if it says nothing.
     pub fn name(&self) -> &str {
         self.get(NAME_KEY).unwrap_or_default()

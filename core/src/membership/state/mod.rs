@@ -21,6 +21,7 @@ pub(super) mod order;
 pub(super) mod outbox;
 pub(super) mod pace;
 pub(super) mod parts;
+pub(super) mod pings;
 pub(super) mod push;
 pub(super) mod ring;
 pub(super) mod round;

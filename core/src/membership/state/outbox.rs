@@ -228,13 +228,10 @@ impl Outbox {
         self.answer(to, plane, Body::Ping { seq, target: run });
     }
 
-    /// Tells the member in `slot` what is said of it, so that it can refute. Gives the number of
-    /// the ping.
-    pub(crate) fn warn(&mut self, table: &Table, slot: Slot) -> u32 {
-        let seq = self.next_seq();
+    /// Tells the member in `slot` what is said of it, so that it can refute.
+    pub(crate) fn warn(&mut self, table: &Table, slot: Slot, seq: u32, plane: Plane) {
         let body = Body::Warning { seq, target: table.run(slot) };
-        self.send(Intent::to_member(table, slot, Plane::Datagram, body));
-        seq
+        self.send(Intent::to_member(table, slot, plane, body));
     }
 
     pub(crate) fn next(&mut self) -> Option<Intent> {

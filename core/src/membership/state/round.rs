@@ -5,7 +5,6 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::PINGS_MAX;
 use crate::membership::state::ring::Slot;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
@@ -37,21 +36,12 @@ pub(crate) struct Round {
     pub(crate) slot: Slot,
     /// The life of the target that is on trial. A claim about a later life counts as an answer.
     pub(crate) life: (Epoch, Incarnation),
-    /// The target's own pings, the first one first. Its number is the round's towards helpers.
-    pub(crate) pings: SmallVec<[Sent; PINGS_MAX]>,
+    /// The number of its first ping, which helpers answer to.
+    pub(crate) seq: u32,
+    pub(crate) began: Instant,
     /// Something has come from the target's run since the round began.
     pub(crate) is_heard: bool,
     pub(crate) stage: Stage,
-}
-
-/// A ping to the target. Each has a number of its own, so that an ack says which one it answers,
-/// and how long that took is never in doubt (the problem that Karn's rule is about).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Sent {
-    pub(crate) seq: u32,
-    pub(crate) at: Instant,
-    /// Whether the time to its ack is a round trip: not if it may have waited for a connection.
-    pub(crate) is_timed: bool,
 }
 
 /// How far a round has come.
@@ -99,12 +89,20 @@ impl Probe {
         }
     }
 
-    /// The round that waits for an answer with this number about this run, if there is one, and
-    /// the ping that is answered.
-    pub(crate) fn awaiting(&mut self, seq: u32, subject: Run) -> Option<(&mut Round, Sent)> {
-        let Self::Running(round) = self else { return None };
-        let sent = round.pings.iter().find(|sent| sent.seq == seq).copied()?;
-        (round.target == subject).then_some((round, sent))
+    /// Counts the nack of a member that was asked. Answers whether it was one and is the first.
+    pub(crate) fn nacked(&mut self, now: Instant, relay: NodeId) -> bool {
+        let Self::Running(Round { stage, helped_at, ends, .. }) = self else { return false };
+        let Stage::Indirect { relays, nacks, witnesses } = stage else { return false };
+        let is_first = relays.contains(&relay) && !nacks.contains(&relay);
+        if is_first {
+            nacks.push(relay);
+            // Whoever cannot ask says so at once; whoever has asked waits for most of the time
+            // that is left (§4.3.3).
+            if now >= *helped_at + ends.since(*helped_at) / 2 {
+                witnesses.push(relay);
+            }
+        }
+        is_first
     }
 
     /// Something came from this run just now, on whatever plane (§4.3.6).
@@ -116,32 +114,12 @@ impl Probe {
 }
 
 impl Round {
-    /// The number of the round towards helpers.
-    pub(crate) fn seq(&self) -> u32 {
-        self.pings[0].seq
-    }
-
     /// Members that were asked to ping the target.
     pub(crate) fn relays(&self) -> &[NodeId] {
         match &self.stage {
             Stage::Direct => &[],
             Stage::Indirect { relays, .. } => relays,
         }
-    }
-
-    /// Counts the nack of a member that was asked. Answers whether it was one and is the first.
-    pub(crate) fn nacked(&mut self, now: Instant, relay: NodeId) -> bool {
-        let Stage::Indirect { relays, nacks, witnesses } = &mut self.stage else { return false };
-        let is_first = relays.contains(&relay) && !nacks.contains(&relay);
-        if is_first {
-            nacks.push(relay);
-            // Whoever cannot ask says so at once; whoever has asked waits for most of the time
-            // that is left (§4.3.3).
-            if now >= self.helped_at + self.ends.since(self.helped_at) / 2 {
-                witnesses.push(relay);
-            }
-        }
-        is_first
     }
 
     /// Members that have pinged the target, too, and got no answer.

@@ -11,9 +11,9 @@ use super::net::{Net, addr, id, millis, secs};
 use crate::id::{Epoch, Incarnation};
 use crate::membership::addresses::Addresses;
 use crate::membership::state::outbox::{Destination, Plane};
+use crate::membership::state::pings::Purpose;
 use crate::membership::state::speaker::Speaker;
 use crate::membership::{AdvertiseError, CHECK_TRIES, Config, Event, MESSAGES_KEPT_MAX, State};
-use crate::time::Instant;
 use crate::wire::datagram::{HEADER_LEN, Mark, Message, Run, encode};
 
 /// `count` hosts, each of which sends its datagrams from a second address.
@@ -77,13 +77,16 @@ fn an_address_is_proven_by_the_answer_to_its_question_alone() {
     let (reply, run) = (Destination::new(addr(9), None), bench.claims.table().run(1));
     let plane = Plane::Datagram;
     let speaker = Speaker { run, reply, plane, slot: Some(1), is_proven: false };
-    addresses.ask(Instant::ZERO, &speaker, Instant::FAR_FUTURE, &mut bench.out);
+    addresses.ask(&mut bench.at(0), secs(1), &speaker);
     let other = Run { epoch: Epoch::new(6), ..run };
     for (seq, run, at) in [(2, run, addr(9)), (1, other, addr(9)), (1, run, addr(8))] {
-        assert!(addresses.acked(&mut bench.at(1), seq, run, at).is_none());
+        let from = Speaker { run, reply: Destination::new(at, None), ..speaker };
+        assert!(bench.pings.answer(&from, seq, run).is_none());
     }
     assert!(!addresses.is_proven(run, addr(9)));
-    assert!(addresses.acked(&mut bench.at(1), 1, run, addr(9)).is_some());
+    let ping = bench.pings.answer(&speaker, 1, run).unwrap();
+    let Purpose::Address(question) = ping.purpose else { panic!("{ping:?}") };
+    addresses.acked(&mut bench.at(1), run, *question);
     assert!(addresses.is_proven(run, addr(9)));
 }
 

@@ -4,9 +4,10 @@ use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::{Changed, ClaimInputs, Claims};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::member::Rank;
 use crate::membership::state::outbox::Outbox;
+use crate::membership::state::pings::Pings;
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::Via;
 use crate::membership::state::table::Entry;
@@ -21,6 +22,7 @@ pub(crate) struct Bench {
     rng: Rng,
     pub(crate) claims: Claims,
     pub(crate) out: Outbox,
+    pub(crate) pings: Pings,
 }
 
 impl Bench {
@@ -58,12 +60,12 @@ impl Bench {
             claims.apply(&mut inputs, &update, Via::FirstHand, &mut Changed::default());
         }
         let out = Outbox::new(config.planes, 0);
-        Self { config, rng, claims, out }
+        Self { config, rng, claims, out, pings: Pings::default() }
     }
 
     /// The context of an input `millis` after the start.
     pub(crate) fn at(&mut self, millis: u64) -> Context<'_> {
         let now = Now { mono: Instant::from_nanos(millis * 1_000_000), ..Now::default() };
-        Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out)
+        context!(self, now)
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::forge::Forge;
 use super::net::{Net, addr, id, secs};
-use crate::membership::state::fitness::Step;
+use crate::membership::state::fitness::{FitnessInputs, Step};
 use crate::membership::{Cause, Config, Death, Event, State};
 
 const COUNT: usize = 6;
@@ -91,7 +91,7 @@ fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
         net.inject(BAD, addr(1), &death);
         let now = net.clock();
         let machine = &mut net.hosts[BAD].machine;
-        let inputs = machine.fitness_inputs(now);
+        let inputs = FitnessInputs::of(now.mono, &machine.config, &machine.claims);
         // No ping of the check is answered, but others are heard.
         let step = loop {
             let step = machine.fitness.next(inputs);

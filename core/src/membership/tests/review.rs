@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::forge::{self, Forge, messages};
 use super::net::{Net, addr, id, millis, secs};
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::state::context::Context;
+use crate::membership::state::context::context;
 use crate::membership::{
     Config, MESSAGE_LEN_MAX, Member, Membership, Metadata, Plane, Planes, STREAM_LEN_MAX, State,
     StreamPeer,
@@ -50,8 +50,7 @@ fn departures(forge: &Forge, epoch: Epoch) -> Vec<u8> {
 fn ask_for_table(machine: &mut Membership, now: Now) {
     let table = machine.claims.table();
     let to = table.destination(table.find(id(0)).unwrap());
-    let Membership { config, rng, claims, out, sync, .. } = machine;
-    sync.begin(&mut Context::of(now, config, rng, claims, out), to);
+    machine.sync.begin(&mut context!(machine, now), to);
 }
 
 /// §2.1: a speaker whose own tombstone is pushed out by the payload it sends is no reason to panic.
@@ -586,11 +585,11 @@ fn relays_are_bounded_and_for_members_alone() {
     stranger.header.sender = id(9);
     let asked = stranger.payload(|bytes| encode::ping_req(bytes, 0, target, 1_000));
     net.inject(0, addr(77), &asked);
-    assert_eq!(net.hosts[0].machine.relays.len(), 0, "who asks is no member");
+    assert_eq!(net.hosts[0].machine.sizes().relays, 0, "who asks is no member");
     for seq in 0..u32::try_from(RELAYS_MAX).unwrap() + 10 {
         net.inject(0, addr(1), &ask(seq));
     }
-    assert_eq!(net.hosts[0].machine.relays.len(), RELAYS_MAX);
+    assert_eq!(net.hosts[0].machine.sizes().relays, RELAYS_MAX);
     assert_eq!(net.hosts[0].machine.stats().relays_refused, 11);
 }
 
@@ -770,7 +769,7 @@ fn a_relay_that_slept_does_not_nack() {
     let is_nack =
         |bytes: &Vec<u8>| messages(bytes).iter().any(|m| matches!(m, Message::Nack { seq: 7, .. }));
     assert!(!net.tap.take().unwrap().iter().any(|(_, _, bytes)| is_nack(bytes)));
-    assert_eq!(net.hosts[0].machine.relays.len(), 0);
+    assert_eq!(net.hosts[0].machine.sizes().relays, 0);
 }
 
 /// §4.4.1, §4.9.1: an incumbent whose answer lies unread while the node slept is not replaced.

@@ -599,7 +599,7 @@ fn hostile_payloads_are_survived() {
             }
         }
         let machine = &net.hosts[0].machine;
-        assert!(machine.relays.len() <= crate::membership::RELAYS_MAX);
+        assert!(machine.sizes().relays <= crate::membership::RELAYS_MAX);
         assert!(machine.sizes().exchanges <= crate::membership::EXCHANGES_MAX);
         assert!(
             machine.claims.rumors().len()

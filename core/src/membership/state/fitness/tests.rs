@@ -28,10 +28,10 @@ fn pass(fitness: &mut Fitness, inputs: FitnessInputs, answers: u32) -> Option<St
     for seq in 0..PINGS {
         fitness.due()?;
         assert_eq!(fitness.next(inputs), Some(Step::Ping));
-        fitness.pinged(seq, NodeId::new(1));
         fitness.heard(inputs.now, true, true, inputs.pause_forgiven);
-        assert!(!fitness.acked(seq, NodeId::new(2)), "another one answers");
-        assert!(seq >= answers || fitness.acked(seq, NodeId::new(1)));
+        if seq < answers {
+            fitness.acked(inputs.now);
+        }
     }
     fitness.next(inputs)
 }

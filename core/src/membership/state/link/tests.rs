@@ -1,3 +1,5 @@
+use alloc::vec::Vec;
+
 use super::*;
 
 const SPAN: Duration = Duration::from_millis(7_250);
@@ -11,12 +13,9 @@ fn at(secs: u64) -> Instant {
 fn check(answers: u32) -> LinkCheck {
     let mut check = LinkCheck::new(at(0), SPAN, WAIT);
     while check.goes_on(check.due()) {
-        let id = NodeId::new(u64::from(check.sent));
-        check.pinged(check.sent, id);
+        assert!(!check.answered(Instant::ZERO), "an answer to an earlier check does not count");
         if check.sent <= answers {
-            assert!(check.awaits(check.sent, id));
-            assert_eq!(check.answered(check.sent, id), answers == ANSWERS_GOOD);
-            assert!(!check.awaits(check.sent, id), "an answer counts once");
+            assert_eq!(check.answered(at(0)), answers == ANSWERS_GOOD);
         }
     }
     assert_eq!(check.due(), at(0) + SPAN + WAIT);
@@ -74,10 +73,9 @@ fn s4_16_1_ten_answers_show_a_good_link() {
     (0..EVEN).for_each(|_| assert!(check.goes_on(check.due())));
     let ends = check.due();
     let answers: Vec<bool> = (0..10)
-        .map(|seq| {
+        .map(|_| {
             assert!(check.due() == ends && check.goes_on(ends), "they are sent together");
-            check.pinged(seq, NodeId::new(1));
-            check.answered(seq, NodeId::new(1))
+            check.answered(ends)
         })
         .collect();
     assert_eq!(answers, [[false; 9].as_slice(), &[true]].concat());

@@ -9,12 +9,14 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
-use crate::membership::refusal::seats::{Seats, observers_of};
+use crate::membership::refusal::rings::{Neighbours, observers_of};
 use crate::membership::refusal::{
-    CASES_MAX, Effect, Juror, Jury, PING_FIRST, RefusalInputs, Refusals, SEATS_INTERVAL,
+    CASE_LIFETIME, CASES_MAX, Effect, Observer, Observers, PING_FIRST, RefusalInputs, Refusals,
+    WALK_INTERVAL,
 };
-use crate::membership::state::context::Context;
+use crate::membership::state::context::{Context, context};
 use crate::membership::state::outbox::{Body, Destination, Plane};
+use crate::membership::state::pings::Purpose;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::{Speaker, Via, rank};
 use crate::membership::state::table::{LOCAL, Table};
@@ -27,8 +29,8 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::{Run, Vote};
 use crate::wire::update::Update;
 
-/// Members up to which a walk over the table is made in each [`SEATS_INTERVAL`].
-const SEATS_MEMBERS: usize = 256;
+/// Members up to which a walk over the table is made in each [`WALK_INTERVAL`].
+const WALK_MEMBERS: usize = 256;
 /// Up to so many live members observers are found, connected and pinged without a wait: who starts
 /// a few nodes and kills one wants to see it, a rumour reaches everybody, and it costs next to
 /// nothing.
@@ -39,11 +41,11 @@ const OTHERS_DRAWN: usize = 8;
 /// The node's neighbours, its connections with those that it observes, and the evidence against
 /// them. After each input, [`carry_out`](Self::carry_out) does what the evidence asks for.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct CrashDetector {
     pub(crate) refusals: Refusals,
-    seats: Seats,
+    neighbours: Neighbours,
     /// When observers are looked for again; `None` while the view is as it was.
-    seats_at: Option<Instant>,
+    walk_at: Option<Instant>,
     /// Rises when the lifelines are others than before.
     version: u64,
     lifelines: Vec<Destination>,
@@ -54,9 +56,9 @@ pub(crate) struct Watch {
 }
 
 /// The member with this id, if it is another one, as an observer.
-fn juror(table: &Table, id: NodeId) -> Option<Juror> {
+fn observer(table: &Table, id: NodeId) -> Option<Observer> {
     let slot = table.find(id).filter(|&slot| slot != LOCAL)?;
-    Some(Juror { id, host: table.addr(slot).ip() })
+    Some(Observer { id, host: table.addr(slot).ip() })
 }
 
 /// Whether nobody but one other member can be alive: further ones that went silent may live beyond
@@ -70,7 +72,7 @@ fn is_alone_with_one(table: &Table) -> bool {
 /// What evidence is judged with. `ping_wait` is how long a host that refuses connections may take
 /// to answer a ping.
 fn inputs(cx: &Context<'_>, ping_wait: Duration) -> RefusalInputs {
-    let own = Juror { id: cx.table.local().id, host: cx.table.addr(LOCAL).ip() };
+    let own = Observer { id: cx.table.local().id, host: cx.table.addr(LOCAL).ip() };
     RefusalInputs { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
 }
 
@@ -79,17 +81,17 @@ fn unless_few(table: &Table, wait: Duration) -> Duration {
     if table.live_count() <= FEW { Duration::ZERO } else { wait }
 }
 
-impl Watch {
+impl CrashDetector {
     pub(crate) fn due(&self) -> Option<Instant> {
         let due = self.refusals.due();
-        self.seats_at.map_or(due, |at| Some(due.map_or(at, |due| due.min(at))))
+        self.walk_at.map_or(due, |at| Some(due.map_or(at, |due| due.min(at))))
     }
 
     /// Time has passed.
     pub(crate) fn pass(&mut self, cx: &Context<'_>, ping_wait: Duration) {
-        if self.seats_at.is_some_and(|at| at <= cx.now) {
-            self.seats_at = None;
-            self.take_seats(cx.now, cx.table);
+        if self.walk_at.is_some_and(|at| at <= cx.now) {
+            self.walk_at = None;
+            self.find_neighbours(cx.now, cx.table);
         }
         self.refusals.pass(inputs(cx, ping_wait), &mut self.effects);
     }
@@ -98,22 +100,23 @@ impl Watch {
     pub(crate) fn review(&mut self, cx: &Context<'_>, member: &Member) {
         let live = member.state.is_live().then_some(Run { id: member.id, epoch: member.epoch });
         self.refusals.changed(member.id, live);
-        self.arm_seats(cx);
+        self.arm_walk(cx);
     }
 
     /// Who observes whom is found out soon.
-    pub(crate) fn arm_seats(&mut self, cx: &Context<'_>) {
-        if self.seats_at.is_none() && cx.config.counts_refusals() {
-            let share = u32::try_from(cx.table.live_count() / SEATS_MEMBERS).unwrap_or(u32::MAX);
-            let wait = SEATS_INTERVAL.saturating_mul(share.max(1));
-            self.seats_at = Some(cx.now + unless_few(cx.table, wait));
+    pub(crate) fn arm_walk(&mut self, cx: &Context<'_>) {
+        if self.walk_at.is_none() && cx.config.counts_refusals() {
+            let share = u32::try_from(cx.table.live_count() / WALK_MEMBERS).unwrap_or(u32::MAX);
+            let wait = WALK_INTERVAL.saturating_mul(share.max(1));
+            self.walk_at = Some(cx.now + unless_few(cx.table, wait));
         }
     }
 
     /// Finds out whom the node observes (§4.15.1).
-    fn take_seats(&mut self, now: Instant, table: &Table) {
-        self.seats = if table.has_left() { Seats::default() } else { Seats::of(table) };
-        let slots = self.seats.subjects.iter().filter_map(|&id| table.find(id));
+    fn find_neighbours(&mut self, now: Instant, table: &Table) {
+        self.neighbours =
+            if table.has_left() { Neighbours::default() } else { Neighbours::of(table) };
+        let slots = self.neighbours.subjects.iter().filter_map(|&id| table.find(id));
         let observed: SmallVec<[Slot; 8]> =
             slots.filter(|&slot| table.get(slot).versions & REFUSAL_COUNTS != 0).collect();
         let subjects: SmallVec<[(Run, SocketAddr); 8]> =
@@ -132,13 +135,13 @@ impl Watch {
         if !self.refusals.is_observed(run) || cx.table.has_left() {
             return;
         }
-        let jury = if is_alone_with_one(cx.table) {
-            Jury::Nobody
+        let observers = if is_alone_with_one(cx.table) {
+            Observers::Nobody
         } else {
             let observers = observers_of(cx.table, run.id, 0);
-            Jury::Members(observers.iter().filter_map(|&id| juror(cx.table, id)).collect())
+            Observers::Members(observers.iter().filter_map(|&id| observer(cx.table, id)).collect())
         };
-        self.refusals.lost(inputs(cx, ping_wait), run, jury, &mut self.effects);
+        self.refusals.lost(inputs(cx, ping_wait), run, observers, &mut self.effects);
     }
 
     /// A payload of `speaker` has been read (§4.15.2). Returns whether something is to be carried
@@ -161,9 +164,9 @@ impl Watch {
     ) {
         let (table, out) = (cx.table, &mut *cx.out);
         let is_member = speaker.via(table) == Via::Link;
-        let juror =
-            juror(table, speaker.run.id).filter(|_| is_member && cx.config.counts_refusals());
-        let Some(juror) = juror else { return out.stats.misdirected += 1 };
+        let observer =
+            observer(table, speaker.run.id).filter(|_| is_member && cx.config.counts_refusals());
+        let Some(observer) = observer else { return out.stats.misdirected += 1 };
         let Some(slot) = table.find_live(subject) else {
             // It has left, or another run has its place: whoever accuses it has missed that.
             if vote == Vote::Dead && table.find(subject.id).is_some() {
@@ -173,12 +176,12 @@ impl Watch {
         };
         let counts = table.get(slot).versions & REFUSAL_COUNTS != 0;
         let is_observer =
-            vote != Vote::Dead || observers_of(table, subject.id, 1).contains(&juror.id);
+            vote != Vote::Dead || observers_of(table, subject.id, 1).contains(&observer.id);
         if !counts || !is_observer {
             return out.stats.misdirected += 1;
         }
         let subject = (subject, table.addr(slot));
-        self.refusals.voted(inputs(cx, ping_wait), subject, juror, vote, &mut self.effects);
+        self.refusals.voted(inputs(cx, ping_wait), subject, observer, vote, &mut self.effects);
     }
 
     /// A second-hand death by refusal came in a way that proves nothing: the node looks for itself
@@ -195,7 +198,7 @@ impl Watch {
 
     /// Does what the evidence asks for, up to the next run that is dead; `None` once all is done.
     pub(crate) fn carry_out(&mut self, cx: &mut Context<'_>) -> Option<(Run, Arc<Death>)> {
-        let (table, out) = (cx.table, &mut *cx.out);
+        let table = cx.table;
         while !self.effects.is_empty() {
             // There are a few.
             match self.effects.remove(0) {
@@ -205,21 +208,20 @@ impl Watch {
                     other.into_iter().for_each(|addr| self.dial(addr));
                 }
                 Effect::Ping(run, addr) => {
-                    let seq = out.next_seq();
-                    self.refusals.pinged(seq, run);
+                    let seq = cx.expect_ack(run, Purpose::Observe, cx.now + CASE_LIFETIME);
                     let to = Destination::new(addr, Some(run.id));
-                    out.answer(to, Plane::Datagram, Body::Ping { seq, target: run });
+                    cx.out.answer(to, Plane::Datagram, Body::Ping { seq, target: run });
                 }
                 Effect::Vote(to, subject, vote) => {
                     if let Some(slot) = table.find(to) {
                         let to = table.destination(slot);
-                        out.answer(to, Plane::Stream, Body::Vote { subject, vote });
+                        cx.out.answer(to, Plane::Stream, Body::Vote { subject, vote });
                     }
                 }
                 Effect::DeclareDead(run, death) => return Some((run, death)),
                 Effect::Unreachable(run) => {
                     if let Some(slot) = table.find_live(run) {
-                        out.emit(Event::Unreachable(table.member(slot)));
+                        cx.out.emit(Event::Unreachable(table.member(slot)));
                     }
                 }
             }
@@ -249,7 +251,7 @@ impl Watch {
     /// Whether the member in `slot` may die by refusal now. Too many of them in a short time are
     /// doubted, as any second-hand death (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, slot: Slot, table: &Table) -> bool {
-        self.refusals.admits(now, table.addr(slot).ip(), self.seats.hosts)
+        self.refusals.admits(now, table.addr(slot).ip(), self.neighbours.hosts)
     }
 
     /// Whether a claim that a member's process has ended is believed at once.
@@ -268,10 +270,10 @@ impl Watch {
     /// Notifies the neighbours on all rings that a member is dead, at once (§4.15.5); whoever has
     /// found it out notifies other data centres, too.
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
-        let seats = &self.seats;
-        let abroad = seats.abroad.iter().filter(|_| is_own);
+        let neighbours = &self.neighbours;
+        let abroad = neighbours.abroad.iter().filter(|_| is_own);
         let mut notified: SmallVec<[NodeId; 16]> = SmallVec::new();
-        for &to in seats.subjects.iter().chain(&seats.observers).chain(abroad) {
+        for &to in neighbours.subjects.iter().chain(&neighbours.observers).chain(abroad) {
             if to == id || notified.contains(&to) {
                 continue;
             }
@@ -290,12 +292,12 @@ impl Membership {
     /// of them; close others when they have been idle.
     /// [`lifelines_version`](Self::lifelines_version) says when they are others.
     pub fn lifelines(&self) -> &[Destination] {
-        &self.watch.lifelines
+        &self.crashes.lifelines
     }
 
     /// Rises when [`lifelines`](Self::lifelines) change.
     pub const fn lifelines_version(&self) -> u64 {
-        self.watch.version
+        self.crashes.version
     }
 
     /// An address to which a new connection is wanted for what becomes of it, and for nothing else:
@@ -303,7 +305,7 @@ impl Membership {
     /// [`handle_dialed`](Self::handle_dialed). One that has come to nothing after 1.5 s, in which
     /// a first packet that is lost is sent again, has failed.
     pub fn poll_dial(&mut self) -> Option<SocketAddr> {
-        self.watch.dials.pop()
+        self.crashes.dials.pop()
     }
 
     /// A connection with `peer` has ended although neither side had said that it goes away, and not
@@ -311,8 +313,8 @@ impl Membership {
     pub fn handle_lost(&mut self, now: Now, peer: StreamPeer) {
         let run = Run { id: peer.id, epoch: peer.epoch };
         let ping_wait = self.prober.round_trip.refusal_wait();
-        let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.watch.lost(&cx, ping_wait, run);
+        let cx = context!(self, now);
+        self.crashes.lost(&cx, ping_wait, run);
         self.carry_out_refusals(now);
     }
 
@@ -322,8 +324,8 @@ impl Membership {
             self.handle_refused(now, addr);
         }
         let ping_wait = self.prober.round_trip.refusal_wait();
-        let cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        let Watch { refusals, effects, .. } = &mut self.watch;
+        let cx = context!(self, now);
+        let CrashDetector { refusals, effects, .. } = &mut self.crashes;
         refusals.dialed(inputs(&cx, ping_wait), addr, dialed, effects);
         self.carry_out_refusals(now);
     }
@@ -331,8 +333,8 @@ impl Membership {
     /// Does what the evidence against members asks for.
     pub(super) fn carry_out_refusals(&mut self, now: Now) {
         while let Some((run, death)) = {
-            let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-            self.watch.carry_out(&mut cx)
+            let mut cx = context!(self, now);
+            self.crashes.carry_out(&mut cx)
         } {
             self.declare_dead(now, run, death);
         }
@@ -342,7 +344,7 @@ impl Membership {
     pub(super) fn declare_dead(&mut self, now: Now, run: Run, death: Arc<Death>) {
         let table = self.claims.table();
         let slot = table.find_live(run);
-        let Some(slot) = slot.filter(|&slot| self.watch.admits(now.mono, slot, table)) else {
+        let Some(slot) = slot.filter(|&slot| self.crashes.admits(now.mono, slot, table)) else {
             return;
         };
         let is_own = death.observers.first() == Some(&self.local_id());
@@ -350,7 +352,6 @@ impl Membership {
             claims::ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
         let changed = self.claims.declare_dead(&mut inputs, slot, death);
         self.carry_out(now, changed);
-        let mut cx = Context::of(now, &self.config, &mut self.rng, &self.claims, &mut self.out);
-        self.watch.pass_on(&mut cx, run.id, is_own);
+        self.crashes.pass_on(&mut context!(self, now), run.id, is_own);
     }
 }
