@@ -10,9 +10,11 @@ use crate::address::Address;
 use crate::id::Incarnation;
 use crate::membership::claims::{ClaimOutcome, Effect};
 use crate::membership::state::context::context;
+use crate::membership::state::lookup::Lookahead;
 use crate::membership::state::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::state::parts::{Parts, Theirs};
 use crate::membership::state::pings::Purpose;
+use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::{Speaker, Via};
 use crate::membership::state::table::LOCAL;
 use crate::membership::{
@@ -132,10 +134,13 @@ impl Membership {
         let is_member = speaker.is_proven && self.claims.table().find_live(speaker.run).is_some();
         let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
         let mut finer: &[u8] = &[];
+        let mut ahead = Lookahead::default();
         loop {
+            let payload = *reader;
             if let Some(update) = datagram::next_update(reader) {
+                let guess = ahead.next(self.claims.table(), payload);
                 is_accused |= self.claims.is_accusation(&update);
-                self.hear_claim(now, speaker, &update, via, &mut hearsay);
+                self.hear_claim(now, speaker, &update, guess, via, &mut hearsay);
                 continue;
             }
             match datagram::next(reader) {
@@ -199,6 +204,7 @@ impl Membership {
         now: Now,
         speaker: &Speaker,
         update: &Update<'_>,
+        guess: Option<Slot>,
         via: Via,
         hearsay: &mut Option<usize>,
     ) {
@@ -221,7 +227,7 @@ impl Membership {
             }
             return;
         }
-        if self.claims.is_repetition(update) {
+        if self.claims.is_repetition(update, guess) {
             return self.out.stats.count_claim(ClaimOutcome::Stale);
         }
         let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;

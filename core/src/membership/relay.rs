@@ -67,15 +67,14 @@ pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Ins
 
 /// Sends the nacks that are due, and ends what is over.
 pub(crate) fn pass(cx: &mut Context<'_>) {
-    cx.pings.retain(|ping| {
-        let Purpose::Relay(relay) = &mut ping.purpose else { return true };
+    cx.pings.pass_relays(|relay, subject, ends| {
         let is_nacked = relay.nack_at.take_if(|at| *at <= cx.now).is_some();
         if is_nacked {
-            let nack = Body::Nack { seq: relay.asker_seq, subject: ping.target };
+            let nack = Body::Nack { seq: relay.asker_seq, subject };
             cx.out.answer(relay.asker.reply, relay.asker.plane, nack);
         }
         // §4.6: whose address is not known to be its own gets no ack after a nack.
-        ping.ends > cx.now && (relay.asker.is_proven || !is_nacked)
+        ends > cx.now && (relay.asker.is_proven || !is_nacked)
     });
 }
 

@@ -239,6 +239,14 @@ pub(crate) fn next<'a>(reader: &mut Reader<'a>) -> Next<'a> {
     decode(kind, &mut Reader::new(body)).map_or(Next::Malformed, Next::Message)
 }
 
+/// Whom the updates at the front are about. Nothing else of them is read, and nothing is checked.
+pub(crate) fn update_ids(mut reader: Reader<'_>) -> impl Iterator<Item = NodeId> {
+    core::iter::from_fn(move || match split(&mut reader)? {
+        (kind::UPDATE, [_flags, rest @ ..]) => Reader::new(rest).u64().map(NodeId::new),
+        _ => None,
+    })
+}
+
 /// Takes the next message if it is a sound update; otherwise takes nothing. Updates are nearly all
 /// that is received, and on their way through [`Message`] and [`Next`] they would be copied twice.
 #[inline]

@@ -217,10 +217,10 @@ impl Claims {
     }
 
     /// Whether a claim only repeats that another member is alive, as the table has it. Most claims
-    /// do, and [`Claims::apply`] would change nothing for them.
+    /// do, and [`Claims::apply`] would change nothing for them. `guess` is where the record may be.
     #[inline]
-    pub(crate) fn is_repetition(&self, update: &Update<'_>) -> bool {
-        let Some(slot) = self.table.find(update.id) else { return false };
+    pub(crate) fn is_repetition(&self, update: &Update<'_>, guess: Option<Slot>) -> bool {
+        let Some(slot) = self.table.find_from(guess, update.id) else { return false };
         let record = self.table.get(slot);
         update.incarnation == record.details
             && rank(update) == record.rank()

@@ -334,7 +334,7 @@ fn a_repetition_would_change_nothing() {
     for (held, said) in all.iter().flat_map(|held| all.iter().map(move |said| (held, said))) {
         let mut bench = Bench::new();
         bench.hear(held, Via::FirstHand);
-        if bench.claims.is_repetition(said) {
+        if bench.claims.is_repetition(said, None) {
             repetitions += 1;
             let stale = Changed { outcome: ClaimOutcome::Stale, ..Changed::default() };
             assert_eq!(bench.hear(said, Via::FirstHand), stale, "{said:?} after {held:?}");
@@ -346,5 +346,5 @@ fn a_repetition_would_change_nothing() {
     bench.hear(&claim(SUBJECT, (3, 0, State::Alive, true)), Via::FirstHand);
     bench.hear(&claim(SUBJECT, (3, 1, State::Alive, false)), Via::FirstHand);
     let with_details = claim(SUBJECT, (3, 1, State::Alive, true));
-    assert!(!bench.claims.is_repetition(&with_details), "the details are news");
+    assert!(!bench.claims.is_repetition(&with_details, None), "the details are news");
 }

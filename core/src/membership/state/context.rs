@@ -21,7 +21,7 @@ pub(crate) struct Context<'a> {
     pub(crate) pings: &'a mut Pings,
 }
 
-/// The [`Context`] of a machine at `now`. It is a macro because a method would borrow the parts too.
+/// The [`Context`] of a machine at `now`. A method would borrow the parts too, hence a macro.
 macro_rules! context {
     ($machine:ident, $now:expr) => {
         $crate::membership::state::context::Context {

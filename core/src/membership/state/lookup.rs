@@ -8,8 +8,31 @@ use crate::membership::state::outbox::Destination;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::table::{LOCAL, Table};
 use crate::rng::Rng;
-use crate::wire::datagram::Run;
-use crate::wire::{VERSION_MAX, VERSION_MIN};
+use crate::wire::datagram::{Run, update_ids};
+use crate::wire::{Reader, VERSION_MAX, VERSION_MIN};
+
+/// Claims whose subjects are looked up together: about as many misses as a core has under way.
+const AHEAD_MAX: usize = 16;
+/// Live members up to which a table stays in the caches, so that looking ahead gains nothing.
+const CACHED_MAX: usize = 128;
+
+/// Where the subjects of the next claims of a payload probably are, the last one first.
+#[derive(Default)]
+pub(crate) struct Lookahead(SmallVec<[Slot; AHEAD_MAX]>);
+
+impl Lookahead {
+    /// The guess for the claim at the front of `payload`. Ask once for each claim.
+    #[inline]
+    pub(crate) fn next(&mut self, table: &Table, payload: Reader<'_>) -> Option<Slot> {
+        if self.0.is_empty() && table.live_count() > CACHED_MAX {
+            let ids: SmallVec<[NodeId; AHEAD_MAX]> = update_ids(payload).take(AHEAD_MAX).collect();
+            self.0.resize(ids.len(), LOCAL);
+            table.guess_all(&ids, &mut self.0);
+            self.0.reverse();
+        }
+        self.0.pop()
+    }
+}
 
 impl Table {
     /// The run that is held of the member in `slot`.
@@ -70,5 +93,32 @@ impl Table {
         let slot = peer.and_then(|id| self.find_from(guess, id));
         let theirs = slot.map_or(VERSION_MIN, |slot| self.get(slot).versions & 0xf);
         theirs.clamp(VERSION_MIN, VERSION_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::membership::tests::bench::Bench;
+    use crate::time::Instant;
+    use crate::wire::datagram::next_update;
+
+    #[test]
+    fn looking_ahead_finds_the_slots_of_single_look_ups() {
+        let (speaker, hearer, mut bytes) = (Bench::new(250), Bench::new(200), Vec::new());
+        for slot in (1..=250).rev() {
+            speaker.claims.write_record(slot, Instant::ZERO, true, &mut bytes);
+        }
+        let (table, mut reader) = (hearer.claims.table(), Reader::new(&bytes));
+        let (mut ahead, mut right) = (Lookahead::default(), 0);
+        while !reader.is_empty() {
+            let guess = ahead.next(table, reader);
+            let id = next_update(&mut reader).unwrap().id;
+            assert_eq!(table.find_from(guess, id), table.find(id));
+            right += usize::from(guess == table.find(id));
+        }
+        assert!(right >= 190, "{right} of 200 known members were guessed");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A part enters each ping that it sends, and keeps no list of its own. An ack is looked up once,
 //! and the purpose of its ping says which part gets it. A ping leaves the table when its purpose is
-//! served or its deadline has passed, and each purpose has a limit, so that none crowds out another.
+//! served or its deadline has passed. Each purpose has a limit, so that none crowds out another.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -109,7 +109,7 @@ impl Ping {
     }
 }
 
-/// The pings that wait for an ack, the oldest first.
+/// The pings that wait for an ack.
 #[derive(Debug, Default)]
 pub(crate) struct Pings {
     open: Vec<Ping>,
@@ -149,9 +149,7 @@ impl Pings {
             Purpose::Address(question) if question.addr != speaker.reply.addr => None,
             Purpose::Check | Purpose::Observe | Purpose::Contact => Some(ping.clone()),
             Purpose::Relay(_) | Purpose::Address(_) | Purpose::Reconnect | Purpose::Link => {
-                let ping = self.open.remove(at);
-                self.refresh();
-                Some(ping)
+                Some(self.take(at))
             }
         }
     }
@@ -170,6 +168,32 @@ impl Pings {
     pub(crate) fn retain(&mut self, keeps: impl FnMut(&mut Ping) -> bool) {
         self.open.retain_mut(keeps);
         self.refresh();
+    }
+
+    /// Shows `keeps` each relayed ping, and takes out those for which it returns `false`.
+    pub(crate) fn pass_relays(&mut self, mut keeps: impl FnMut(&mut Relay, Run, Instant) -> bool) {
+        let mut at = 0;
+        while let Some(Ping { purpose, target, ends, .. }) = self.open.get_mut(at) {
+            if let Purpose::Relay(relay) = purpose
+                && !keeps(relay, *target, *ends)
+            {
+                self.take(at);
+            } else {
+                at += 1;
+            }
+        }
+        self.refresh();
+    }
+
+    /// The last relayed ping takes the place of one that ends. That decides the order of nacks
+    /// that are due together, on which recorded runs depend.
+    fn take(&mut self, at: usize) -> Ping {
+        let is_relay = |ping: &Ping| ping.due().is_some();
+        let last = self.open.iter().rposition(is_relay).filter(|_| is_relay(&self.open[at]));
+        self.open.swap(at, last.unwrap_or(at));
+        let ping = self.open.remove(last.unwrap_or(at));
+        self.refresh();
+        ping
     }
 
     /// Returns the number of relayed pings.

@@ -142,6 +142,18 @@ impl Table {
         guess.filter(|&slot| self.id_at(slot) == Some(id)).or_else(|| self.find(id))
     }
 
+    /// [`find`](Self::find) for several ids at once. In a large table each one misses the caches
+    /// three times, and here the misses of different ids overlap. Where that fails, or an id is
+    /// unknown, the slot is [`NOWHERE`], so the slots are only guesses.
+    pub(crate) fn guess_all(&self, ids: &[NodeId], slots: &mut [Slot]) {
+        for (slot, id) in slots.iter_mut().zip(ids) {
+            *slot = self.index.find(mix(id.get()), |_| true).copied().unwrap_or(NOWHERE);
+        }
+        for (slot, &id) in slots.iter_mut().zip(ids) {
+            *slot = if self.id_at(*slot) == Some(id) { *slot } else { NOWHERE };
+        }
+    }
+
     fn id_at(&self, slot: Slot) -> Option<NodeId> {
         self.records.get(slot as usize)?.as_ref().map(|record| record.id)
     }
