@@ -17,8 +17,8 @@ use crate::time::{Instant, Now};
 
 impl Connection {
     /// Makes no new calls, asks the peer to do the same, gives the open ones
-    /// [`drain_timeout`](super::Config::drain_timeout) to finish, then closes (§5.9). Calls that the peer
-    /// has sent meanwhile are handled. A second call changes nothing.
+    /// [`drain_timeout`](super::Config::drain_timeout) to finish, then closes (§5.9). Calls that
+    /// the peer has sent meanwhile are handled. A second call changes nothing.
     pub fn go_away(&mut self, now: Now) {
         self.away.drain(now.mono);
         self.give_way(now);
