@@ -83,6 +83,15 @@ impl StartError {
 
 debug_as_display!(StartError);
 
+fn advice(bind_error: &io::Error) -> &'static str {
+    match bind_error.kind() {
+        io::ErrorKind::AddrInUse => "; stop the program that has this port, or choose another one",
+        io::ErrorKind::AddrNotAvailable => "; this host has no such address",
+        io::ErrorKind::PermissionDenied => "; ports below 1024 need a privilege",
+        _ => "",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::error::Error as _;
@@ -96,14 +105,5 @@ mod tests {
             let cause = error.source().expect("the system's error");
             assert_eq!(cause.to_string(), "why");
         }
-    }
-}
-
-fn advice(bind_error: &io::Error) -> &'static str {
-    match bind_error.kind() {
-        io::ErrorKind::AddrInUse => "; stop the program that has this port, or choose another one",
-        io::ErrorKind::AddrNotAvailable => "; this host has no such address",
-        io::ErrorKind::PermissionDenied => "; ports below 1024 need a privilege",
-        _ => "",
     }
 }
