@@ -7,6 +7,7 @@
 //!   claims              claims alone against that model, in `tests/claims.rs` and not a target
 //!   connection_bytes    a peer that may say anything, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
+//!   endpoint            a connection table under any inputs; three endpoints on a bad network
 //!   schedule            a fuzzer's bytes as everything that the simulator leaves to chance
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
 //!   tls_stream          both ends of an encrypted stream, and an attacker between them
@@ -28,6 +29,7 @@ pub mod connection_bytes;
 pub mod connection_ops;
 pub mod coverage;
 pub mod datagram;
+pub mod endpoint;
 pub mod forge;
 pub mod hlc;
 pub mod input;
@@ -56,10 +58,11 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 13] = [
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
     ("datagram", datagram::run),
+    ("endpoint", |data| _ = endpoint::run(data)),
     ("hlc", hlc::run),
     ("membership_ops", |data| _ = membership_ops::run(data)),
     ("schedule", |data| _ = schedule::run(data)),

@@ -160,6 +160,9 @@ mod parts;
 mod strangers;
 mod table;
 
+#[cfg(test)]
+mod tests;
+
 pub use action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
 pub use backoffs::Reach;
 pub use limits::*;

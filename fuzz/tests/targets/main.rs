@@ -1,6 +1,7 @@
 //! The fuzz targets on stable: kept inputs, and inputs that tests draw.
 
 mod claims;
+mod endpoint;
 mod own_service;
 mod replay;
 mod tls_stream;

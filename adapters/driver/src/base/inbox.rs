@@ -49,7 +49,7 @@ impl Arrivals {
 }
 
 impl Inbox {
-    /// Adds a report for the endpoint. Returns `false` when the node task is behind and it was shed.
+    /// Adds a report for the endpoint. Returns `false` if the node task is behind and it is shed.
     pub(crate) fn report(&self, report: Report) -> bool {
         let (kind, len_max) = match report {
             Report::Lost(_) => (0, INBOX_FAILURES_MAX),
