@@ -296,11 +296,13 @@ impl Checks {
             };
         }
         let decision = check.decide(cx.claims);
+        // One answer may be read after the time is over, but before the timer has ended the other.
+        let may_ask = check.ends > cx.now || check.asked().any(|it| it.answer == Answer::Open);
         debug_assert!(
-            decision != Decision::Ask || check.ends > cx.now,
+            decision != Decision::Ask || may_ask,
             "once both answers are known there is a decision"
         );
-        if decision == Decision::Ask && check.ends > cx.now {
+        if decision == Decision::Ask && may_ask {
             self.refresh();
             return None;
         }
