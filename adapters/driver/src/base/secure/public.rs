@@ -7,31 +7,35 @@
 //! ```
 //!
 //! ```
-//! use std::io::IoSlice;
+//! use std::io::{ErrorKind, IoSlice};
 //!
 //! use chinwag::Secret;
 //! use chinwag::secure::{Session, Tls};
 //!
-//! /// Stands for the network, in one direction.
-//! fn carry(from: &mut Session, to: &mut Session) -> std::io::Result<()> {
-//!     let mut wire = Vec::new();
+//! /// Stands for the network, in one direction. Returns what `to` has decrypted.
+//! fn carry(from: &mut Session, to: &mut Session) -> std::io::Result<Vec<u8>> {
+//!     let (mut wire, mut plain, mut buf) = (Vec::new(), Vec::new(), [0; 4_096]);
 //!     from.write_tls(&mut wire)?;
 //!     let mut left = &wire[..];
-//!     while !left.is_empty() {
-//!         to.read_tls(&mut left)?;
+//!     loop {
+//!         match to.read(&mut buf) {
+//!             Ok(0) => return Ok(plain),
+//!             Ok(len) => plain.extend_from_slice(&buf[..len]),
+//!             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
+//!             Err(_) if left.is_empty() => return Ok(plain),
+//!             Err(_) => _ = to.read_tls(&mut left)?,
+//!         }
 //!     }
-//!     Ok(())
 //! }
 //!
 //! let tls = Tls::new("demo", &Secret::generate()?, &[]);
 //! let (mut dialer, mut acceptor) = (tls.dial()?, tls.accept());
-//! dialer.write(&[IoSlice::new(b"hello")])?;
+//! let message = b"hello".repeat(20_000);
+//! dialer.write(&[IoSlice::new(&message)])?;
+//! // The handshake takes one round trip.
 //! carry(&mut dialer, &mut acceptor)?;
 //! carry(&mut acceptor, &mut dialer)?;
-//! carry(&mut dialer, &mut acceptor)?;
-//! let mut buf = [0; 16];
-//! let len = acceptor.read(&mut buf)?;
-//! assert_eq!(&buf[..len], b"hello");
+//! assert!(carry(&mut dialer, &mut acceptor)? == message);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!

@@ -35,6 +35,7 @@ pub struct Session {
     refusal: Option<RefusalReason>,
     /// The peer shows and accepts another kind of certificate.
     is_other_kind: bool,
+    is_closing: bool,
     /// The peer has said something inside. Until then it may still refuse this end's certificate:
     /// in TLS 1.3 it looks at it after the dialler's handshake is done.
     has_heard: bool,
@@ -52,6 +53,7 @@ impl Session {
             failure: None,
             refusal: None,
             is_other_kind: false,
+            is_closing: false,
             has_heard: false,
         }
     }
@@ -66,12 +68,17 @@ impl Session {
         self.check()?;
         // A peer gets no buffer before it has proved who it is.
         let ahead = self.has_heard.then_some(&mut self.ahead);
-        let len = self.tls.read_tls(&mut Input { input, first: &mut self.first, ahead })?;
+        let mut input = Input { input, first: &mut self.first, ahead, taken: 0 };
+        self.tls.read_tls(&mut input)?;
+        let taken = input.taken;
         let is_beginning = self.tls.is_handshaking() || !self.has_heard;
         if let Err(error) = self.tls.process_new_packets() {
             self.fail(&error, is_beginning);
         }
-        self.check().map(|()| len)
+        if self.is_closing {
+            self.close();
+        }
+        self.check().map(|()| taken)
     }
 
     fn check(&self) -> io::Result<()> {
@@ -169,9 +176,10 @@ impl Session {
         Ok(())
     }
 
-    /// Ends this direction in good order, so that the peer knows that nothing was cut off.
+    /// Ends this direction in good order, so that the peer knows that nothing was cut off. Like
+    /// what was written before it, the end waits for the handshake.
     pub fn close(&mut self) {
-        // Before the handshake is done there is nothing that could be cut off.
+        self.is_closing = true;
         if !self.tls.is_handshaking() {
             self.tls.send_close_notify();
         }
@@ -225,14 +233,17 @@ struct Input<'a> {
     input: &'a mut dyn Read,
     first: &'a mut Option<u8>,
     ahead: Option<&'a mut ReadAhead>,
+    /// Bytes that `input` gave. With `ahead` they can be more than rustls has asked for.
+    taken: usize,
 }
 
 impl Read for Input<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let mut read = |buf: &mut [u8]| self.input.read(buf).inspect(|len| self.taken += len);
         if let Some(ahead) = &mut self.ahead {
-            return ahead.read(buf, |buf| self.input.read(buf));
+            return ahead.read(buf, read);
         }
-        let len = self.input.read(buf)?;
+        let len = read(buf)?;
         if self.first.is_none() {
             *self.first = buf[..len].first().copied();
         }

@@ -64,8 +64,13 @@ fn read_all(to: &mut Session, mut wire: &[u8]) -> (Vec<usize>, Vec<u8>, ErrorKin
     loop {
         let read = match to.read(&mut buf) {
             Err(error) if error.kind() == ErrorKind::WouldBlock && !wire.is_empty() => {
-                let Err(error) = to.read_tls(&mut wire) else { continue };
-                Err(error)
+                let before = wire.len();
+                let taken = to.read_tls(&mut wire);
+                if let Ok(taken) = taken {
+                    assert_eq!(taken, before - wire.len(), "it counts what the input gave");
+                    continue;
+                }
+                taken
             }
             read => read,
         };
@@ -99,4 +104,18 @@ fn s5_13_records_before_a_damaged_one_arrive_and_then_the_error() {
     let (_, came, end) = read_all(&mut to, &wire);
     assert!(came == [9; 32 << 10], "{} bytes", came.len());
     assert_eq!((end, to.poll_refusal()), (ErrorKind::InvalidData, None));
+}
+
+#[test]
+fn s5_13_4_a_close_before_the_handshake_follows_what_was_written() {
+    let tls = tls(1, &[]);
+    let mut ends = [tls.dial().expect("random bytes"), tls.accept()];
+    ends[0].write(&[IoSlice::new(b"hello")]).expect("taken");
+    ends[0].close();
+    for (from, to) in [(0, 1), (1, 0), (0, 1)] {
+        let wire = encrypted(&mut ends[from], b"");
+        assert_eq!(ends[to].read_tls(&mut &wire[..]).expect("good"), wire.len());
+    }
+    let reads = [(); 2].map(|()| ends[1].read(&mut [0; 8]).expect("bytes, and then the end"));
+    assert_eq!(reads, [5, 0]);
 }
