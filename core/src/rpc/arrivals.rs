@@ -38,6 +38,7 @@ pub(super) struct InboundRequest {
 
 impl Connection {
     /// Why a request in this slot is not run, whatever it says (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
+    #[inline(always)]
     pub(super) fn refusal(&self, call: u32) -> Option<(Code, &'static str)> {
         if self.away.refuses() {
             Some((Code::Unavailable, "the called node takes no more calls on this connection"))
@@ -110,6 +111,7 @@ impl Connection {
 
     /// A request that nothing is to be said against, in a method that has been defined. `false`:
     /// its stream has no room.
+    #[inline(always)]
     pub(super) fn open_request(
         &mut self,
         now: Now,
@@ -191,6 +193,7 @@ impl Connection {
     }
 
     /// An answer to the call of this number.
+    #[inline(always)]
     pub(super) fn on_response(
         &mut self,
         now: Now,

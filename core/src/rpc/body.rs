@@ -6,6 +6,7 @@ use core::ops::Deref;
 use bytes::Bytes;
 
 use super::config::COPY_LEN_MAX;
+use super::headers::Headers;
 
 /// A message's body on its way out.
 ///
@@ -30,6 +31,14 @@ impl Body<'_> {
             Self::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
             Self::Owned(bytes) => bytes,
         }
+    }
+
+    /// The bytes of a small body that is lent and travels alone.
+    #[inline(always)]
+    pub(super) fn plain(&self, headers: &Headers, attachments: &[Bytes]) -> Option<&[u8]> {
+        let Self::Borrowed(bytes) = *self else { return None };
+        (bytes.len() <= COPY_LEN_MAX && headers.is_empty() && attachments.is_empty())
+            .then_some(bytes)
     }
 
     /// Whether it is short enough to be copied into its frame.

@@ -72,26 +72,28 @@ impl Calls {
     }
 
     /// Opens a call that waits.
-    #[inline]
+    #[inline(always)]
     pub(super) fn open(&mut self, open: Open) -> CallId {
         self.serial = self.serial.wrapping_add(1);
         let serial = self.serial;
         CallId { slot: self.entries.insert(Entry { serial, open }), serial }
     }
 
-    /// Opens a call that begins at once, if it may: its id, and its number on the wire.
-    #[inline]
+    /// Opens a call that begins at once, if it may: its id, and its number on the wire. `position`
+    /// is where in the stream its request begins, if that is known.
+    #[inline(always)]
     pub(super) fn open_begun(
         &mut self,
         has_deadline: bool,
         class: Class,
         limits: CallLimits,
+        position: Option<u64>,
     ) -> Option<(CallId, u32)> {
         if self.shares.lack(limits, class).is_some() {
             return None;
         }
         let number = self.take_slot(limits, class)?;
-        let progress = Progress::Begun { number, position: None };
+        let progress = Progress::Begun { number, position };
         let call = self.open(Open { has_deadline, class, progress });
         self.wire[slot_of(number)].call = Some(call.slot);
         Some((call, number))
@@ -123,6 +125,7 @@ impl Calls {
         Some(entry.generation << SLOT_BITS | slot)
     }
 
+    #[inline(always)]
     fn free_slot(&mut self, limit: u32) -> Option<u32> {
         let known = u32::try_from(self.wire.len()).unwrap_or(SLOTS_MAX);
         if known < limit && self.free.len() < SLOTS_TURNING as usize {

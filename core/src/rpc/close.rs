@@ -74,13 +74,14 @@ impl Connection {
 
     /// Takes a call of the peer out of the table, with what ends with it. Returns whether it was
     /// open.
-    #[inline]
+    #[inline(always)]
     pub(super) fn close_inbound(&mut self, id: InboundId) -> bool {
         let Some(ends) = self.inbound.end(id) else {
             return false;
         };
         if ends.has_deadline {
-            self.deadlines.remove(|due| due.is_open(&self.calls, &self.inbound));
+            self.deadlines
+                .remove(StreamRef::Inbound(id), |due| due.is_open(&self.calls, &self.inbound));
         }
         if ends.is_streaming {
             self.streams.end(StreamRef::Inbound(id));
@@ -90,10 +91,11 @@ impl Connection {
 
     /// The same for a call of ours, which has been taken out of the table. Returns whether its
     /// request had not wholly left.
-    #[inline]
+    #[inline(always)]
     pub(super) fn close_call(&mut self, call: CallId, open: &Open) -> bool {
         if open.has_deadline {
-            self.deadlines.remove(|due| due.is_open(&self.calls, &self.inbound));
+            self.deadlines
+                .remove(StreamRef::Call(call), |due| due.is_open(&self.calls, &self.inbound));
         }
         if open.class.is_streaming {
             self.streams.end(StreamRef::Call(call));
@@ -109,6 +111,7 @@ impl Connection {
 
     /// What waits of a call that is over is dropped. Returns whether its request had not wholly
     /// left.
+    #[inline(always)]
     pub(super) fn drop_queued(&mut self, owner: Owner) -> bool {
         let has_request =
             self.flows.has(owner) && self.flows.drop_call(owner, &mut self.outbox.trash);
@@ -210,6 +213,7 @@ impl Connection {
 
     /// The connection ends when both sides have gone away and nothing is left of either's calls
     /// (§5.9.2).
+    #[inline]
     pub(super) fn close_if_drained(&mut self) {
         let is_drained = matches!(self.phase, Phase::Open(_))
             && self.away.has_both()

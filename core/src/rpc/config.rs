@@ -173,8 +173,9 @@ pub struct Config {
     /// nothing, and a peer on another core starts earlier.
     pub transmit_len_max: usize,
 
-    /// Bytes of a body above which a message travels in fragments, and of a fragment while others
-    /// wait: 16 KiB..=1 MiB, a multiple of 16. Default 64 KiB: 50 µs at 10 Gbit/s.
+    /// Bytes of a body above which a message travels in fragments, and of a fragment while a
+    /// message of at most 256 KiB takes turns with others: 16 KiB..=1 MiB, a multiple of 16.
+    /// Default 64 KiB: 50 µs at 10 Gbit/s.
     pub fragment_len: usize,
     /// Messages in fragments that are under way at once: 1..=4. Default 3, one of them for messages
     /// of at most 256 KiB: one that is slow to come does not hold up all others, and no more than

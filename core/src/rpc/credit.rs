@@ -15,6 +15,7 @@ use crate::time::Instant;
 pub(super) const MESSAGE_CHARGE: usize = 128;
 
 /// What a message with a body of this length is charged (§5.12.1).
+#[inline]
 pub(super) fn charge_of(body_len: usize) -> u32 {
     u32::try_from(padded(body_len) + MESSAGE_CHARGE)
         .expect("bodies are checked against limits below 4 GiB")

@@ -23,7 +23,7 @@ pub(super) struct Deadlines {
 
 impl Deadlines {
     /// A call with a deadline opened.
-    #[inline]
+    #[inline(always)]
     pub(super) fn insert(&mut self, at: Instant, due: StreamRef) {
         self.live += 1;
         if self.queue.back().is_none_or(|&(last, _)| last <= at) {
@@ -34,8 +34,20 @@ impl Deadlines {
     }
 
     /// A call that was inserted ended. `is_open` says which entries still count.
-    pub(super) fn remove(&mut self, is_open: impl Fn(StreamRef) -> bool) {
+    #[inline(always)]
+    pub(super) fn remove(&mut self, ended: StreamRef, is_open: impl Fn(StreamRef) -> bool) {
         self.live = self.live.saturating_sub(1);
+        if self.queue.front().is_some_and(|&(_, due)| due == ended) {
+            self.queue.pop_front();
+        }
+        // While calls end in order, every entry that is left counts.
+        if self.queue.len() + self.heap.len() != self.live {
+            self.sweep(is_open);
+        }
+    }
+
+    #[inline(never)]
+    fn sweep(&mut self, is_open: impl Fn(StreamRef) -> bool) {
         while self.queue.front().is_some_and(|&(_, due)| !is_open(due)) {
             self.queue.pop_front();
         }
@@ -112,7 +124,7 @@ mod tests {
                     let at = rng.index(model.len());
                     let ended = *model.iter().nth(at).expect("one of them");
                     model.remove(&ended);
-                    deadlines.remove(|due| model.iter().any(|&(_, open)| open == due));
+                    deadlines.remove(ended.1, |due| model.iter().any(|&(_, open)| open == due));
                     assert_eq!(deadlines.next(), model.first().map(|&(at, _)| at), "seed {seed}");
                 }
                 let mut due = Vec::new();

@@ -45,7 +45,7 @@ impl Connection {
             self.connected(now, peer, offer);
         }
         loop {
-            while self.read_plain(now, receiver) {}
+            self.read_plain(now, receiver);
             let frame = match receiver.header() {
                 Some(header) => match self.judge(now, receiver, header)? {
                     Verdict::Take if header.is_fragmented() => {

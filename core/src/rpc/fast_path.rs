@@ -1,20 +1,28 @@
-//! The usual frame, read the short way: a small request or answer, whole, with neither headers nor
-//! attachments.
+//! The usual frame, read and written the short way: a small request or answer, whole, with neither
+//! headers nor attachments.
 //!
-//! Whatever is unusual about it is left to the long way in `dispatch`, which gives the same result;
-//! this one only moves fewer bytes on the way. A frame that could be refused is unusual.
+//! Whatever is unusual about it is left to the long way in `dispatch` and `verbs`, which gives the
+//! same result; this one only takes fewer steps. A frame that could be refused is unusual, and so
+//! is a call that may have to wait.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use bytes::Bytes;
+
 use super::arrivals::InboundRequest;
 use super::config::COPY_LEN_MAX;
-use super::connection::Connection;
-use super::frame::{EXTENSION_FIXED_LEN, FrameHeader, Kind, NO_TIMEOUT};
+use super::connection::{Connection, Phase};
+use super::event::{CallId, InboundId};
+use super::flows::Owner;
+use super::frame::{EXTENSION_FIXED_LEN, FrameHeader, Kind, NO_TIMEOUT, padded};
 use super::headers::Headers;
 use super::limits::exceeds;
+use super::methods::MethodName;
+use super::outbound::micros;
 use super::receive::Receiver;
-use super::stream::{Held, Shape};
+use super::shares::Class;
+use super::stream::{Held, Shape, StreamRef};
 use crate::clock::Timestamp;
 use crate::time::Now;
 
@@ -31,15 +39,12 @@ pub(super) struct Plain {
 
 impl Plain {
     /// The plain frame that begins with `head`, if it does.
+    #[inline(always)]
     pub(super) fn decode(head: &[u8; HEAD_LEN]) -> Option<Self> {
         let (header, extension) = head.split_first_chunk()?;
-        let header = FrameHeader::decode(header);
-        let is_plain = header.flags == 0
-            // Of an answer, success; of a request, its depth.
-            && (header.code == 0 || header.kind == Kind::Request)
-            && usize::from(header.extension_len) == EXTENSION_FIXED_LEN
-            && header.body_len as usize <= COPY_LEN_MAX
-            && matches!(header.kind, Kind::Request | Kind::Response);
+        let kind = FrameHeader::plain_kind(header)?;
+        let header = FrameHeader { kind, ..FrameHeader::decode(header) };
+        let is_plain = header.body_len as usize <= COPY_LEN_MAX;
         let (stamp, timeout) = extension.split_first_chunk()?;
         let timeout = u64::from_le_bytes(*timeout.first_chunk()?);
         is_plain.then(|| Self {
@@ -50,15 +55,22 @@ impl Plain {
     }
 
     /// Bytes of its body, and with the padding.
+    #[inline(always)]
     pub(super) fn body_len(&self) -> (usize, usize) {
-        (self.header.body_len as usize, self.header.body_padded())
+        (self.header.body_len as usize, padded(self.header.body_len as usize))
     }
 }
 
 impl Connection {
-    /// Handles the frame at the front if it is plain and there is nothing to say against it.
-    /// Returns whether it did.
-    pub(super) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) -> bool {
+    /// Handles the frames at the front for as long as they are plain and there is nothing to say
+    /// against them.
+    pub(super) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
+        let mut run = Bytes::new();
+        while self.read_one_plain(now, receiver, &mut run) {}
+    }
+
+    #[inline(always)]
+    fn read_one_plain(&mut self, now: Now, receiver: &mut Receiver, run: &mut Bytes) -> bool {
         let Some(plain) = receiver.plain() else {
             return false;
         };
@@ -72,7 +84,7 @@ impl Connection {
                 if timeout == 0 || !is_known || self.refusal(header.call).is_some() {
                     return false;
                 }
-                let body = receiver.take_plain(plain);
+                let body = receiver.take_plain(plain, run);
                 self.stamps.observe(now, stamp);
                 let deadline =
                     (timeout != NO_TIMEOUT).then(|| now.mono + Duration::from_micros(timeout));
@@ -81,13 +93,61 @@ impl Connection {
                 self.open_request(now, header, request, Headers::new(), body, Vec::new());
             }
             _ => {
-                let body = receiver.take_plain(plain);
+                let body = receiver.take_plain(plain, run);
                 self.stamps.observe(now, stamp);
                 let (held, headers) = (Held::NOTHING, Headers::new());
                 self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
             }
         }
         self.stats.frames_in += 1;
+        true
+    }
+
+    /// Sends a unary request whose body is small, if its method is known and it can begin at once.
+    /// Otherwise nothing changes.
+    pub(super) fn request_plain(
+        &mut self,
+        now: Now,
+        name: &MethodName<'_>,
+        body: &[u8],
+        deadline: Option<Duration>,
+        depth: u8,
+    ) -> Option<CallId> {
+        let timeout = deadline.map_or(NO_TIMEOUT, micros);
+        let Phase::Open(peer) = &self.phase else { return None };
+        if timeout == 0
+            || exceeds(body.len(), peer.message_len_max)
+            || self.is_going_away()
+            || self.room.has_calls()
+        {
+            return None;
+        }
+        let method = self.methods.known_id(name)?;
+        let (class, limits) = (Class { depth, ..Class::default() }, self.call_limits()?);
+        let position = Some(self.outbox.position());
+        let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
+        let header = FrameHeader::new(Kind::Request, number);
+        let header = FrameHeader { method, code: depth.into(), ..header };
+        self.outbox.bare_message(header, self.stamps.next(now), timeout, body);
+        self.share(now);
+        self.stats.calls_out += 1;
+        if let Some(timeout) = deadline {
+            self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
+        }
+        Some(call)
+    }
+
+    /// Answers an open call with a small body, if no chunk of the call waits. Returns whether it
+    /// did; otherwise nothing changes.
+    pub(super) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
+        let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
+        if !is_taken || self.flows.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {
+            return false;
+        }
+        let header = FrameHeader::new(Kind::Response, id.call);
+        self.outbox.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
+        self.share(now);
+        self.close_if_drained();
         true
     }
 }

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A flow takes a turn at a time, of a fragment's length or of whatever small messages fit into
-//! one. What is under way in fragments is limited: many large messages at once would all be half
+//! one. Where only very long messages wait, a turn fills the write, so that the peer reads less
+//! often. What is under way in fragments is limited: many large messages at once would all be half
 //! done, and in memory, at once.
 
 mod message;
@@ -229,8 +230,11 @@ impl Flows {
             if !self.is_live(key) {
                 continue;
             }
-            let is_alone = self.ring.is_empty();
-            let len_max = if is_alone { len_max.max(16) } else { len_max.clamp(16, self.turn_len) };
+            // Short turns keep no message from waiting if all are longer than a write.
+            let is_whole_write = self.ring.is_empty()
+                || self.is_very_long(key) && self.ring.iter().all(|&key| self.is_very_long(key));
+            let len_max =
+                if is_whole_write { len_max.max(16) } else { len_max.clamp(16, self.turn_len) };
             let Some(turn) = self.turn_of(key, now, outbox, len_max) else {
                 continue;
             };
@@ -238,6 +242,14 @@ impl Flows {
             return Some(turn);
         }
         None
+    }
+
+    /// Whether more than [`LAST_LANE_LEN_MAX`] bytes are left of this flow's first message.
+    fn is_very_long(&self, key: Key) -> bool {
+        let flow = self.flows.get(key.at as usize).filter(|flow| flow.serial == key.serial);
+        let len =
+            |flow: &Flow| Some(flow.under_way.map_or(flow.queue.front()?.content.len(), |it| it.1));
+        flow.and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
     }
 
     /// The turn of one flow; `None` if it sends nothing, because it waits for a lane or for credit.

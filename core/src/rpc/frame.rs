@@ -141,6 +141,7 @@ impl FrameHeader {
 
     /// The header as two little-endian words. Put together in registers: bytes that are stored one
     /// by one and then copied as one block make the processor wait.
+    #[inline(always)]
     pub(super) fn words(self) -> [u64; 2] {
         let front = u64::from(self.body_len) | u64::from(self.call) << 32;
         let kinds =
@@ -158,6 +159,24 @@ impl FrameHeader {
             method: u16::from_le_bytes([b[10], b[11]]),
             extension_len: u16::from_le_bytes([b[12], b[13]]),
             code: u16::from_le_bytes([b[14], b[15]]),
+        }
+    }
+
+    /// The kind of an encoded request or successful answer that has no flags and only the fixed
+    /// part of an extension. One comparison tests all of that.
+    #[inline(always)]
+    pub(super) fn plain_kind(encoded: &[u8; Self::LEN]) -> Option<Kind> {
+        let back = u64::from_le_bytes(*encoded.last_chunk()?);
+        let extension_len = u16::try_from(EXTENSION_FIXED_LEN).ok()?;
+        let is = |kind, any_code| {
+            let any = Self { method: u16::MAX, code: any_code, ..Self::new(Kind::Unknown(0), 0) };
+            back & !any.words()[1] == Self { extension_len, ..Self::new(kind, 0) }.words()[1]
+        };
+        // The code of a request is its depth.
+        if is(Kind::Request, u16::MAX) {
+            Some(Kind::Request)
+        } else {
+            is(Kind::Response, 0).then_some(Kind::Response)
         }
     }
 

@@ -23,8 +23,11 @@ pub(super) struct Method {
 }
 
 impl Method {
-    fn is(&self, service: &str, method: &str, fingerprint: Fingerprint) -> bool {
-        self.fingerprint == fingerprint && *self.method == *method && *self.service == *service
+    #[inline(always)]
+    fn is(&self, name: &MethodName<'_>) -> bool {
+        self.fingerprint == name.fingerprint
+            && *self.method == *name.method
+            && *self.service == *name.service
     }
 
     /// The body of an `Intern` frame.
@@ -90,13 +93,7 @@ impl Methods {
         outbox: &mut Outbox,
     ) -> Result<u16, RequestError> {
         let &Request { service, method, fingerprint, .. } = request;
-        let is_it = |it: &Method| it.is(service, method, fingerprint);
-        if self.ours.get(usize::from(self.last)).is_some_and(is_it) {
-            return Ok(self.last);
-        }
-        let at = hash(service, method);
-        if let Some(&id) = self.index.find(at, |&id| is_it(&self.ours[usize::from(id)])) {
-            self.last = id;
+        if let Some(id) = self.known_id(&MethodName { service, method, fingerprint }) {
             return Ok(id);
         }
         let id = u16::try_from(self.ours.len()).ok().filter(|&id| id < max);
@@ -110,8 +107,21 @@ impl Methods {
             let it = &self.ours[usize::from(id)];
             hash(&it.service, &it.method)
         };
-        self.index.insert_unique(at, id, hash_of);
+        self.index.insert_unique(hash(service, method), id, hash_of);
         Ok(id)
+    }
+
+    /// The id of a method that this side has named.
+    #[inline(always)]
+    pub(super) fn known_id(&mut self, name: &MethodName<'_>) -> Option<u16> {
+        let is_last = self.ours.get(usize::from(self.last)).is_some_and(|last| last.is(name));
+        if is_last { Some(self.last) } else { self.find(name) }
+    }
+
+    fn find(&mut self, name: &MethodName<'_>) -> Option<u16> {
+        let at = hash(name.service, name.method);
+        self.last = *self.index.find(at, |&id| self.ours[usize::from(id)].is(name))?;
+        Some(self.last)
     }
 
     /// The peer defines a method, of which it may name `max`.

@@ -5,7 +5,7 @@
 //!                                                   |
 //!                                                 close
 //!                                                   |
-//!  bytes <-- outbox <--------------------------- outbound <-- verbs (from the driver)
+//!  bytes <-- outbox <---------------- outbound, fast_path <-- verbs (from the driver)
 //!               \---- flows <----------------------/
 //! ```
 //!

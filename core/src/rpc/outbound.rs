@@ -31,7 +31,7 @@ impl Connection {
     /// A small request waits for nothing but other small ones, and a large one may always begin if
     /// it need not wait for a lane: whoever sends one large message holds up nobody else's calls
     /// (§5.12.2).
-    #[inline]
+    #[inline(always)]
     pub(super) fn call_limits(&self) -> Option<CallLimits> {
         let peer = self.peer()?;
         Some(CallLimits {
@@ -48,7 +48,7 @@ impl Connection {
     }
 
     /// Begins the calls and one-way messages that wait and have room now, the deepest first.
-    #[inline]
+    #[inline(always)]
     pub(super) fn begin_waiting(&mut self, now: Now) {
         if self.room.has_calls() || self.mailbox.has_waiting() {
             self.begin_by_level(now);
@@ -251,7 +251,7 @@ impl Connection {
     // ---- turns of what waits behind small messages (§5.10.6) ----
 
     /// A small message was queued: one turn of what waits behind small ones, if it is time.
-    #[inline]
+    #[inline(always)]
     pub(super) fn share(&mut self, now: Now) {
         if self.flows.is_overdue(self.outbox.position()) {
             self.turn(now, self.config.fragment_len);

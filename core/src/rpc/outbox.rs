@@ -7,9 +7,10 @@ use super::body::Body;
 use super::config::OWED_LEN_MAX;
 use super::content::{Content, TABLE_LEN_MAX};
 use super::event::CloseReason;
-use super::fast_path::HEAD_LEN;
 use super::flows::Message;
-use super::frame::{Extension, FrameHeader, Kind, NO_TIMEOUT, lane_flags, padded};
+use super::frame::{
+    EXTENSION_FIXED_LEN, Extension, FrameHeader, Kind, NO_TIMEOUT, lane_flags, padded,
+};
 use super::headers::Headers;
 use super::outbound::micros;
 use super::transmit::Transmit;
@@ -91,18 +92,15 @@ impl Outbox {
         headers: &Headers,
         body: Body<'_>,
     ) {
-        let extension_len = Extension::len_with(headers);
-        header.body_len =
-            u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
-        header.extension_len =
-            u16::try_from(extension_len).expect("header blocks have at most 32 KiB");
         let timeout = timeout.unwrap_or(NO_TIMEOUT);
         if headers.is_empty() {
-            // Nearly all of them.
-            let [front, back] = header.words();
-            self.queue.frame([front, back, stamp.get(), timeout], &body);
-            self.count(HEAD_LEN + padded(body.len()));
+            self.bare_message(header, stamp, timeout, &body);
         } else {
+            let extension_len = Extension::len_with(headers);
+            header.body_len =
+                u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
+            header.extension_len =
+                u16::try_from(extension_len).expect("header blocks have at most 32 KiB");
             let len =
                 u16::try_from(headers.encoded_len()).expect("header blocks have at most 32 KiB");
             let (stamp, timeout) = (stamp.get().to_le_bytes(), timeout.to_le_bytes());
@@ -110,9 +108,27 @@ impl Outbox {
             self.queue.encode(&[&header, &stamp, &timeout, &len, headers.as_bytes()]);
             self.queue.encode(&[&body]);
             self.count(FrameHeader::LEN + padded(extension_len) + padded(body.len()));
+            self.is_resting = false;
         }
-        self.is_resting = false;
         self.trash.put_body(body);
+    }
+
+    /// A small message without headers, as nearly all are.
+    #[inline(always)]
+    pub(super) fn bare_message(
+        &mut self,
+        mut header: FrameHeader,
+        stamp: Timestamp,
+        timeout: u64,
+        body: &[u8],
+    ) {
+        header.body_len =
+            u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
+        header.extension_len = u16::try_from(EXTENSION_FIXED_LEN).expect("it is short");
+        let [front, back] = header.words();
+        let len = self.queue.frame([front, back, stamp.get(), timeout], body);
+        self.count(len);
+        self.is_resting = false;
     }
 
     /// A message, whole, whose content is taken. Headers and content have been checked against

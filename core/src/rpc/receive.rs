@@ -14,7 +14,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use super::arena::Arena;
 use super::config::{COPY_LEN_MAX, Config};
@@ -41,6 +41,9 @@ const AFTER_LARGE_LEN: usize = 4 * 1_024;
 const OVER_LEN: usize = 64;
 /// What a large body's buffer begins with if no large bodies came before it.
 const LARGE_FIRST_LEN: usize = 64 * 1024;
+/// Bytes of plain frames that are copied into the arena at once, unless the first is longer. An
+/// unusual frame among them has the rest copied again.
+const RUN_LEN_MAX: usize = 2_048;
 
 /// A frame, whole.
 #[derive(Debug)]
@@ -237,7 +240,7 @@ impl Receiver {
     }
 
     /// The frame at the front, if it is plain and whole.
-    #[inline]
+    #[inline(always)]
     pub(super) fn plain(&self) -> Option<Plain> {
         if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
             return None;
@@ -247,12 +250,34 @@ impl Receiver {
     }
 
     /// Takes the body of [`Receiver::plain`], and the frame off the front.
-    pub(super) fn take_plain(&mut self, plain: Plain) -> Bytes {
+    /// `run` is empty, or is what the call for the frame before has left in it: a copy of this
+    /// frame and of the next ones.
+    #[inline(always)]
+    pub(super) fn take_plain(&mut self, plain: Plain, run: &mut Bytes) -> Bytes {
         let (len, padded) = plain.body_len();
         self.is_after_large = false;
         let at = self.start + HEAD_LEN;
         self.start = at + padded;
-        self.arena.copy(&self.slab[at..at + len])
+        if run.is_empty() {
+            *run = self.copy_run(at);
+        } else {
+            run.advance(HEAD_LEN);
+        }
+        let mut body = run.split_to(padded);
+        body.truncate(len);
+        body
+    }
+
+    /// Copies the slab from `at` to the end of the plain frames at the front.
+    fn copy_run(&mut self, at: usize) -> Bytes {
+        let mut rest = &self.slab[self.start..self.end.min(at + RUN_LEN_MAX).max(self.start)];
+        let limit = self.start + rest.len();
+        while let Some((head, after)) = rest.split_first_chunk()
+            && let Some(after) = Plain::decode(head).and_then(|it| after.get(it.body_len().1..))
+        {
+            rest = after;
+        }
+        self.arena.copy(&self.slab[at..limit - rest.len()])
     }
 
     /// Whether this frame's extension is one that is read at all.

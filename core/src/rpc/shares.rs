@@ -107,7 +107,7 @@ impl Shares {
     }
 
     /// What keeps a call of this class from beginning, if anything does.
-    #[inline]
+    #[inline(always)]
     pub(super) fn lack(&self, limits: CallLimits, class: Class) -> Option<Lack> {
         let own = self.levels[class.level()];
         let is_held = match class.is_charged() {
@@ -168,7 +168,7 @@ impl Tally {
     }
 
     /// What a call lacks at the peer beside these calls, of which `own` are those of its level.
-    #[inline]
+    #[inline(always)]
     fn lack(self, own: Self, limits: CallLimits, class: Class) -> Option<Lack> {
         let (limit, level) = (limits.in_flight_max, class.level());
         let is_first = if class.is_streaming { own.streams == 0 } else { own.calls == own.streams };

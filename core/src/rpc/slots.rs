@@ -33,7 +33,7 @@ impl<T> Slots<T> {
     }
 
     /// Puts a value into a slot, in place of what was there.
-    #[inline]
+    #[inline(always)]
     pub(super) fn put(&mut self, slot: usize, value: T) {
         if self.slots.len() <= slot {
             self.slots.resize_with(slot + 1, || None);
@@ -42,7 +42,7 @@ impl<T> Slots<T> {
     }
 
     /// Puts a value into a slot that is free. A table whose slots are given out so has no others.
-    #[inline]
+    #[inline(always)]
     pub(super) fn insert(&mut self, value: T) -> u32 {
         let slot = self.free.pop().unwrap_or_else(|| {
             u32::try_from(self.slots.len()).expect("far fewer values than 2^32 fit in memory")

@@ -136,18 +136,19 @@ impl Transmit {
         self.len += len;
     }
 
-    /// Adds a frame, whose head is these words, and zeros up to a multiple of 16.
-    #[inline]
-    pub(super) fn frame(&mut self, head: [u64; 4], body: &[u8]) {
-        let padding = super::frame::padded(body.len()) - body.len();
-        let len = size_of_val(&head) + body.len() + padding;
-        self.encoded.reserve(len);
+    /// Adds a frame, whose head is these words, and zeros up to a multiple of 16. Returns its
+    /// length.
+    #[inline(always)]
+    pub(super) fn frame(&mut self, head: [u64; 4], body: &[u8]) -> usize {
+        let len = size_of_val(&head) + super::frame::padded(body.len());
+        let end = self.encoded.len() + len;
         self.encoded.extend_from_slice(head.map(u64::to_le_bytes).as_flattened());
         self.encoded.extend_from_slice(body);
-        if padding > 0 {
-            self.encoded.extend_from_slice(&[0; 16][..padding]);
-        }
+        // A fixed number of zeros is one store, and any other number a call.
+        self.encoded.extend_from_slice(&[0; 16]);
+        self.encoded.truncate(end);
         self.len += len;
+        len
     }
 
     /// Adds bytes that are written from where they lie.

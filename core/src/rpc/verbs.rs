@@ -15,6 +15,7 @@ use super::event::{CallId, GossipError, InboundId, Request, RequestError, Respon
 use super::headers::Headers;
 use super::hello::Offer;
 use super::limits::Limits;
+use super::methods::MethodName;
 use super::outbound::is_expired;
 use super::outbox::Outbox;
 use super::room::Room;
@@ -32,7 +33,25 @@ impl Connection {
     ///
     /// # Errors
     /// See [`RequestError`]; nothing changed.
+    #[inline(always)]
     pub fn request(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
+        let Request { service, method, fingerprint, deadline, depth, .. } = request;
+        let name = MethodName { service, method, fingerprint };
+        if let Some(body) = request.body.plain(&request.headers, request.attachments)
+            && !request.shape.is_streaming()
+            && let Some(call) = self.request_plain(now, &name, body, deadline, depth)
+        {
+            return Ok(call);
+        }
+        self.request_any(now, request)
+    }
+
+    /// The long way of [`Connection::request`], which any request may take.
+    pub(super) fn request_any(
+        &mut self,
+        now: Now,
+        request: Request<'_>,
+    ) -> Result<CallId, RequestError> {
         let is_expired = is_expired(&request);
         let method = match self.admit(&request) {
             Ok(method) => method,
@@ -54,7 +73,7 @@ impl Connection {
         let method = method.filter(|_| !class.is_streaming && !self.room.has_calls_of(class));
         let begun = method.and_then(|method| {
             let limits = self.call_limits()?;
-            Some((self.calls.open_begun(deadline.is_some(), class, limits)?, method))
+            Some((self.calls.open_begun(deadline.is_some(), class, limits, None)?, method))
         });
         let call = match begun {
             Some((begun, method)) => {
@@ -131,7 +150,24 @@ impl Connection {
     ///
     /// # Errors
     /// See [`RespondError`].
+    #[inline(always)]
     pub fn respond_with(
+        &mut self,
+        now: Now,
+        id: InboundId,
+        headers: &Headers,
+        attachments: &[Bytes],
+        result: Result<Body<'_>, Status>,
+    ) -> Result<(), RespondError> {
+        let plain = result.as_ref().ok().and_then(|body| body.plain(headers, attachments));
+        if plain.is_some_and(|body| self.respond_plain(now, id, body)) {
+            return Ok(());
+        }
+        self.respond_any(now, id, headers, attachments, result)
+    }
+
+    /// The long way of [`Connection::respond_with`], which any answer may take.
+    pub(super) fn respond_any(
         &mut self,
         now: Now,
         id: InboundId,
@@ -317,10 +353,13 @@ impl Connection {
     /// drops none of them itself, but those that are still in it when it is dropped.
     #[inline]
     pub fn take_trash(&mut self) -> Trash {
-        // A driver asks whenever it unlocks. A write would take the cache line from other cores.
-        if self.outbox.trash.is_empty() {
-            return Trash::default();
-        }
         core::mem::take(&mut self.outbox.trash)
+    }
+
+    /// Whether [`Connection::take_trash`] has anything to give. Unlike taking, asking writes
+    /// nothing, so cores can share the cache line.
+    #[inline]
+    pub fn has_trash(&self) -> bool {
+        !self.outbox.trash.is_empty()
     }
 }

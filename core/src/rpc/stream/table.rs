@@ -208,13 +208,19 @@ impl Streams {
 
     /// Notifies the streams that wait for the socket and may try again. One that waits for credit
     /// leaves the list, and is notified when that comes.
-    #[inline]
+    #[inline(always)]
     pub(in crate::rpc) fn notify_all(
         &mut self,
         flows: &Flows,
         outbox: &Outbox,
         events: &mut VecDeque<Event>,
     ) {
+        if !self.blocked.is_empty() {
+            self.notify_blocked(flows, outbox, events);
+        }
+    }
+
+    fn notify_blocked(&mut self, flows: &Flows, outbox: &Outbox, events: &mut VecDeque<Event>) {
         for _ in 0..self.blocked.len() {
             let Some(stream) = self.blocked.pop_front().and_then(|of| self.table.get(of)) else {
                 continue;

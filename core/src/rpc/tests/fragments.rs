@@ -382,6 +382,22 @@ fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
 }
 
 #[test]
+fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
+    let longest_at_first = |lens: [usize; 2]| {
+        let (mut pair, mut out) = (Pair::connected(), Transmit::new());
+        for len in lens {
+            pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
+        }
+        pair.a.poll_transmit(pair.now, &mut out);
+        parse(&write(&mut out)).iter().map(|(_, _, body)| body.len()).max()
+    };
+    let fragment_len = Config::default().fragment_len;
+    assert!(longest_at_first([1 << 20, 1 << 20]) > Some(3 * fragment_len));
+    assert_eq!(longest_at_first([1 << 20, 256 << 10]), Some(fragment_len));
+    assert_eq!(longest_at_first([256 << 10, 1 << 20]), Some(fragment_len));
+}
+
+#[test]
 fn s5_10_6_small_and_large_share() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");

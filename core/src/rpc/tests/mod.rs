@@ -5,6 +5,7 @@ mod calls;
 mod close;
 mod credit;
 mod fairness;
+mod fast_path;
 mod fragments;
 mod frames;
 mod freed;
