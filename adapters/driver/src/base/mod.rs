@@ -21,6 +21,7 @@ pub(crate) mod secure;
 #[path = "plain.rs"]
 pub(crate) mod secure;
 pub(crate) mod seeds;
+pub(crate) mod sharded;
 pub(crate) mod state;
 pub(crate) mod streak;
 pub(crate) mod sync;

@@ -23,8 +23,9 @@ use crate::base::runtime::Alarm;
 use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
-use crate::call::target::{OutboundRequest, ReplyParts, Target};
+use crate::call::target::{OutboundRequest, Target};
 use crate::link::handle::Call;
+use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 use crate::serve::shared::Shared;
@@ -202,7 +203,7 @@ impl<S: Service> Balanced<S> {
                     *at = (is_waiting && next.is_none()).then(later);
                 }
             };
-            let result = target.send_with(outbound.clone(), Some(&mut waiting)).await;
+            let result = target.send_with(outbound, Some(&mut waiting)).await;
             let Some(next) = next else {
                 tried.push(member);
                 return result;
@@ -213,7 +214,7 @@ impl<S: Service> Balanced<S> {
 
     /// Returns another member than `full` that can be reached, and for which no call waits.
     fn choose_roomy(&self, full: NodeId, tried: &Picks) -> Option<NodeId> {
-        let Shared { links, node, .. } = &*self.target.shared;
+        let Shared { links, node, .. } = &**self.target.shared;
         self.choose(tried, |member| {
             let reach = self.destination(member).map(|to| links.reach(node.runtime.now(), to));
             member != full
@@ -304,7 +305,7 @@ impl<S: Service> Balanced<S> {
     /// A dial was slow, and others may be too, as for a guest behind a load balancer. They begin
     /// now and no call waits for them, so that each does not hold up a call of its own.
     fn dial_others(&self, now: Now) {
-        let Shared { links, board, .. } = &*self.target.shared;
+        let Shared { links, board, .. } = &**self.target.shared;
         let (group, everybody) = (self.group.as_ref().map(Group::topology), board.topology());
         let on = group.as_ref().unwrap_or(&everybody);
         let all = on.iter().filter_map(|member| self.destination(member));

@@ -9,7 +9,8 @@ use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
 use crate::call::stream_call::{self, StreamCall};
-use crate::call::target::{OutboundRequest, ReplyParts, Target};
+use crate::call::target::{OutboundRequest, Target};
+use crate::message::answer::ReplyParts;
 use crate::message::method::{
     Body, Message, Method, Raw, Received, Streaming, call_fingerprint, stream_fingerprint,
 };
@@ -51,7 +52,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(self.outbound::<M>(message)?).await?;
+        let arrived = self.target.send(&self.outbound::<M>(message)?).await?;
         receive::<M>(arrived.body)
     }
 
@@ -66,7 +67,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(self.outbound::<M>(request)?).await?;
+        let arrived = self.target.send(&self.outbound::<M>(request)?).await?;
         receive::<M>(arrived.body)
     }
 
@@ -81,7 +82,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(self.outbound::<M>(&body.into())?).await?;
+        let arrived = self.target.send(&self.outbound::<M>(&body.into())?).await?;
         receive::<M>(arrived.body)
     }
 
@@ -250,6 +251,7 @@ impl<S: Service> Client<S> {
         opened
     }
 
+    #[inline(always)]
     pub(crate) fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
         outbound::<S, M>(body, self.target.options.headers.clone())
     }
@@ -289,7 +291,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// As [`Client::call`].
     pub async fn send(self) -> Result<Reply<M>, Status> {
         let ReplyParts { headers, body, attachments } =
-            self.client.target.send(self.outbound()?).await?;
+            self.client.target.send(&self.outbound()?).await?;
         Ok(Reply { headers, attachments, body: receive::<M>(body)? })
     }
 
@@ -325,6 +327,7 @@ impl<M: Method> fmt::Debug for Reply<M> {
     }
 }
 
+#[inline(always)]
 pub(crate) fn outbound<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
@@ -343,6 +346,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
 }
 
 /// The reply, once it is known to be one.
+#[inline]
 pub(crate) fn receive<M: Method>(body: Bytes) -> Result<Received<M::Reply>, Status> {
     let malformed = |error| Status::new(Code::Internal, format!("{error} (the reply)"));
     M::Reply::receive(body).map_err(malformed)

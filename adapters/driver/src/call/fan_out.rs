@@ -16,8 +16,9 @@ use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::BoxFuture;
 use crate::call::client::{outbound, receive};
 use crate::call::options::call_options;
-use crate::call::target::{OutboundRequest, ReplyParts, Target};
+use crate::call::target::{OutboundRequest, Target};
 use crate::link::handle::Call;
+use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};
 
@@ -195,7 +196,7 @@ impl<M: Method> Calls<M> {
                 call.detach();
             }
         };
-        let call = async move { target.send_with(outbound, Some(&mut waiting)).await };
+        let call = async move { target.send_with(&outbound, Some(&mut waiting)).await };
         self.open.push((member, Box::pin(call)));
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod nested;
 mod one_way;
 pub(crate) mod options;
 mod refusal;
+mod sending;
 pub(crate) mod stream_call;
 pub(crate) mod target;
 #[cfg(feature = "tower")]

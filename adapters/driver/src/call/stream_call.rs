@@ -18,9 +18,9 @@ use crate::link::handle::Call;
 use crate::link::local::{LocalCall, LocalEnd};
 use crate::link::stream_halves::{Chunk, End, Incoming, Outgoing};
 use crate::link::streams::{Port, RemoteEnd};
-use crate::message::answer::Response;
+use crate::message::answer::{ReplyParts, Response};
 use crate::message::method::{Method, Received, Streaming};
-use crate::serve::shared::Shared;
+use crate::serve::shared::SharedRef;
 use crate::stats::interceptor::Entered;
 use crate::stats::meter::{Measured, Meter};
 
@@ -105,7 +105,7 @@ impl<M: Streaming> CallReader<M> {
     pub async fn reply(self) -> Result<Reply<M>, Status> {
         let Self { incoming, mut answer, .. } = self;
         drop(incoming);
-        let (headers, attachments, body) = answer.end().await.into_parts()?;
+        let ReplyParts { headers, attachments, body } = answer.end().await.into_parts()?;
         Ok(Reply { headers, attachments, body: receive::<M>(body)? })
     }
 }
@@ -120,7 +120,7 @@ impl<M: Streaming> futures_core::Stream for CallReader<M> {
 
 /// The answer of a call that is under way, with all that is around the call.
 struct Pending {
-    shared: Arc<Shared>,
+    shared: SharedRef,
     call: Peer,
     meter: Arc<Meter>,
     begun: Instant,
@@ -177,7 +177,7 @@ pub(crate) fn open<M: Streaming>(
     let deadline = target.deadline(begun.mono);
     let meter = target.meter(&request).clone();
     let (mut entered, deadline) = target.enter(begun.mono, &mut request, deadline, false)?;
-    let measured = Measured::begin(&meter, &*shared.node.runtime, begun.mono);
+    let mut measured = Measured::begin(&meter, &*shared.node.runtime, begun.mono);
     meter.sent(request.len());
     let opened = if shared.node.is_at(target.peer) {
         open_locally::<M>(target, &request, deadline)

@@ -1,9 +1,9 @@
 //! [`Target`]: how a call is made, its types forgotten. [`Client`](crate::Client) is the face of
 //! it.
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -17,9 +17,10 @@ use chinwag_core::rpc::{
 use chinwag_core::time::{Instant, Now};
 use tracing::Instrument;
 
-use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
+use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::losses::Since;
 use crate::call::options::{CallOptions, Timeout};
+use crate::call::sending::{RemoteCall, Sending, WhileWaiting};
 use crate::link::handle::{Call, Ended, Link};
 use crate::link::local::{InPlace, LocalCall, Waiting};
 use crate::link::stream_halves::End;
@@ -29,15 +30,15 @@ use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::mailbox::Letter;
 use crate::serve::registry::shaped;
-use crate::serve::shared::Shared;
+use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
-use crate::stats::meter::{Measured, Meter, ServiceMeters};
+use crate::stats::meter::{Measured, Meter};
 
 /// Whom to call, and how.
 #[derive(Clone)]
 pub(crate) struct Target {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: SharedRef,
     pub(crate) peer: NodeId,
     pub(crate) options: CallOptions,
     /// Calls around these: 0 if no handler makes them.
@@ -46,12 +47,7 @@ pub(crate) struct Target {
     pub(crate) caller: u64,
     /// Since when it has sent one-way messages.
     pub(super) since: Since,
-    /// Of the service that is called; looked up once, by the first call.
-    meters: OnceLock<Arc<ServiceMeters>>,
 }
-
-/// What a caller does each time that it polls a call which may wait for room, and is not answered.
-pub(crate) type WhileWaiting<'a> = Option<&'a mut (dyn FnMut(&Call, &mut Context<'_>) + Send)>;
 
 /// One request, ready to go.
 #[derive(Clone)]
@@ -76,20 +72,14 @@ pub(crate) struct Streams<'a> {
 
 impl Streams<'_> {
     /// Those of a unary call.
-    const NONE: Self = Self { shape: Shape::UNARY, chunk_len_max: 0, port: None };
+    pub(super) const NONE: Self = Self { shape: Shape::UNARY, chunk_len_max: 0, port: None };
 }
 
 impl OutboundRequest {
+    #[inline]
     pub(crate) fn len(&self) -> usize {
         self.body.len() + self.attachments.iter().map(Bytes::len).sum::<usize>()
     }
-}
-
-/// What came back.
-pub(crate) struct ReplyParts {
-    pub(crate) headers: Headers,
-    pub(crate) body: Bytes,
-    pub(crate) attachments: Vec<Bytes>,
 }
 
 /// The handler of a call of the node to itself, before its first poll.
@@ -101,16 +91,16 @@ pub(crate) struct LocalHandler {
 }
 
 impl Target {
-    /// For calls of `caller`, a number of [`Shared::next_caller`].
-    pub(crate) fn new(shared: Arc<Shared>, peer: NodeId, caller: u64) -> Self {
+    /// For calls of `caller`, a number that the node has given out.
+    #[inline]
+    pub(crate) fn new(shared: impl Into<SharedRef>, peer: NodeId, caller: u64) -> Self {
         Self {
-            shared,
+            shared: shared.into(),
             peer,
             options: CallOptions::new(),
             depth: 0,
             caller,
             since: Since::default(),
-            meters: OnceLock::new(),
         }
     }
 
@@ -131,12 +121,14 @@ impl Target {
     }
 
     /// When a call made now ends.
+    #[inline]
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         self.options.ends_at(now, self.shared.call_timeout)
     }
 
+    #[inline]
     pub(crate) fn meter(&self, request: &OutboundRequest) -> &Arc<Meter> {
-        self.meters.get_or_init(|| self.shared.meters.of(request.service)).of(request.method)
+        self.shared.meters.of(request.service).of(request.method)
     }
 
     /// Lets `request` pass the interceptors of outbound calls and opens its span, if there is
@@ -169,57 +161,38 @@ impl Target {
         Ok((Some(entered), passed.deadline))
     }
 
-    fn is_watched(&self) -> bool {
+    #[inline]
+    pub(super) fn is_watched(&self) -> bool {
         self.shared.outbound.is_watched(self.options.trace.as_ref())
     }
 
     // ---- calls ----
 
     /// Calls, and counts it.
-    pub(crate) fn send(
-        &self,
-        request: OutboundRequest,
-    ) -> impl Future<Output = Result<ReplyParts, Status>> {
+    #[inline]
+    pub(crate) fn send<'a>(&'a self, request: &'a OutboundRequest) -> Sending<'a> {
         self.send_with(request, None)
     }
 
     /// The same for a caller that has a say in how long the call waits for room.
-    pub(crate) async fn send_with(
-        &self,
-        request: OutboundRequest,
-        waiting: WhileWaiting<'_>,
-    ) -> Result<ReplyParts, Status> {
-        let shared = &*self.shared;
-        let begun = shared.node.runtime.now();
-        let deadline = self.deadline(begun.mono);
-        let meter = self.meter(&request);
-        let measured = Measured::begin(meter, &*shared.node.runtime, begun.mono);
-        meter.sent(request.len());
-        let (at, response) = if self.is_watched() {
-            // Boxed, so that calls which nobody watches do not carry the room for it.
-            Box::pin(self.transfer_watched(begun, deadline, request, waiting)).await
-        } else if shared.node.is_at(self.peer) {
-            self.call_locally(begun, &request, deadline).await
-        } else {
-            self.call_remotely(begun, &request, deadline, waiting).await
-        };
-        measured.end(response.error(), at);
-        meter.received(response.len());
-        if response.result.is_err() || shared.node.is_at(self.peer) {
-            shared.node.quick_calls.extend().await;
-        }
-        let (headers, attachments, body) = response.into_parts()?;
-        Ok(ReplyParts { headers, body, attachments })
+    #[inline]
+    pub(crate) fn send_with<'a>(
+        &'a self,
+        request: &'a OutboundRequest,
+        waiting: WhileWaiting<'a>,
+    ) -> Sending<'a> {
+        Sending::new(self, request, waiting)
     }
 
     /// Makes the call inside of interceptors and a span.
-    async fn transfer_watched(
+    pub(super) async fn transfer_watched(
         &self,
         begun: Now,
         deadline: Option<Instant>,
-        mut request: OutboundRequest,
+        request: &OutboundRequest,
         waiting: WhileWaiting<'_>,
     ) -> Ended {
+        let mut request = request.clone();
         let (entered, deadline) = match self.enter(begun.mono, &mut request, deadline, false) {
             Ok(entered) => entered,
             Err(status) => return self.failed(status),
@@ -227,7 +200,11 @@ impl Target {
         let transfer = async {
             match self.shared.node.is_at(self.peer) {
                 true => self.call_locally(begun, &request, deadline).await,
-                false => self.call_remotely(begun, &request, deadline, waiting).await,
+                false => {
+                    // The cast shortens the closure's lifetime to that of the request.
+                    let waiting = waiting.map(|waiting| waiting as _);
+                    RemoteCall::new(self, begun, &request, deadline, waiting).await
+                }
             }
         };
         let Some(mut entered) = entered else { return transfer.await };
@@ -239,69 +216,13 @@ impl Target {
 
     /// Returns the end of a call that fails now, before it has begun.
     #[cold]
-    fn failed(&self, status: Status) -> Ended {
+    pub(super) fn failed(&self, status: Status) -> Ended {
         (self.shared.node.runtime.now().mono, status.into())
-    }
-
-    /// One call, over as many connections as it takes while it is certain that no handler has seen
-    /// it.
-    pub(super) async fn call_remotely(
-        &self,
-        mut now: Now,
-        request: &OutboundRequest,
-        deadline: Option<Instant>,
-        mut waiting: WhileWaiting<'_>,
-    ) -> Ended {
-        let _outstanding = self.shared.board.outstanding(self.peer);
-        let mut turned_away = 0;
-        loop {
-            let place = |cx: &mut Context<'_>| {
-                Poll::Ready(self.place(now, request, deadline, Streams::NONE, Some(cx.waker())))
-            };
-            let mut call = match poll_fn(place).await {
-                Ok(call) => call,
-                Err(status) => return self.failed(status),
-            };
-            let answer = |cx: &mut Context<'_>| {
-                let polled = Pin::new(&mut call).poll(cx);
-                if let Some(waiting) = waiting.as_mut().filter(|_| call.may_wait)
-                    && polled.is_pending()
-                {
-                    waiting(&call, cx);
-                }
-                polled
-            };
-            let (at, response) = poll_fn(answer).await;
-            // Whether another connection would take a call that has certainly not run.
-            let is_turned_away = |status: &Status| match status.code {
-                // The peer refused it because this connection is going away.
-                Code::Unavailable => !status.may_have_run() && call.is_leaving(),
-                // It waited for a run that is over, and another one is there.
-                Code::PeerGone => {
-                    status.never_sent() && self.shared.board.members().get(self.peer).is_some()
-                }
-                _ => false,
-            };
-            match &response.result {
-                Err(status) if turned_away < CALL_ATTEMPTS_MAX && is_turned_away(status) => {
-                    // One that has waited for room on a connection that worked is in no loop.
-                    let has_waited = status.never_sent()
-                        && call.link().peer().is_some()
-                        && now.mono + WORKED_AFTER <= at;
-                    turned_away += usize::from(!has_waited);
-                }
-                // The call was made before the peer's hello, which says what it takes.
-                Err(status) if status.code == Code::TooLarge && status.never_sent() => {
-                    return (at, self.too_large(call.link(), request).into());
-                }
-                _ => return (at, response),
-            }
-            now = self.shared.node.runtime.now();
-        }
     }
 
     /// Hands a call to a connection, which sends it when there is room for it. `waker` is that of
     /// the caller, if it waits for the answer at once.
+    #[inline(always)]
     pub(crate) fn place(
         &self,
         mut now: Now,
@@ -324,6 +245,7 @@ impl Target {
         Err(self.no_connection())
     }
 
+    #[inline(always)]
     pub(super) fn wire_request<'a>(
         &self,
         now: Now,
@@ -350,12 +272,19 @@ impl Target {
     }
 
     /// The connection to the peer: the one there is, or a new one to where membership says it is.
+    #[inline]
     pub(super) fn link(&self, now: Now) -> Result<Arc<Link>, Status> {
+        let is_open = !self.shared.node.life.is_closed();
+        is_open
+            .then(|| self.shared.links.find(self.peer))
+            .flatten()
+            .map_or_else(|| self.dial(now), Ok)
+    }
+
+    #[cold]
+    fn dial(&self, now: Now) -> Result<Arc<Link>, Status> {
         if self.shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, self.shared.node.life.why_closed()));
-        }
-        if let Some(link) = self.shared.links.find(self.peer) {
-            return Ok(link);
         }
         let members = self.shared.board.members();
         let Some(member) = members.get(self.peer) else {
@@ -381,7 +310,7 @@ impl Target {
 
     /// No socket, the same handler. One that does not wait is done here; any other one goes on as a
     /// task, whether or not the caller's future is polled (docs/protocol.md §5.12.1).
-    async fn call_locally(
+    pub(super) async fn call_locally(
         &self,
         now: Now,
         request: &OutboundRequest,
@@ -393,7 +322,7 @@ impl Target {
                 Err(status) => return self.failed(status),
             };
         let runtime = &*self.shared.node.runtime;
-        let measured = Measured::begin(&meter, runtime, now.mono);
+        let mut measured = Measured::begin(&meter, runtime, now.mono);
         // One that waits is polled again as soon as it is a task, and then with that one's waker.
         let polled = match InPlace::enter() {
             Some(_here) if !is_long && runtime.is_here() => {

@@ -23,69 +23,70 @@ pub(super) struct Calls {
     displaced: BTreeMap<CallId, u32>,
 }
 
-pub(super) enum Entry {
-    Free,
-    Waiting { call: CallId, waker: Option<Waker> },
-    Ended(Ended, Held),
-}
-
-/// The result of [`Calls::poll`].
-pub(super) enum Polled {
-    Ended(Ended, Held),
-    Waiting,
-    /// The caller has to clone its waker and poll again.
-    NeedsWaker,
+/// A call that waits has `call`, one that has ended has `ended`, and a free entry has neither.
+/// Fields are written one by one: replacing all of it would move more than a hundred bytes.
+pub(super) struct Entry {
+    pub(super) call: Option<CallId>,
+    waker: Option<Waker>,
+    ended: Option<Ended>,
+    /// What the answer holds until it is taken.
+    pub(super) held: Held,
 }
 
 impl Entry {
-    fn is_waiting_for(&self, of: CallId) -> bool {
-        matches!(self, Self::Waiting { call, .. } if *call == of)
-    }
+    const FREE: Self = Self { call: None, waker: None, ended: None, held: Held::NOTHING };
 }
 
 impl Calls {
-    #[inline]
+    #[inline(always)]
     pub(super) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
         let entry = self.free.pop().unwrap_or_else(|| {
-            self.entries.push(Entry::Free);
+            self.entries.push(Entry::FREE);
             u32::try_from(self.entries.len() - 1)
                 .expect("far fewer waiters than 2^32 fit in memory")
         });
-        self.entries[entry as usize] = Entry::Waiting { call, waker };
+        let free = &mut self.entries[entry as usize];
+        (free.call, free.waker) = (Some(call), waker);
         if self.by_slot.len() <= call.slot() {
             self.by_slot.resize(call.slot() + 1, u32::MAX);
         }
         let last = replace(&mut self.by_slot[call.slot()], entry);
         if last != entry
-            && let Some(Entry::Waiting { call: displaced, .. }) = self.entries.get(last as usize)
+            && let Some(displaced) = self.entries.get(last as usize).and_then(|last| last.call)
             && displaced.slot() == call.slot()
         {
-            self.displaced.insert(*displaced, last);
+            self.displaced.insert(displaced, last);
         }
         entry
     }
 
-    /// Takes the end of a call, or sees to it that `waker` is woken by it. Wakers are user code and
-    /// are neither cloned nor dropped here: `spare` brings the clone and takes the old one.
-    #[inline]
-    pub(super) fn poll(&mut self, entry: u32, waker: &Waker, spare: &mut Option<Waker>) -> Polled {
-        match &mut self.entries[entry as usize] {
-            Entry::Waiting { waker: Some(known), .. } if known.will_wake(waker) => Polled::Waiting,
-            Entry::Waiting { .. } if spare.is_none() => Polled::NeedsWaker,
-            Entry::Waiting { waker: known, .. } => {
-                swap(known, spare);
-                Polled::Waiting
+    /// Takes the end of a call, if it has come, and frees its entry and what the answer held.
+    #[inline(always)]
+    pub(super) fn take(&mut self, entry: u32) -> Option<Ended> {
+        let Entry { ended, held, .. } = &mut self.entries[entry as usize];
+        if ended.is_some() {
+            if !held.is_nothing() {
+                *held = Held::NOTHING;
             }
-            _ => match self.release(entry) {
-                Entry::Ended(ended, held) => Polled::Ended(ended, held),
-                _ => unreachable!("an entry is free only after its future has released it"),
-            },
+            self.free.push(entry);
         }
+        ended.take()
+    }
+
+    /// Whether the end of this call, which waits, wakes `waker`.
+    pub(super) fn will_wake(&self, entry: u32, waker: &Waker) -> bool {
+        self.entries[entry as usize].waker.as_ref().is_some_and(|known| known.will_wake(waker))
+    }
+
+    /// Has the end of this call, which waits, wake `waker`, and puts the old one in its place.
+    /// Wakers are user code, and are neither cloned nor dropped here.
+    pub(super) fn swap_waker(&mut self, entry: u32, waker: &mut Option<Waker>) {
+        swap(&mut self.entries[entry as usize].waker, waker);
     }
 
     /// Keeps the end for the call's future, and gives its waker; or gives back what is held, if
     /// nobody waits.
-    #[inline]
+    #[inline(always)]
     pub(super) fn end(
         &mut self,
         of: CallId,
@@ -93,30 +94,32 @@ impl Calls {
         held: Held,
     ) -> Result<Option<Waker>, Held> {
         let latest = self.by_slot.get(of.slot()).copied();
-        let is_its =
-            |entry: &u32| self.entries.get(*entry as usize).is_some_and(|e| e.is_waiting_for(of));
-        let entry = match latest.filter(is_its) {
-            None if self.displaced.is_empty() => None,
-            None => self.displaced.remove(&of),
-            entry => entry,
-        };
-        match entry.and_then(|entry| self.entries.get_mut(entry as usize)) {
-            Some(waiting) if waiting.is_waiting_for(of) => {
-                match replace(waiting, Entry::Ended(ended, held)) {
-                    Entry::Waiting { waker, .. } => Ok(waker),
-                    _ => Ok(None),
-                }
-            }
-            // Its future was dropped.
-            _ => Err(held),
+        let is_its = |entry: &&mut Entry| entry.call == Some(of);
+        let entry =
+            match latest.and_then(|entry| self.entries.get_mut(entry as usize)).filter(is_its) {
+                Some(entry) => Some(entry),
+                None => self.take_displaced(of),
+            };
+        // Without an entry, its future was dropped.
+        let Some(entry) = entry else { return Err(held) };
+        entry.call = None;
+        entry.ended.get_or_insert(ended);
+        if !held.is_nothing() {
+            entry.held = held;
         }
+        Ok(entry.waker.take())
+    }
+
+    #[cold]
+    fn take_displaced(&mut self, of: CallId) -> Option<&mut Entry> {
+        let entry = self.displaced.remove(&of)?;
+        self.entries.get_mut(entry as usize).filter(|entry| entry.call == Some(of))
     }
 
     /// What the entry was, to be dropped where nothing is locked: its waker is user code.
     #[must_use]
-    #[inline]
     pub(super) fn release(&mut self, entry: u32) -> Entry {
         self.free.push(entry);
-        replace(&mut self.entries[entry as usize], Entry::Free)
+        replace(&mut self.entries[entry as usize], Entry::FREE)
     }
 }

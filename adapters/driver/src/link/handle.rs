@@ -29,7 +29,7 @@ use crate::base::state::NodeState;
 use crate::base::sync::{Bell, lock};
 use crate::message::answer::Response;
 
-use super::calls::{Calls, Entry, Polled};
+use super::calls::Calls;
 use super::gate::Gate;
 use super::mail::Mail;
 use super::serve::PeerMethod;
@@ -90,37 +90,39 @@ pub(super) struct State {
 
 impl State {
     /// Takes the machine's events. Responses and what belongs to a stream go where they are waited
-    /// for; their shells stay in the queue.
+    /// for; their shells may stay in the queue. Returns whether there was any event.
     pub(super) fn take_events(
         &mut self,
         now: Now,
         events: &mut VecDeque<Event>,
         wakers: &mut Vec<Waker>,
-    ) {
+    ) -> bool {
         self.machine.take_events(events);
+        let has_any = !events.is_empty();
         let ending = match events.back() {
             Some(Event::Closed(reason)) => Some(reason.clone()),
             _ => None,
         };
+        // Where a connection only calls, these are all, and nobody else has to look at them.
+        while let Some(Event::Response { result: Ok(_), .. }) = events.front() {
+            if let Some(Event::Response { call, headers, result, attachments, held }) =
+                events.pop_front()
+            {
+                self.answered(now, call, Response { headers, attachments, result }, held, wakers);
+            }
+        }
         for event in events {
             match event {
                 Event::Response { call, headers, result, attachments, held } => {
-                    match result {
-                        Ok(_) => self.is_answered = true,
-                        Err(status) => self.explain(status, ending.as_ref()),
+                    if let Err(status) = result {
+                        self.explain(status, ending.as_ref());
                     }
-                    self.end_stream(now, StreamRef::Call(*call), result.as_ref().err(), wakers);
-                    let answered = Response {
+                    let response = Response {
                         headers: take(headers),
                         attachments: take(attachments),
                         result: replace(result, Ok(Bytes::new())),
                     };
-                    match self.calls.end(*call, (now.mono, answered), replace(held, Held::NOTHING))
-                    {
-                        Ok(waker) => wakers.extend(waker),
-                        // Its future was dropped.
-                        Err(held) => self.machine.release(now, held),
-                    }
+                    self.answered(now, *call, response, replace(held, Held::NOTHING), wakers);
                 }
                 Event::Chunk { stream, body, attachments, held } => {
                     let (body, attachments) = (take(body), take(attachments));
@@ -141,10 +143,32 @@ impl State {
                 _ => {}
             }
         }
+        has_any
+    }
+
+    /// Hands the end of a call to its future.
+    #[inline(always)]
+    fn answered(
+        &mut self,
+        now: Now,
+        call: CallId,
+        response: Response,
+        held: Held,
+        wakers: &mut Vec<Waker>,
+    ) {
+        self.is_answered |= response.result.is_ok();
+        self.end_stream(now, StreamRef::Call(call), response.result.as_ref().err(), wakers);
+        match self.calls.end(call, (now.mono, response), held) {
+            Ok(Some(waker)) => wakers.push(waker),
+            Ok(None) => {}
+            // Its future was dropped.
+            Err(held) => self.machine.release(now, held),
+        }
     }
 
     /// Answers a call of the peer. The answer stays with whoever gave it, and is dropped where
     /// nothing is locked; a short one is copied anyway. Returns why it was not sent.
+    #[inline(always)]
     fn respond(
         &mut self,
         now: Now,
@@ -245,8 +269,8 @@ impl Link {
     /// Hands a call over to the connection, which sends it when there is room for it; its future
     /// only takes the outcome, and cancels when dropped.
     ///
-    /// `waker` is that of the task that is about to poll the future, if it does so before it does
-    /// anything else.
+    /// `waker` is woken at the call's end, as if it had polled the future.
+    #[inline(always)]
     pub(crate) fn begin(
         &self,
         now: Now,
@@ -254,7 +278,7 @@ impl Link {
         port: Option<&Arc<Port>>,
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
-        let (waker, has_waker) = (waker.cloned(), waker.is_some());
+        let waker = waker.cloned();
         let (id, entry, may_wait) = {
             let mut state = self.state.lock();
             state.admit_call()?;
@@ -266,7 +290,7 @@ impl Link {
             (call, state.calls.begin(call, waker), state.machine.has_waiting_calls())
         };
         self.bell.ring_after_unlock();
-        Ok(Begun { id, entry, has_waker, may_wait })
+        Ok(Begun { id, entry, may_wait })
     }
 
     /// Whether calls wait for room on it, or for the peer's hello.
@@ -349,7 +373,7 @@ impl Link {
         };
         wakers.into_iter().for_each(Waker::wake);
         refused.into_iter().for_each(log_unsent);
-        self.bell.ring();
+        self.bell.ring_after_unlock();
     }
 
     /// Answers the calls of one batch, whose task writes next.
@@ -362,7 +386,9 @@ impl Link {
         {
             let mut state = self.state.lock();
             for (id, answered) in answers {
-                refused.extend(state.respond(now, id, answered, &mut wakers));
+                if let Some(error) = state.respond(now, id, answered, &mut wakers) {
+                    refused.push(error);
+                }
             }
             self.gate.set(state.machine.are_answers_behind());
         }
@@ -425,8 +451,6 @@ pub(crate) struct Call {
     pub(super) id: CallId,
     /// `None` once the outcome is taken.
     entry: Option<u32>,
-    /// It has not been polled, and whoever does so first left its waker when the call was begun.
-    is_fresh: bool,
     /// Whether it may have had to wait for room when it was begun.
     pub(crate) may_wait: bool,
 }
@@ -435,37 +459,51 @@ pub(crate) struct Call {
 pub(crate) struct Begun {
     id: CallId,
     entry: u32,
-    has_waker: bool,
     may_wait: bool,
 }
 
 impl Future for Call {
     type Output = Ended;
 
+    #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let entry = self.entry.expect("a finished call is not polled again");
-        if take(&mut self.is_fresh) {
-            return Poll::Pending;
-        }
-        let mut spare = None;
-        loop {
-            match self.link.state.with_calls(|calls| calls.poll(entry, cx.waker(), &mut spare)) {
-                Polled::Waiting => return Poll::Pending,
-                Polled::NeedsWaker => spare = Some(cx.waker().clone()),
-                // What an answer holds is given back by its drop.
-                Polled::Ended(ended, _held) => {
-                    self.entry = None;
-                    return Poll::Ready(ended);
-                }
+        let mut will_wake = false;
+        let ended = self.link.state.with_calls(|calls| {
+            calls.take(entry).or_else(|| {
+                will_wake = calls.will_wake(entry, cx.waker());
+                None
+            })
+        });
+        match ended {
+            Some(ended) => {
+                self.entry = None;
+                Poll::Ready(ended)
             }
+            None if will_wake => Poll::Pending,
+            None => self.poll_with_new_waker(entry, cx.waker().clone()),
         }
     }
 }
 
 impl Call {
     /// The call that [`Link::begin`] began.
-    pub(crate) fn new(link: Arc<Link>, Begun { id, entry, has_waker, may_wait }: Begun) -> Self {
-        Self { link, id, entry: Some(entry), is_fresh: has_waker, may_wait }
+    pub(crate) fn new(link: Arc<Link>, Begun { id, entry, may_wait }: Begun) -> Self {
+        Self { link, id, entry: Some(entry), may_wait }
+    }
+
+    /// Looks again, since the call may have ended while the waker was cloned under no lock.
+    fn poll_with_new_waker(&mut self, entry: u32, waker: Waker) -> Poll<Ended> {
+        let mut waker = Some(waker);
+        let ended = self.link.state.with_calls(|calls| {
+            calls.take(entry).or_else(|| {
+                calls.swap_waker(entry, &mut waker);
+                None
+            })
+        });
+        let Some(ended) = ended else { return Poll::Pending };
+        self.entry = None;
+        Poll::Ready(ended)
     }
 
     /// The connection it was made on.
@@ -497,29 +535,32 @@ impl Call {
     pub(crate) fn is_leaving(&self) -> bool {
         self.link.is_leaving()
     }
-}
 
-impl Drop for Call {
-    fn drop(&mut self) {
-        let Some(entry) = self.entry.take() else { return };
+    /// Gives up a call whose outcome was not taken.
+    fn abandon(&self, entry: u32) {
         let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
         let _released = {
             let mut state = self.link.state.lock();
             let mut released = state.calls.release(entry);
-            match &mut released {
-                Entry::Waiting { call, .. } => {
-                    let call = *call;
-                    state.machine.cancel(now, call);
-                    let cancelled = Status::new(Code::Cancelled, "the call was dropped");
-                    state.end_stream(now, StreamRef::Call(call), Some(&cancelled), &mut wakers);
-                    state.used_at = now.mono;
-                }
-                Entry::Ended(_, held) => state.machine.release(now, replace(held, Held::NOTHING)),
-                Entry::Free => {}
+            if let Some(call) = released.call {
+                state.machine.cancel(now, call);
+                let cancelled = Status::new(Code::Cancelled, "the call was dropped");
+                state.end_stream(now, StreamRef::Call(call), Some(&cancelled), &mut wakers);
+                state.used_at = now.mono;
             }
+            state.machine.release(now, replace(&mut released.held, Held::NOTHING));
             released
         };
         wakers.into_iter().for_each(Waker::wake);
         self.link.bell.ring();
+    }
+}
+
+impl Drop for Call {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(entry) = self.entry {
+            self.abandon(entry);
+        }
     }
 }

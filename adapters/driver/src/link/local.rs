@@ -63,7 +63,7 @@ impl LocalCall {
         meter: Arc<Meter>,
         deadline: Option<Instant>,
     ) {
-        meter.begin();
+        meter.arrived(0);
         let begun = self.node.runtime.now().mono;
         self.go_on(answer, meter, deadline, begun);
     }

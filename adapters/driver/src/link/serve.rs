@@ -17,8 +17,8 @@ pub(crate) trait Serve: Send + Sync {
 
 /// The inbound calls of one connection.
 pub(crate) trait Inbound: Send {
-    /// Acts on the requests, one-way messages and cancellations among `events`, in order, and
-    /// takes their contents. Leaves all other events alone. Called without a lock.
+    /// Acts on the requests, one-way messages and cancellations among `events`, in order. It
+    /// may take any event out. Called without a lock.
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>);
 
     /// Ends every call, because the connection is over.

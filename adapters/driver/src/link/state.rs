@@ -32,7 +32,7 @@ impl Guarded {
 
     /// Runs `change` on the table of calls, under the lock. The machine is not touched, so there is
     /// no trash to look for, which would cost a cache miss.
-    #[inline]
+    #[inline(always)]
     pub(super) fn with_calls<T>(&self, change: impl FnOnce(&mut Calls) -> T) -> T {
         change(&mut lock(&self.0).calls)
     }
@@ -55,9 +55,17 @@ impl DerefMut for Locked<'_> {
 impl Drop for Locked<'_> {
     #[inline]
     fn drop(&mut self) {
-        let trash = self.0.as_mut().map(|state| state.machine.take_trash());
+        if self.machine.has_trash() {
+            self.drop_trash();
+        }
+    }
+}
+
+impl Locked<'_> {
+    #[inline(never)]
+    fn drop_trash(&mut self) {
+        let _trash = self.machine.take_trash();
         self.0 = None;
-        drop(trash);
     }
 }
 

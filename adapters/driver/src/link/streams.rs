@@ -258,7 +258,7 @@ impl Drop for RemoteEnd {
 
 impl State {
     /// The call is over, and its stream with it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn end_stream(
         &mut self,
         now: Now,
@@ -267,9 +267,18 @@ impl State {
         wakers: &mut Vec<Waker>,
     ) {
         // Most connections have unary calls alone.
-        if self.ports.is_empty() {
-            return;
+        if !self.ports.is_empty() {
+            self.end_port(now, of, status, wakers);
         }
+    }
+
+    fn end_port(
+        &mut self,
+        now: Now,
+        of: StreamRef,
+        status: Option<&Status>,
+        wakers: &mut Vec<Waker>,
+    ) {
         for held in self.ports.end(of, status, wakers) {
             self.machine.release(now, held);
         }

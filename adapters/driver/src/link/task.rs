@@ -217,23 +217,23 @@ impl LinkTask {
         if !take(&mut self.is_due) && received == 0 {
             return false;
         }
-        let news = {
+        let (news, has_any) = {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
             }
-            state.take_events(now, &mut self.events, &mut self.wakers);
-            if !self.events.is_empty() || !self.wakers.is_empty() {
+            let has_events = state.take_events(now, &mut self.events, &mut self.wakers);
+            let is_used = has_events || !self.wakers.is_empty();
+            if is_used {
                 state.used_at = now.mono;
             }
             self.link.gate.set(state.machine.are_answers_behind());
-            state.mail_news(now, &self.node.losses)
+            (state.mail_news(now, &self.node.losses), is_used || received > 0)
         };
         if let Some(news) = news {
             self.links.mail.publish(&self.link, now, &news);
         }
         self.link.gate.admit(&self.link.bell);
-        let has_any = received > 0 || !self.events.is_empty() || !self.wakers.is_empty();
         self.wake_group();
         let mut events = take(&mut self.events);
         // In place: an event is large, and most of it is not wanted.

@@ -141,6 +141,10 @@ pub(super) fn write(
     cx: &mut Context<'_>,
     out: &Transmit,
 ) -> Poll<std::io::Result<usize>> {
+    // Small messages are all in one slice, and need not pay for clearing a list of many.
+    if let Some(all) = out.slices().next().filter(|first| first.len() == out.len()) {
+        return stream.poll_write_vectored(cx, &[IoSlice::new(all)]);
+    }
     let mut slices = [IoSlice::new(&[]); SLICES_MAX];
     let mut count = 0;
     for (slice, bytes) in slices.iter_mut().zip(out.slices()) {

@@ -20,6 +20,13 @@ pub(crate) struct Response {
     pub(crate) result: Result<Bytes, Status>,
 }
 
+/// What came back from a call that succeeded.
+pub(crate) struct ReplyParts {
+    pub(crate) headers: Headers,
+    pub(crate) body: Bytes,
+    pub(crate) attachments: Vec<Bytes>,
+}
+
 impl From<Status> for Response {
     fn from(status: Status) -> Self {
         let mut headers = Headers::new();
@@ -57,14 +64,15 @@ impl Response {
 
     /// Its parts. A failure keeps the headers in its status.
     #[inline]
-    pub(crate) fn into_parts(self) -> Result<(Headers, Vec<Bytes>, Bytes), Status> {
+    pub(crate) fn into_parts(self) -> Result<ReplyParts, Status> {
         let Self { headers, attachments, result } = self;
         match result {
-            Ok(body) => Ok((headers, attachments, body)),
+            Ok(body) => Ok(ReplyParts { headers, body, attachments }),
             Err(status) => Err(status.with_headers(headers)),
         }
     }
 
+    #[inline]
     pub(crate) fn error(&self) -> Option<Code> {
         self.result.as_ref().err().map(|status| status.code)
     }
@@ -99,6 +107,7 @@ impl HandlerFuture {
 impl Future for HandlerFuture {
     type Output = Response;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
         let depth = self.depth;
         let Some(future) = &mut self.future else {
@@ -121,8 +130,9 @@ impl Future for HandlerFuture {
 }
 
 impl HandlerFuture {
+    #[inline(always)]
     fn discard(&mut self) {
-        let done = self.future.take();
+        let Some(done) = self.future.take() else { return };
         if catch_unwind(AssertUnwindSafe(|| drop(done))).is_err() {
             tracing::error!(target: "chinwag::call", "a handler panicked while it was dropped");
         }
@@ -131,6 +141,7 @@ impl HandlerFuture {
 
 /// A handler may also be dropped in the connection's task, which continues after a panic.
 impl Drop for HandlerFuture {
+    #[inline]
     fn drop(&mut self) {
         self.discard();
     }

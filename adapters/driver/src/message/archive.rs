@@ -9,7 +9,9 @@ use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
 use chinwag_core::rpc::config::COPY_LEN_MAX;
+use rkyv::api::high::to_bytes_in_with_alloc;
 use rkyv::rancor::Error;
+use rkyv::ser::allocator::Arena;
 
 use crate::message::buffers::{self, Buffer};
 use crate::message::method::Payload;
@@ -24,6 +26,8 @@ const HINT_MAX: usize = 2 * 1024 * 1024;
 #[derive(Default)]
 struct Scratch {
     archive: Buffer,
+    /// rkyv's own scratch space, which it would otherwise look for in another thread-local.
+    arena: Arena,
     /// The rest of the chunk.
     chunk: BytesMut,
     /// The length that the next long message is expected to have. It falls by half at most, so that
@@ -36,27 +40,39 @@ thread_local! {
 }
 
 /// `payload` as bytes.
+#[inline]
 pub(crate) fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
     SCRATCH.with(|scratch| match scratch.try_borrow_mut() {
         Ok(mut scratch) => scratch.encode(payload),
         // Serializing calls the user's code, which has come here again.
-        Err(_) => Scratch::default().encode(payload),
+        Err(_) => encode_nested(payload),
     })
 }
 
+#[cold]
+fn encode_nested<T: Payload>(payload: &T) -> Result<Bytes, Error> {
+    Scratch::default().encode(payload)
+}
+
 impl Scratch {
+    #[inline(always)]
     fn encode<T: Payload>(&mut self, payload: &T) -> Result<Bytes, Error> {
+        if self.archive.capacity() < self.hint {
+            self.archive = buffers::take(self.hint);
+        }
         let mut buffer = std::mem::take(&mut self.archive);
-        if buffer.capacity() < self.hint {
-            buffer = buffers::take(self.hint);
-        }
         buffer.clear();
-        let mut buffer = rkyv::api::high::to_bytes_in::<_, Error>(payload, buffer)?;
-        if buffer.len() <= COPY_LEN_MAX {
-            let bytes = self.copy(&buffer);
-            self.archive = buffer;
-            return Ok(bytes);
+        let buffer = to_bytes_in_with_alloc::<_, _, Error>(payload, buffer, self.arena.acquire())?;
+        if buffer.len() > COPY_LEN_MAX {
+            return Ok(self.share(buffer));
         }
+        self.archive = buffer;
+        Ok(self.copy())
+    }
+
+    /// Gives the buffer of a long message away.
+    fn share(&mut self, mut buffer: Buffer) -> Bytes {
+        self.arena.shrink();
         self.hint = buffer.len().max(self.hint / 2).min(HINT_MAX);
         // A message that waits must not hold many times its length.
         if buffer.len() < buffer.capacity() / 4 {
@@ -64,10 +80,12 @@ impl Scratch {
             fitting.extend_from_slice(&buffer);
             buffers::give(std::mem::replace(&mut buffer, fitting));
         }
-        Ok(buffers::share(buffer))
+        buffers::share(buffer)
     }
 
-    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+    /// Returns a copy of the short message in the archive.
+    fn copy(&mut self) -> Bytes {
+        let bytes = &self.archive[..];
         if self.chunk.capacity() < bytes.len() && !self.chunk.try_reclaim(CHUNK_LEN) {
             self.chunk = BytesMut::with_capacity(CHUNK_LEN);
         }

@@ -31,7 +31,8 @@ pub(super) fn give(mut buffer: Buffer) {
     buffer.clear();
     // As much as is being sent is about to be encoded again.
     let len_max = IN_USE_LEN.load(Ordering::Relaxed).max(ARCHIVES_LEN_MAX);
-    lock(&IDLE).give(buffer, len_max);
+    // Giving pages back to the system takes long, so it is done under no lock.
+    let _freed = { lock(&IDLE).give(buffer, len_max) };
 }
 
 /// Returns the buffer's content. The buffer comes back when that is dropped.
@@ -80,27 +81,32 @@ impl Pool {
     }
 
     /// Keeps `buffer`, and at most `len_max` bytes in all. Other classes give way first, since the
-    /// next messages are likely to be as long as this one.
-    fn give(&mut self, buffer: Buffer, len_max: usize) {
+    /// next messages are likely to be as long as this one. Returns those that are not kept.
+    fn give(&mut self, buffer: Buffer, len_max: usize) -> Vec<Buffer> {
         if buffer.capacity() > len_max {
-            return self.trim(0, len_max);
+            let mut freed = self.trim(0, len_max);
+            freed.push(buffer);
+            return freed;
         }
         let class = class_of(buffer.capacity());
         self.len += buffer.capacity();
         self.classes[class].push(buffer);
-        self.trim(class, len_max);
+        self.trim(class, len_max)
     }
 
-    /// Frees buffers until `len_max` bytes are left, those of the class `last` last.
-    fn trim(&mut self, last: usize, len_max: usize) {
+    /// Takes buffers out until `len_max` bytes are left, those of the class `last` last.
+    fn trim(&mut self, last: usize, len_max: usize) -> Vec<Buffer> {
+        let mut freed = Vec::new();
         let mut classes = (last + 1..CLASSES).chain(0..=last).peekable();
         while self.len > len_max
             && let Some(&class) = classes.peek()
         {
-            if self.pop(class).is_none() {
-                classes.next();
+            match self.pop(class) {
+                Some(buffer) => freed.push(buffer),
+                None => _ = classes.next(),
             }
         }
+        freed
     }
 
     fn pop(&mut self, class: usize) -> Option<Buffer> {

@@ -65,10 +65,12 @@ impl<T: Payload> Body for T {
     type Received = View<T>;
     const LAYOUT: [usize; 2] = [size_of::<Archived<T>>(), align_of::<Archived<T>>()];
 
+    #[inline]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         Ok(crate::message::archive::encode(self)?)
     }
 
+    #[inline]
     fn receive(bytes: Bytes) -> Result<View<T>, Malformed> {
         View::new(bytes)
     }

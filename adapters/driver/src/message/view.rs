@@ -55,25 +55,30 @@ impl<T: Payload> View<T> {
     /// struct Wide(u64);
     /// let _ = chinwag::View::<Wide>::new(chinwag::Bytes::new());
     /// ```
+    #[inline]
     pub fn new(bytes: Bytes) -> Result<Self, Malformed> {
         const { assert!(align_of::<T::Archived>() <= ALIGN, "a message is aligned to 16 at most") };
-        let is_at = |bytes: &Bytes, align| bytes.as_ptr().addr().is_multiple_of(align);
         let bytes = if is_at(&bytes, ALIGN) { bytes } else { aligned_copy::<ALIGN>(&bytes) };
-        let bytes = match Self::check(&bytes, DEPTH_MAX) {
-            Ok(()) => bytes,
-            Err(stop) if is_at(&bytes, WIDE_ALIGN) => return Err(Self::explain(&bytes, stop)),
-            // Whether the alignment was the reason cannot be seen. Of malformed bytes this doubles
-            // the work.
-            Err(_) => {
-                let copy = aligned_copy::<WIDE_ALIGN>(&bytes);
-                Self::check(&copy, DEPTH_MAX).map_err(|stop| Self::explain(&copy, stop))?;
-                copy
-            }
-        };
-        Ok(Self { bytes, archived: PhantomData })
+        match Self::check(&bytes, DEPTH_MAX) {
+            Ok(()) => Ok(Self { bytes, archived: PhantomData }),
+            Err(stop) => Self::realigned(&bytes, stop),
+        }
+    }
+
+    /// Validates a widely aligned copy of bytes that are not valid where they lie. Whether the
+    /// alignment was the reason cannot be seen. Of malformed bytes this doubles the work.
+    #[cold]
+    fn realigned(bytes: &Bytes, stop: Stop) -> Result<Self, Malformed> {
+        if is_at(bytes, WIDE_ALIGN) {
+            return Err(Self::explain(bytes, stop));
+        }
+        let copy = aligned_copy::<WIDE_ALIGN>(bytes);
+        Self::check(&copy, DEPTH_MAX).map_err(|stop| Self::explain(&copy, stop))?;
+        Ok(Self { bytes: copy, archived: PhantomData })
     }
 
     /// Whether these are valid where they lie.
+    #[inline]
     fn check(bytes: &[u8], depth_max: NonZeroUsize) -> Result<(), Stop> {
         let archive = ArchiveValidator::with_max_depth(bytes, Some(depth_max));
         let mut validator = Validator::new(archive, SharedValidator::new());
@@ -174,6 +179,12 @@ impl<const ALIGN_OF: usize> AsRef<[u8]> for Copied<ALIGN_OF> {
     }
 }
 
+#[inline]
+fn is_at(bytes: &Bytes, align: usize) -> bool {
+    bytes.as_ptr().addr().is_multiple_of(align)
+}
+
+#[cold]
 fn aligned_copy<const ALIGN_OF: usize>(bytes: &Bytes) -> Bytes {
     let mut copy = rkyv::util::AlignedVec::<ALIGN_OF>::with_capacity(bytes.len());
     copy.extend_from_slice(bytes);

@@ -146,9 +146,7 @@ impl Node {
 
     /// For a caller of its own.
     fn target(&self, peer: NodeId) -> Target {
-        let shared = self.shared().clone();
-        let caller = shared.next_caller();
-        Target::new(shared, peer, caller)
+        Target::new(self.handle.shared_here(), peer, self.shared().next_caller())
     }
 
     /// Chooses members by the node's selector.

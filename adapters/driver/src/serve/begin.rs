@@ -13,14 +13,15 @@ use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::registry::Endpoint;
-use crate::serve::shared::Shared;
+use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::CallInfo;
 
 /// Begins the handler of a call, or of a one-way message. `end` is the stream of a call that has
 /// one.
+#[inline(always)]
 pub(crate) fn begin(
-    shared: &Arc<Shared>,
+    shared: &SharedRef,
     endpoint: Arc<dyn Endpoint>,
     caller: Caller,
     request: InboundRequest,
@@ -44,7 +45,7 @@ pub(crate) fn begin(
 
 /// Drops the handler of a one-way message at its deadline (docs/protocol.md §5.6.1).
 fn until(
-    shared: Arc<Shared>,
+    shared: SharedRef,
     deadline: Instant,
     mut handling: BoxFuture<Response>,
 ) -> impl Future<Output = Response> {
@@ -60,7 +61,7 @@ fn until(
 
 /// All of it is inside of the future whose panics become statuses.
 async fn begin_watched(
-    shared: Arc<Shared>,
+    shared: SharedRef,
     endpoint: Arc<dyn Endpoint>,
     caller: Caller,
     mut request: InboundRequest,

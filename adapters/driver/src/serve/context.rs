@@ -13,12 +13,12 @@ use chinwag_core::time::Instant;
 
 use crate::base::sync::lock;
 use crate::message::answer::Response;
-use crate::serve::shared::Shared;
+use crate::serve::shared::SharedRef;
 use crate::stats::trace::TraceContext;
 
 /// The call a handler answers: who calls, until when, with what. A clone is of the same call.
 pub struct Context {
-    shared: Arc<Shared>,
+    shared: SharedRef,
     caller: Caller,
     request: InboundRequest,
     /// What goes back beside the answer; made when it is first asked for.
@@ -63,13 +63,23 @@ pub(crate) struct InboundRequest {
 }
 
 impl Context {
-    pub(crate) fn new(shared: Arc<Shared>, caller: Caller, request: InboundRequest) -> Self {
+    #[inline]
+    pub(crate) fn new(shared: SharedRef, caller: Caller, request: InboundRequest) -> Self {
         Self { shared, caller, request, beside: OnceLock::new(), number: OnceLock::new() }
     }
 
     /// The answer, with what goes back beside it. What a clone adds after this is lost.
     #[inline]
-    pub(crate) fn answer(self, result: Result<Bytes, Status>) -> Response {
+    pub(crate) fn answer(&self, result: Result<Bytes, Status>) -> Response {
+        match result {
+            Ok(_) if self.beside.get().is_none() => {
+                Response { headers: Headers::new(), attachments: Vec::new(), result }
+            }
+            _ => self.answer_with_headers(result),
+        }
+    }
+
+    fn answer_with_headers(&self, result: Result<Bytes, Status>) -> Response {
         let beside = self.beside.get().map(|beside| std::mem::take(&mut *lock(beside)));
         let Beside { mut headers, attachments } = beside.unwrap_or_default();
         let result = result.map_err(|status| match status.add_errors_to(&mut headers) {
@@ -147,7 +157,7 @@ impl Context {
         *self.number.get_or_init(|| self.shared.next_caller())
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
+    pub(crate) fn shared(&self) -> &SharedRef {
         &self.shared
     }
 }

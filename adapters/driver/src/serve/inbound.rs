@@ -20,7 +20,7 @@ use chinwag_core::time::Now;
 
 use super::mailbox::{Letter, Mailbox};
 use super::one_way::{self, MailboxTask, Settled};
-use super::tasks::{Begun, Dying, HandlerTask, Running};
+use super::tasks::{Begun, Dying, HandlerTask, Home, Running};
 use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
@@ -30,14 +30,15 @@ use crate::link::streams::RemoteEnd;
 use crate::message::answer::Response;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::registry::{Endpoint, MethodCache, shaped};
-use crate::serve::shared::Shared;
+use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
+use crate::serve::shared::{Shared, SharedRef};
 
 const LEAVING: &str = "the called node is leaving";
 
 struct InboundCalls {
-    shared: Arc<Shared>,
+    shared: SharedRef,
     link: Arc<Link>,
+    home: Arc<Home>,
     /// Methods of this node that the peer has named.
     known: MethodCache,
     replies: Vec<Reply>,
@@ -50,6 +51,7 @@ struct InboundCalls {
     ran_in_place: u32,
     /// Of the batch, and not yet among the node's.
     calls_in: u64,
+    handlers_spawned: u64,
     /// Handlers that wait, by the slot of their call.
     running: Vec<Option<(InboundId, Arc<Running>)>>,
     /// Cancelled handlers whose tasks may not have come round to drop them.
@@ -70,14 +72,14 @@ struct Reply {
 
 impl Serve for Shared {
     fn inbound(self: Arc<Self>, link: &Arc<Link>) -> Box<dyn Inbound> {
-        Box::new(InboundCalls::new(self, link.clone()))
+        Box::new(InboundCalls::new(self.into(), link.clone()))
     }
 }
 
 impl Inbound for InboundCalls {
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) {
         self.begin_batch();
-        for event in events {
+        while let Some(event) = events.pop_front() {
             self.begin(now, event);
         }
         self.end_batch(now);
@@ -89,9 +91,10 @@ impl Inbound for InboundCalls {
 }
 
 impl InboundCalls {
-    fn new(shared: Arc<Shared>, link: Arc<Link>) -> Self {
+    fn new(shared: SharedRef, link: Arc<Link>) -> Self {
         let (known, replies) = (MethodCache::default(), Vec::new());
         Self {
+            home: Home::new(shared.clone(), link.clone()),
             shared,
             link,
             known,
@@ -100,6 +103,7 @@ impl InboundCalls {
             in_place: Vec::new(),
             ran_in_place: 0,
             calls_in: 0,
+            handlers_spawned: 0,
             running: Vec::new(),
             dying: Dying::default(),
             mailbox: None,
@@ -111,8 +115,8 @@ impl InboundCalls {
         self.known.refresh(&self.shared.registry);
     }
 
-    /// A request or a one-way message, whose contents are taken.
-    fn begin(&mut self, now: Now, event: &mut Event) {
+    #[inline(always)]
+    fn begin(&mut self, now: Now, event: Event) {
         match event {
             Event::Request {
                 id,
@@ -126,29 +130,29 @@ impl InboundCalls {
                 depth,
             } => {
                 let request = InboundRequest {
-                    deadline: *deadline,
-                    headers: take(headers),
-                    attachments: take(attachments),
-                    stamp: *stamp,
+                    deadline,
+                    headers,
+                    attachments,
+                    stamp,
                     is_one_way: false,
-                    depth: *depth,
+                    depth,
                     trace: None,
                 };
-                self.dispatch(now, (*id, *shape), *method_id, request, take(body));
+                self.dispatch(now, (id, shape), method_id, request, body);
             }
             Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth } => {
                 let request = InboundRequest {
-                    deadline: *deadline,
-                    headers: take(headers),
-                    attachments: take(attachments),
-                    stamp: *stamp,
+                    deadline,
+                    headers,
+                    attachments,
+                    stamp,
                     is_one_way: true,
-                    depth: *depth,
+                    depth,
                     trace: None,
                 };
-                self.deliver(now, *method_id, request, take(body));
+                self.deliver(now, method_id, request, body);
             }
-            Event::Cancelled(id) => self.cancel(*id),
+            Event::Cancelled(id) => self.cancel(id),
             _ => {}
         }
     }
@@ -167,6 +171,9 @@ impl InboundCalls {
     fn end_batch(&mut self, now: Now) {
         if self.calls_in > 0 {
             self.shared.links.counters.calls_in.add(take(&mut self.calls_in));
+        }
+        if self.handlers_spawned > 0 {
+            self.shared.links.counters.handlers_spawned.add(take(&mut self.handlers_spawned));
         }
         self.settled.tell(&self.link, now);
         if self.in_place.is_empty() {
@@ -226,7 +233,7 @@ impl InboundCalls {
         Some(Caller { id, epoch, addr, is_guest })
     }
 
-    #[inline]
+    #[inline(always)]
     fn endpoint(&mut self, method_id: u16, shape: Shape) -> Result<Arc<dyn Endpoint>, Status> {
         let found = self.known.get(method_id).map_or_else(|| self.look_up(method_id), Ok);
         shaped(found?, shape)
@@ -234,11 +241,11 @@ impl InboundCalls {
 
     /// Whether the handler is short enough to run in place, with a request of `len` bytes.
     #[inline]
-    fn is_short(&self, now: Now, endpoint: &dyn Endpoint, len: usize) -> bool {
+    fn is_short(&self, now: Now, about: &About, len: usize) -> bool {
         if self.ran_in_place % UNTIMED_MAX == 1 {
             self.time_batch(now);
         }
-        endpoint.about().pace.is_short() && !endpoint.about().is_long(len)
+        about.pace.is_short() && !about.is_long(len)
     }
 
     #[inline]
@@ -267,15 +274,12 @@ impl InboundCalls {
             }
         };
         let about = endpoint.about();
-        about
-            .meter
-            .received(body.len() + request.attachments.iter().map(Bytes::len).sum::<usize>());
-        about.meter.begin();
+        about.meter.arrived(body.len() + request.attachments.iter().map(Bytes::len).sum::<usize>());
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
         let end = end.flatten().map(End::Remote);
         let (at, entrant) = (now.mono, Entrant::new(request.deadline));
         let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
-        if !self.is_short(now, &*endpoint, body.len()) || is_gated {
+        if !self.is_short(now, about, body.len()) || is_gated {
             let future = begin::begin(&self.shared, endpoint.clone(), caller, request, body, end);
             return self.keep_running(Begun {
                 future,
@@ -329,7 +333,7 @@ impl InboundCalls {
         let about = letter.endpoint.about();
         about.meter.received(letter.len());
         about.meter.one_way();
-        let is_short = !about.is_serial && self.is_short(now, &*letter.endpoint, letter.body.len());
+        let is_short = !about.is_serial && self.is_short(now, about, letter.body.len());
         let (shared, node) = (&self.shared, &self.shared.node);
         let mailbox = self.mailbox.get_or_insert_with(|| shared.mailboxes.of(letter.caller));
         if is_short && mailbox.is_idle() && mailbox.handlers.have_room(node, false) {
@@ -349,6 +353,7 @@ impl InboundCalls {
     }
 
     /// A method whose number is new, or that was not there the last time.
+    #[cold]
     fn look_up(&mut self, method_id: u16) -> Result<Arc<dyn Endpoint>, Status> {
         match self.link.method(method_id) {
             Some(call) => self.known.find(&self.shared.registry, method_id, call.name()),
@@ -358,10 +363,12 @@ impl InboundCalls {
 
     fn keep_running(&mut self, begun: Begun) {
         let id = begun.id;
-        let running = HandlerTask::spawn(&self.shared, &self.link, begun);
         if self.running.len() <= id.slot() {
             self.running.resize_with(id.slot() + 1, || None);
         }
-        self.running[id.slot()] = Some((id, running));
+        let slot = &mut self.running[id.slot()];
+        let spare = slot.take().map(|(_, running)| running);
+        *slot = Some((id, HandlerTask::spawn(&self.home, begun, spare)));
+        self.handlers_spawned += 1;
     }
 }

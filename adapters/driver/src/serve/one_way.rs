@@ -14,7 +14,7 @@ use chinwag_core::time::Now;
 use super::begin::begin;
 use super::mailbox::{Letter, Mailbox, Queued};
 use super::registry::About;
-use super::shared::Shared;
+use super::shared::SharedRef;
 use crate::base::limits::{MAILBOX_STALL_MAX, ONE_WAYS_MAX, STREAK_MAX};
 use crate::base::milestone::Milestone;
 use crate::base::owned_task::OwnedTask;
@@ -69,7 +69,7 @@ pub(super) struct Settled {
 
 /// The task of a mailbox. It ends when the mailbox is empty.
 pub(crate) struct MailboxTask {
-    shared: Arc<Shared>,
+    shared: SharedRef,
     mailbox: Arc<Mailbox>,
     /// The connection of the last letter, and what its peer has yet to be told.
     link: Weak<Link>,
@@ -78,7 +78,7 @@ pub(crate) struct MailboxTask {
 }
 
 impl MailboxTask {
-    pub(crate) fn spawn(shared: &Arc<Shared>, mailbox: &Arc<Mailbox>) {
+    pub(crate) fn spawn(shared: &SharedRef, mailbox: &Arc<Mailbox>) {
         let task = Self {
             shared: shared.clone(),
             mailbox: mailbox.clone(),
@@ -195,7 +195,7 @@ impl Drop for MailboxTask {
 /// Makes the first poll of a letter's handler here, unless it is long and may run beside others.
 /// Returns whether the handler has begun.
 pub(super) fn start(
-    shared: &Arc<Shared>,
+    shared: &SharedRef,
     handlers: &Arc<Handlers>,
     letter: Letter,
     turn: Option<Turn>,

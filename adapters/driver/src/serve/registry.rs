@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::marker::PhantomData;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
@@ -128,13 +129,15 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
     /// Validates, handles, encodes: all of it where the handler runs, so that a large message does
     /// not hold up its connection.
     fn begin(self: Arc<Self>, cx: Context, body: Bytes, _: Option<End>) -> BoxFuture<Response> {
-        Box::pin(async move {
+        // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
+        let future = Box::write(Box::new_uninit(), async move {
             let result = match M::Request::receive(body) {
                 Ok(request) => handled(self.service.handle(&cx, request).await),
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)
-        })
+        });
+        Pin::from(future)
     }
 
     fn about(&self) -> &About {
@@ -179,6 +182,7 @@ fn not_received(malformed: &Malformed) -> Status {
 /// What a handler answers. A failure never says that no handler has run, also where it is passed on
 /// from a nested call, of which that is true: the caller would ask again, and the handler would run
 /// twice (`docs/protocol.md` §5.5.3).
+#[inline]
 fn handled<B: Body>(result: Result<B, Status>) -> Result<Bytes, Status> {
     let not_encoded = |error| Status::new(Code::Internal, format!("reply not encoded: {error}"));
     result.map_err(Status::having_run).and_then(|reply| reply.encode().map_err(not_encoded))
@@ -186,15 +190,17 @@ fn handled<B: Body>(result: Result<B, Status>) -> Result<Bytes, Status> {
 
 /// `endpoint`, if calls of `shape` are for it. Fingerprints tell shapes apart, so only a caller
 /// that makes its own up gets here wrongly.
+#[inline]
 pub(crate) fn shaped(
     endpoint: Arc<dyn Endpoint>,
     shape: Shape,
 ) -> Result<Arc<dyn Endpoint>, Status> {
-    let About { shape: own, service, method, .. } = endpoint.about();
-    if *own == shape {
-        return Ok(endpoint);
-    }
-    Err(Status::new(Code::SchemaMismatch, format!("{service}.{method} does not stream that way")))
+    if endpoint.about().shape == shape { Ok(endpoint) } else { Err(misshapen(endpoint.about())) }
+}
+
+#[cold]
+fn misshapen(About { service, method, .. }: &About) -> Status {
+    Status::new(Code::SchemaMismatch, format!("{service}.{method} does not stream that way"))
 }
 
 type Services = BTreeMap<&'static str, BTreeMap<&'static str, Arc<dyn Endpoint>>>;

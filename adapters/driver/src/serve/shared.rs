@@ -1,7 +1,7 @@
 //! [`Shared`]: what the handles, the node task and the handlers of one node have in common.
 
+use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use chinwag_core::time::Instant;
 use crate::base::life::{Ending, LeaveReport};
 use crate::base::retries::RetryBudget;
 use crate::base::secure::{Cipher, Security};
+use crate::base::sharded::{Apart, Numbers, Sharded};
 use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::{Registration, lock};
 use crate::base::watch::Board;
@@ -65,14 +66,40 @@ pub(crate) struct Shared {
     pub(crate) call_timeout: Duration,
     /// For the balanced calls of all handlers, which make a new client for each call.
     pub(crate) nested_retries: Arc<RetryBudget>,
-    /// Callers that there have been.
-    callers: AtomicU64,
+    callers: Numbers,
     handle: OnceLock<Weak<Handle>>,
+}
+
+/// A reference to [`Shared`] with a count of its own. Each thread and each connection has one, so
+/// that what is cloned for every call does not write to one count of the whole node.
+#[derive(Clone)]
+pub(crate) struct SharedRef(Arc<Apart<Arc<Shared>>>);
+
+impl From<Arc<Shared>> for SharedRef {
+    fn from(shared: Arc<Shared>) -> Self {
+        Self(Arc::new(Apart(shared)))
+    }
+}
+
+impl Deref for SharedRef {
+    type Target = Arc<Shared>;
+
+    fn deref(&self) -> &Arc<Shared> {
+        &self.0.0
+    }
 }
 
 /// What all clones of a node's handle share and no task holds: its drop is the node's end.
 pub(crate) struct Handle {
     pub(crate) shared: Arc<Shared>,
+    of_threads: Sharded<SharedRef>,
+}
+
+impl Handle {
+    /// Returns this thread's reference to the node's state.
+    pub(crate) fn shared_here(&self) -> SharedRef {
+        self.of_threads.here(|| self.shared.clone().into()).clone()
+    }
 }
 
 impl Drop for Handle {
@@ -130,7 +157,7 @@ impl Shared {
                 inbound,
                 call_timeout,
                 nested_retries: Arc::default(),
-                callers: AtomicU64::new(0),
+                callers: Numbers::default(),
                 handle: OnceLock::new(),
                 node,
             }
@@ -149,7 +176,7 @@ impl Shared {
 
     /// A handle whose drop ends the node. To be called once.
     pub(crate) fn bind(self: Arc<Self>) -> Arc<Handle> {
-        let handle = Arc::new(Handle { shared: self });
+        let handle = Arc::new(Handle { shared: self, of_threads: Sharded::default() });
         let bound = handle.shared.handle.set(Arc::downgrade(&handle));
         debug_assert!(bound.is_ok(), "a node has one handle, made once");
         if !handle.shared.node.is_guest {
@@ -160,7 +187,7 @@ impl Shared {
 
     /// A number for another one who makes calls here (docs/protocol.md §5.12.2).
     pub(crate) fn next_caller(&self) -> u64 {
-        self.callers.fetch_add(1, Ordering::Relaxed)
+        self.callers.next()
     }
 
     /// The node's handle, while somebody holds it.

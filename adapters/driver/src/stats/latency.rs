@@ -41,10 +41,12 @@ impl Histogram {
         Self { buckets: [const { AtomicU64::new(0) }; BUCKETS], sum: AtomicU64::new(0) }
     }
 
+    #[inline]
     pub(crate) fn record(&self, took: Duration) {
         self.record_many(1, took);
     }
 
+    #[inline]
     pub(crate) fn record_many(&self, count: u64, took: Duration) {
         self.buckets[bucket(took)].fetch_add(count, Ordering::Relaxed);
         let all = nanos(took).saturating_mul(count).saturating_add(SUM_UNIT / 2);
@@ -159,6 +161,7 @@ impl fmt::Debug for Latency {
 }
 
 /// Log-linear: the octave is the position of the highest bit, the step the bits below it.
+#[inline]
 fn bucket(took: Duration) -> usize {
     let nanos = nanos(took);
     let octave = match nanos.checked_ilog2() {

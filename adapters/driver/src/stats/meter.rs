@@ -1,38 +1,29 @@
 //! [`Meter`]: what one method has counted on one side, and how it is found without a map.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chinwag_core::rpc::Code;
 use chinwag_core::time::Instant;
 
 use crate::base::runtime::Runtime;
-use crate::base::sync::lock;
+use crate::base::sharded::Sharded;
 use crate::stats::counters::{Counter, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 
 /// Codes this version knows are 1 to 12; place 0 is for those of later versions.
 const CODES: usize = 13;
 
-/// Parts of a meter. A word that two cores add to in turn costs each of them several times what one
-/// of its own does, and a call adds to two when it begins and to two when it ends.
-const SHARDS: usize = 8;
-
 /// Relaxed atomics, in parts: a thread adds to its own, as far as there are enough, and what is
 /// read is the sum.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Each is made by the first thread that adds to it.
-    shards: [OnceLock<Box<Shard>>; SHARDS],
+    shards: Sharded<Shard>,
     /// Failures are rare.
     errors: [Counter; CODES],
 }
 
-/// Aligned to a pair of cache lines, which is what cores fetch.
 #[derive(Debug)]
-#[repr(align(128))]
 struct Shard {
     begun: Counter,
     one_ways: Counter,
@@ -54,30 +45,22 @@ impl Shard {
     }
 }
 
-/// Which part this thread adds to. Sums do not show it.
-fn shard_of_thread() -> usize {
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
-    }
-    SHARD.with(|shard| *shard)
-}
-
 impl Meter {
+    #[inline]
     fn shard(&self) -> &Shard {
-        self.shards[shard_of_thread()].get_or_init(|| Box::new(Shard::new()))
-    }
-
-    fn shards(&self) -> impl Iterator<Item = &Shard> {
-        self.shards.iter().filter_map(|shard| shard.get().map(|shard| &**shard))
+        self.shards.here(Shard::new)
     }
 
     fn sum(&self, of: fn(&Shard) -> &Counter) -> u64 {
-        self.shards().map(|shard| of(shard).get()).sum()
+        self.shards.iter().map(|shard| of(shard).get()).sum()
     }
 
-    pub(crate) fn begin(&self) {
-        self.shard().begun.add(1);
+    /// Counts the beginning of a call whose request of `len` bytes has come.
+    #[inline]
+    pub(crate) fn arrived(&self, len: usize) {
+        let shard = self.shard();
+        shard.bytes_in.add(len as u64);
+        shard.begun.add(1);
     }
 
     pub(crate) fn sent(&self, len: usize) {
@@ -108,8 +91,9 @@ impl Meter {
                 self.failed(code);
             }
         }
-        self.shard().latency.record_many(count, took);
-        self.sent(sent);
+        let shard = self.shard();
+        shard.latency.record_many(count, took);
+        shard.bytes_out.add(sent as u64);
     }
 
     pub(crate) fn one_way(&self) {
@@ -124,8 +108,10 @@ impl Meter {
     fn read(&self, role: Role, service: &'static str, method: &'static str) -> MethodStats {
         // The endings first: what begins meanwhile is in flight, and nothing is counted as ended
         // that has not begun.
-        let latency =
-            self.shards().fold(Latency::default(), |sum, shard| sum.merged(&shard.latency.read()));
+        let latency = self
+            .shards
+            .iter()
+            .fold(Latency::default(), |sum, shard| sum.merged(&shard.latency.read()));
         let calls = self.sum(|shard| &shard.begun);
         let errors = self.errors.iter().enumerate().filter(|(_, count)| count.get() > 0);
         let code = |place: usize| Code::from_raw(u16::try_from(place).unwrap_or(0));
@@ -147,20 +133,39 @@ impl Meter {
 /// A call that is being counted: dropped before [`Measured::end`], it was cancelled.
 pub(crate) struct Measured<'a> {
     meter: &'a Meter,
+    /// That of the thread on which the call began.
+    shard: &'a Shard,
     runtime: &'a dyn Runtime,
     begun: Instant,
     has_ended: bool,
 }
 
 impl<'a> Measured<'a> {
+    #[inline]
     pub(crate) fn begin(meter: &'a Meter, runtime: &'a dyn Runtime, begun: Instant) -> Self {
-        meter.begin();
-        Self { meter, runtime, begun, has_ended: false }
+        let shard = meter.shard();
+        shard.begun.add(1);
+        Self { meter, shard, runtime, begun, has_ended: false }
     }
 
-    pub(crate) fn end(mut self, error: Option<Code>, at: Instant) {
+    #[inline]
+    pub(crate) fn sent(&self, len: usize) {
+        self.shard.bytes_out.add(len as u64);
+    }
+
+    #[inline]
+    pub(crate) fn received(&self, len: usize) {
+        self.shard.bytes_in.add(len as u64);
+    }
+
+    /// Counts the end. To be called once.
+    #[inline]
+    pub(crate) fn end(&mut self, error: Option<Code>, at: Instant) {
         self.has_ended = true;
-        self.meter.end(error, at.since(self.begun));
+        self.shard.latency.record(at.since(self.begun));
+        if let Some(code) = error {
+            self.meter.failed(code);
+        }
     }
 
     /// The call goes on, and its end is counted elsewhere. Returns when it has begun.
@@ -171,6 +176,7 @@ impl<'a> Measured<'a> {
 }
 
 impl Drop for Measured<'_> {
+    #[inline]
     fn drop(&mut self) {
         if !self.has_ended {
             let took = self.runtime.now().mono.since(self.begun);
@@ -179,60 +185,61 @@ impl Drop for Measured<'_> {
     }
 }
 
-/// The meters of one service, in the order in which its methods were first used. Only ever added
-/// to, so they are read without a lock; a service has few methods, so finding one compares a few
-/// addresses.
-#[derive(Debug)]
-pub(crate) struct ServiceMeters {
-    service: &'static str,
-    first: OnceLock<Box<Entry>>,
-}
+/// Values by name, in the order in which the names were first used. It is only added to, so it is
+/// read without a lock. There are few names, so finding one compares a few addresses.
+#[derive(Debug, Default)]
+pub(crate) struct ByName<T>(OnceLock<Box<Entry<T>>>);
 
 #[derive(Debug)]
-struct Entry {
-    method: &'static str,
-    meter: Arc<Meter>,
-    next: OnceLock<Box<Entry>>,
+struct Entry<T> {
+    name: &'static str,
+    value: T,
+    rest: ByName<T>,
 }
 
-impl ServiceMeters {
-    pub(crate) fn of(&self, method: &'static str) -> &Arc<Meter> {
-        let mut at = &self.first;
+impl<T: Default> ByName<T> {
+    #[inline]
+    pub(crate) fn of(&self, name: &'static str) -> &T {
+        let mut at = self;
         loop {
-            let new = || Box::new(Entry { method, meter: Arc::default(), next: OnceLock::new() });
-            let entry = at.get_or_init(new);
-            if std::ptr::eq(entry.method, method) || entry.method == method {
-                return &entry.meter;
+            let new = || Box::new(Entry { name, value: T::default(), rest: Self::default() });
+            let entry = at.0.get_or_init(new);
+            if std::ptr::eq(entry.name, name) || entry.name == name {
+                return &entry.value;
             }
-            at = &entry.next;
+            at = &entry.rest;
         }
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
-        std::iter::successors(self.first.get(), |entry| entry.next.get()).map(|entry| &**entry)
+    fn entries(&self) -> impl Iterator<Item = &Entry<T>> {
+        std::iter::successors(self.0.get(), |entry| entry.rest.0.get()).map(|entry| &**entry)
     }
 }
+
+/// The meters of one service, by method.
+type ServiceMeters = ByName<Arc<Meter>>;
 
 /// All meters of one side of a node. They are for names that the program itself has, called or
 /// offered, so a peer cannot make them more. What a service has counted stays when it is removed.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    services: Mutex<BTreeMap<&'static str, Arc<ServiceMeters>>>,
+    /// Spread over a few lists by the lengths of the services' names.
+    services: [ByName<ServiceMeters>; 8],
 }
 
 impl Meters {
-    pub(crate) fn of(&self, service: &'static str) -> Arc<ServiceMeters> {
-        let new = || Arc::new(ServiceMeters { service, first: OnceLock::new() });
-        lock(&self.services).entry(service).or_insert_with(new).clone()
+    #[inline]
+    pub(crate) fn of(&self, service: &'static str) -> &ServiceMeters {
+        self.services[service.len() % self.services.len()].of(service)
     }
 
+    /// Adds the figures of every method to `into`, in the order of the services' names.
     pub(crate) fn read(&self, role: Role, into: &mut Vec<MethodStats>) {
-        for service in lock(&self.services).values() {
-            into.extend(
-                service
-                    .entries()
-                    .map(|entry| entry.meter.read(role, service.service, entry.method)),
-            );
+        let mut services: Vec<_> = self.services.iter().flat_map(ByName::entries).collect();
+        services.sort_by_key(|service| service.name);
+        for service in services {
+            let methods = service.value.entries();
+            into.extend(methods.map(|method| method.value.read(role, service.name, method.name)));
         }
     }
 }
@@ -240,14 +247,15 @@ impl Meters {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::sharded::SHARDS;
 
     #[test]
     fn what_is_in_flight_is_what_has_begun_and_not_ended() {
         let meters = Meters::default();
         let service = meters.of("a");
         let meter = service.of("x");
-        meter.begin();
-        meter.begin();
+        meter.arrived(0);
+        meter.arrived(0);
         meter.end(Some(Code::AppError), Duration::from_millis(1));
         meter.failed(Code::Other(99));
         meters.of("a").of("y").one_way();
@@ -270,9 +278,8 @@ mod tests {
         let count = |took| {
             let meter = meter.clone();
             move || {
-                meter.begin();
+                meter.arrived(5);
                 meter.sent(3);
-                meter.received(5);
                 meter.end(None, took);
             }
         };
@@ -282,7 +289,7 @@ mod tests {
             .collect::<Vec<_>>()
             .into_iter()
             .for_each(|thread| thread.join().expect("it counts"));
-        meter.begin();
+        meter.arrived(0);
         let mut read = Vec::new();
         meters.read(Role::Outbound, &mut read);
         let count = 2 * SHARDS as u64;
@@ -303,6 +310,18 @@ mod tests {
         let elsewhere: &'static str = String::from("x").leak();
         assert!(Arc::ptr_eq(service.of("x"), service.of(elsewhere)));
         assert!(!Arc::ptr_eq(service.of("x"), service.of("y")));
-        assert!(Arc::ptr_eq(&meters.of("a"), &service));
+        assert!(std::ptr::eq(meters.of("a"), service));
+    }
+
+    #[test]
+    fn services_are_read_in_the_order_of_their_names() {
+        let meters = Meters::default();
+        for service in ["c", "ab", "b", "a-long-name"] {
+            meters.of(service).of("x").one_way();
+        }
+        let mut read = Vec::new();
+        meters.read(Role::Outbound, &mut read);
+        let services: Vec<_> = read.iter().map(|method| method.service).collect();
+        assert_eq!(services, ["a-long-name", "ab", "b", "c"]);
     }
 }
