@@ -15,6 +15,7 @@ use std::{env, fs};
 use chinwag_benches::args::Common;
 use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
 use chinwag_benches::membership::{Make, UPDATES};
+use chinwag_benches::rpc::{Kind, remote_calls};
 use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, Hlc, SharedHlc};
 use chinwag_core::id::NodeId;
@@ -39,13 +40,20 @@ const MEMBERS: u64 = 1_000;
 /// Iterations of the two runs.
 const COUNTS: [u64; 2] = [50, 250];
 
+/// The table that a case belongs in.
+#[derive(Clone, Copy)]
+enum Topic {
+    Membership,
+    Core,
+    RemoteCall,
+}
+
 /// What is counted.
 struct Case {
     group: String,
     name: String,
     role: Role,
-    /// Whether it stands beside peers.
-    is_compared: bool,
+    topic: Topic,
     /// What is to be divided by: updates in a datagram, calls in a batch.
     by: u64,
     run: Box<dyn Fn(u64)>,
@@ -80,11 +88,22 @@ fn main() -> ExitCode {
         Better::Lower,
     );
     core = core.about(CORE);
+    let remote = Table::new(
+        "instructions-rpc",
+        "Instructions of a remote call",
+        "instructions",
+        Better::Lower,
+    );
+    let mut remote = remote.about(REMOTE).base("chinwag");
     for (at, case) in cases.iter().enumerate() {
-        let table = if case.is_compared { &mut compared } else { &mut core };
+        let table = match case.topic {
+            Topic::Membership => &mut compared,
+            Topic::Core => &mut core,
+            Topic::RemoteCall => &mut remote,
+        };
         table.add(case.role, &case.name, &case.group, vec![count(at) / case.by as f64]);
     }
-    args.common.report(vec![compared, core]);
+    args.common.report(vec![compared, core, remote]);
     ExitCode::SUCCESS
 }
 
@@ -95,6 +114,10 @@ const COMPARED: &str = "What a machine that knows 1,000 members executes, counte
 const CORE: &str = "Counted by callgrind. A frame is counted without its socket, a call with both \
     machines in batches of 64, a selection from 1,000 members in ten data centres, a stamp with \
     the time given.";
+
+const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
+    without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
+    stepped, so that short handlers count as short under callgrind.";
 
 /// Instructions of an iteration.
 fn count(case: usize) -> f64 {
@@ -162,13 +185,28 @@ fn cases() -> Vec<Case> {
     cases.push(alone("call to itself", 1, chinwag_benches::rpc::local_calls));
     cases.push(alone("select one", 1, |count| select(Consistency::One, count)));
     cases.push(alone("select three", 1, |count| select(Consistency::Three, count)));
+    cases.extend(remote());
     cases
+}
+
+fn remote() -> impl Iterator<Item = Case> {
+    let kinds = [Kind::FloorRkyv, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient];
+    kinds.into_iter().flat_map(|kind| {
+        [("64 callers", 64), ("one caller", 1_u8)].map(|(group, callers)| Case {
+            group: group.into(),
+            name: kind.label().into(),
+            role: kind.role(),
+            topic: Topic::RemoteCall,
+            by: callers.into(),
+            run: Box::new(move |count| remote_calls(kind, callers.into(), 32, count)),
+        })
+    })
 }
 
 /// A case of chinwag alone.
 fn alone(group: &str, by: u64, run: impl Fn(u64) + 'static) -> Case {
     let (group, name) = (group.into(), "chinwag".into());
-    Case { group, name, role: Role::Main, is_compared: false, by, run: Box::new(run) }
+    Case { group, name, role: Role::Main, topic: Topic::Core, by, run: Box::new(run) }
 }
 
 fn membership(make: Make) -> [Case; 3] {
@@ -176,7 +214,7 @@ fn membership(make: Make) -> [Case; 3] {
         group: group.into(),
         name: make.name().into(),
         role: make.role(),
-        is_compared: true,
+        topic: Topic::Membership,
         by,
         run: Box::new(move |count| run(make, count)),
     };

@@ -5,6 +5,7 @@
 //!     Caller         one caller's call: an echo of so many bytes, whose answer is checked
 //!   Contender        a setup that runs, type forgotten             contender
 //!   measure          latency, throughput, CPU of one contender for a while
+//!   counted          a fixed number of calls, for callgrind
 //!   plan, report     rounds of all of them in turns; medians, ratios, aims
 //!   tables           what of it is shown on the page of benchmarks
 //! ```
@@ -15,6 +16,7 @@
 
 mod aims;
 mod contender;
+mod counted;
 mod floor;
 mod measure;
 mod node;
@@ -27,6 +29,7 @@ mod report;
 mod tables;
 
 pub use contender::{Contender, Kind};
+pub use counted::remote_calls;
 pub use measure::{Throughput, peak_memory};
 pub use node::local_calls;
 pub use plan::{Only, Plan};

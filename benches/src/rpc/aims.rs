@@ -1,7 +1,8 @@
-//! What chinwag sets out to reach, as ratios to the floor in the same run, and whether it does.
+//! What chinwag sets out to reach, as ratios to others in the same run, and whether it does.
 
 use super::report::{Metric, Report, bytes};
 use super::{Kind, SIZES};
+use crate::table::Role;
 
 /// One aim, looked at.
 pub(super) struct Verdict {
@@ -50,6 +51,7 @@ pub(super) fn verdicts(report: &Report) -> Vec<Verdict> {
             }
         }
     }
+    verdicts.extend(rivals(report));
     verdicts.extend(adapters(report));
     verdicts
 }
@@ -88,6 +90,39 @@ fn typed(size: usize) -> Vec<(Metric, Limit)> {
         (Metric::P50, Limit::AtMost(1.15)),
         (Metric::Allocations, Limit::AtMost(4.0)),
     ]
+}
+
+/// Typed calls are ahead of every peer, and large ones are close to the floor that does their work.
+fn rivals(report: &Report) -> Vec<Verdict> {
+    let mut verdicts = Vec::new();
+    let mut compare = |kind: Kind, base: Kind, metric: Metric, size, limit: Limit| {
+        let (name, base_name) = (kind.name(), base.name());
+        let what = format!("{name} to {base_name}, {}, {}", bytes(size), metric.name());
+        let ratio = report.ratio_to(kind, base, metric, size);
+        verdicts.extend(ratio.map(|ratio| limit.verdict(what, ratio)));
+    };
+    // The peer with the highest median of `metric` times `sign`.
+    let best_peer = |metric, size, sign: f64| {
+        let peers = report.kinds().iter().filter(|kind| kind.role() == Role::Peer);
+        let medians = peers.filter_map(|&kind| Some((kind, report.median(kind, metric, size)?)));
+        let best = medians.max_by(|one, other| (sign * one.1).total_cmp(&(sign * other.1)));
+        best.map(|(kind, _)| kind)
+    };
+    let largest = SIZES[3];
+    for metric in [Metric::OneCalls, Metric::FourCalls] {
+        for &size in report.sizes() {
+            if let Some(peer) = best_peer(metric, size, 1.0) {
+                compare(Kind::Typed, peer, metric, size, Limit::AtLeast(1.05));
+            }
+        }
+        compare(Kind::Typed, Kind::FloorRkyv, metric, largest, Limit::AtLeast(0.95));
+        compare(Kind::TypedVec, Kind::FloorVec, metric, largest, Limit::AtLeast(0.95));
+        compare(Kind::Encrypted, Kind::FloorTls, metric, largest, Limit::AtLeast(0.8));
+    }
+    if let Some(peer) = best_peer(Metric::Memory, largest, -1.0) {
+        compare(Kind::Typed, peer, Metric::Memory, largest, Limit::AtMost(1.0));
+    }
+    verdicts
 }
 
 /// No adapter is far behind the best of them.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use chinwag::Runtime;
 use chinwag_tokio::Tokio;
 
-use super::floor::{Floor, FloorCopy};
+use super::floor::{Floor, FloorCopy, FloorRkyv, FloorTls, FloorVec};
 use super::measure::{self, Throughput};
-use super::node::{Encrypted, OneWay, RawBytes, Typed, TypedVec};
+use super::node::{Encrypted, NewClient, OneWay, RawBytes, Typed, TypedVec, Waiting};
 #[cfg(feature = "peers")]
 use super::peers;
 use super::pingpong::PingPong;
@@ -48,6 +48,12 @@ pub enum Kind {
     Floor,
     /// The floor with small bodies copied behind their headers.
     FloorCopy,
+    /// The floor with the messages of [`Kind::Typed`], encoded and validated by rkyv.
+    FloorRkyv,
+    /// The same with those of [`Kind::TypedVec`].
+    FloorVec,
+    /// [`Kind::FloorRkyv`] over TLS 1.3.
+    FloorTls,
     /// Raw bytes on tokio.
     Raw,
     /// Typed messages on tokio, with a `Bytes` field.
@@ -55,6 +61,10 @@ pub enum Kind {
     /// Typed messages on tokio, with a `Vec<u8>` field: owned by the handler, so copied out of the
     /// view and in again.
     TypedVec,
+    /// [`Kind::Typed`] with a handler that waits once, and so runs in a task of its own.
+    Waiting,
+    /// [`Kind::Typed`] with a new client for each call.
+    NewClient,
     /// One-way messages like those of [`Kind::Typed`], sent as fast as their receiver begins them.
     OneWay,
     /// [`Kind::Typed`] in a cluster with a secret: every byte over TLS 1.3.
@@ -90,9 +100,14 @@ impl Kind {
         Self::PingPongSmol2,
         Self::Floor,
         Self::FloorCopy,
+        Self::FloorRkyv,
+        Self::FloorVec,
+        Self::FloorTls,
         Self::Raw,
         Self::Typed,
         Self::TypedVec,
+        Self::Waiting,
+        Self::NewClient,
         Self::OneWay,
         Self::Encrypted,
         Self::Smol,
@@ -118,9 +133,14 @@ impl Kind {
             Self::PingPongSmol2 => "pingpong-smol-2",
             Self::Floor => "floor",
             Self::FloorCopy => "floor-copy",
+            Self::FloorRkyv => "floor-rkyv",
+            Self::FloorVec => "floor-vec",
+            Self::FloorTls => "floor-tls",
             Self::Raw => "raw",
             Self::Typed => "typed",
             Self::TypedVec => "typed-vec",
+            Self::Waiting => "waiting",
+            Self::NewClient => "new-client",
             Self::OneWay => "one-way",
             Self::Encrypted => "encrypted",
             Self::Smol => "smol",
@@ -162,9 +182,14 @@ impl Kind {
             Self::PingPongSmol2 => on_two_of_smol::<PingPongSmol>(),
             Self::Floor => on_tokio::<Floor>(),
             Self::FloorCopy => on_tokio::<FloorCopy>(),
+            Self::FloorRkyv => on_tokio::<FloorRkyv>(),
+            Self::FloorVec => on_tokio::<FloorVec>(),
+            Self::FloorTls => on_tokio::<FloorTls>(),
             Self::Raw => on_tokio::<RawBytes>(),
             Self::Typed => on_tokio::<Typed>(),
             Self::TypedVec => on_tokio::<TypedVec>(),
+            Self::Waiting => on_tokio::<Waiting>(),
+            Self::NewClient => on_tokio::<NewClient>(),
             Self::OneWay => on_tokio::<OneWay>(),
             Self::Encrypted => on_tokio::<Encrypted>(),
             Self::Smol => on_smol::<Typed>(),

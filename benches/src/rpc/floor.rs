@@ -14,21 +14,28 @@
 //!
 //! The floor gives every body a slice of its own, as one does at first; [`FloorCopy`] copies small
 //! ones behind their headers, which is cheaper. It is there to see, and no aim is set against it.
+//! The other floors copy too, and carry the typed messages of chinwag's rows.
+
+mod wire;
+mod work;
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::marker::PhantomData;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes, BytesMut};
 use chinwag::Runtime;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 
+use self::wire::{Plain, Tls, Wire};
+pub(super) use self::work::Echoed;
+use self::work::{RkyvBytes, RkyvVec, Work};
 use super::contender::{Caller, Setup};
 
 const HEADER_LEN: usize = 8;
@@ -42,12 +49,20 @@ const READ_LEN_OVER: usize = 64;
 /// Messages, and then slices, that one write takes.
 const BATCH: usize = 64;
 
-pub(super) type Floor = FloorWith<0>;
-pub(super) type FloorCopy = FloorWith<{ 4 * 1_024 }>;
+/// Bytes of a body up to which it is copied, by the floors that copy.
+const COPY_LEN_MAX: usize = 4 * 1_024;
+
+pub(super) type Floor = FloorWith<0, Bytes, Plain>;
+pub(super) type FloorCopy = FloorWith<COPY_LEN_MAX, Bytes, Plain>;
+pub(super) type FloorRkyv = FloorWith<COPY_LEN_MAX, RkyvBytes, Plain>;
+pub(super) type FloorVec = FloorWith<COPY_LEN_MAX, RkyvVec, Plain>;
+pub(super) type FloorTls = FloorWith<COPY_LEN_MAX, RkyvBytes, Tls>;
 
 /// Bodies up to `COPY` bytes are copied behind their headers.
-pub(super) struct FloorWith<const COPY: usize> {
+pub(super) struct FloorWith<const COPY: usize, M, W> {
+    runtime: Arc<dyn Runtime>,
     connections: Vec<mpsc::UnboundedSender<Request>>,
+    kind: PhantomData<(M, W)>,
 }
 
 struct Request {
@@ -55,44 +70,42 @@ struct Request {
     answer: oneshot::Sender<Bytes>,
 }
 
-impl<const COPY: usize> Setup for FloorWith<COPY> {
-    type Caller = FloorCaller;
+impl<const COPY: usize, M: Work, W: Wire> Setup for FloorWith<COPY, M, W> {
+    type Caller = FloorCaller<M>;
 
-    async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
-        let addr = listener.local_addr().expect("bound");
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                serve::<COPY>(stream);
-            }
-        });
-        let mut floor = Self { connections: Vec::new() };
+        let (addr, wire) = (listener.local_addr().expect("bound"), W::new(&*runtime));
+        let mut floor = Self { runtime, connections: Vec::new(), kind: PhantomData };
         for _ in 0..connections {
-            floor
-                .connections
-                .push(connect::<COPY>(TcpStream::connect(addr).await.expect("it listens")));
+            let dialled = TcpStream::connect(addr).await.expect("it listens");
+            let (accepted, _) = listener.accept().await.expect("it was dialled");
+            dialled.set_nodelay(true).and(accepted.set_nodelay(true)).expect("sockets");
+            let [dialled, accepted] = wire.open(dialled, accepted).await;
+            serve::<COPY, M, W>(accepted);
+            floor.connections.push(connect::<COPY, W>(dialled));
         }
         floor
     }
 
-    fn caller(&self, connection: usize, size: usize) -> FloorCaller {
-        FloorCaller { queue: self.connections[connection].clone(), body: vec![7; size].into() }
+    fn caller(&self, connection: usize, size: usize) -> FloorCaller<M> {
+        let queue = self.connections[connection].clone();
+        FloorCaller { queue, message: M::new(&self.runtime, size) }
     }
 }
 
 #[derive(Clone)]
-pub(super) struct FloorCaller {
+pub(super) struct FloorCaller<M> {
     queue: mpsc::UnboundedSender<Request>,
-    body: Bytes,
+    message: M,
 }
 
-impl Caller for FloorCaller {
+impl<M: Work> Caller for FloorCaller<M> {
     async fn call(&mut self) {
         let (answer, answered) = oneshot::channel();
-        let request = Request { body: self.body.clone(), answer };
+        let request = Request { body: self.message.request(), answer };
         assert!(self.queue.send(request).is_ok(), "the connection is open");
-        let body = answered.await.expect("the connection is open");
-        assert_eq!(body.len(), self.body.len());
+        self.message.check(&answered.await.expect("the connection is open"));
     }
 }
 
@@ -129,14 +142,14 @@ fn lock(calls: &Mutex<Calls>) -> MutexGuard<'_, Calls> {
     calls.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn connect<const COPY: usize>(stream: TcpStream) -> mpsc::UnboundedSender<Request> {
-    stream.set_nodelay(true).expect("a socket");
-    let (reader, mut writer) = stream.into_split();
+fn connect<const COPY: usize, W: Wire>(
+    (reader, mut writer): (W::Read, W::Write),
+) -> mpsc::UnboundedSender<Request> {
     let (queue, mut queued) = mpsc::unbounded_channel::<Request>();
     let calls = Arc::new(Mutex::new(Calls::default()));
     let of_reader = calls.clone();
     tokio::spawn(async move {
-        let mut reader = Reader::new(reader);
+        let mut reader = Reader::<W>::new(reader);
         while reader.fill().await.is_ok_and(|len| len > 0) {
             let mut calls = lock(&of_reader);
             while let Some((id, body)) = reader.next() {
@@ -169,15 +182,13 @@ fn connect<const COPY: usize>(stream: TcpStream) -> mpsc::UnboundedSender<Reques
     queue
 }
 
-fn serve<const COPY: usize>(stream: TcpStream) {
-    stream.set_nodelay(true).expect("a socket");
-    let (reader, mut writer) = stream.into_split();
+fn serve<const COPY: usize, M: Work, W: Wire>((reader, mut writer): (W::Read, W::Write)) {
     let (queue, mut queued) = mpsc::unbounded_channel::<(u32, Bytes)>();
     tokio::spawn(async move {
-        let mut reader = Reader::new(reader);
+        let mut reader = Reader::<W>::new(reader);
         while reader.fill().await.is_ok_and(|len| len > 0) {
-            while let Some(request) = reader.next() {
-                if queue.send(request).is_err() {
+            while let Some((id, request)) = reader.next() {
+                if queue.send((id, M::handle(request))).is_err() {
                     return;
                 }
             }
@@ -198,15 +209,15 @@ fn serve<const COPY: usize>(stream: TcpStream) {
     });
 }
 
-struct Reader {
-    stream: OwnedReadHalf,
+struct Reader<W: Wire> {
+    stream: W::Read,
     buf: BytesMut,
     /// Bytes that the message at the front still needs, if its header is there.
     missing: usize,
 }
 
-impl Reader {
-    fn new(stream: OwnedReadHalf) -> Self {
+impl<W: Wire> Reader<W> {
+    fn new(stream: W::Read) -> Self {
         Self { stream, buf: BytesMut::new(), missing: 0 }
     }
 
@@ -215,7 +226,7 @@ impl Reader {
         if spare < self.missing.max(READ_LEN_MIN) {
             // By the time there is more to read, earlier bodies may be gone, and their memory can
             // be used again.
-            self.stream.readable().await?;
+            W::readable(&self.stream).await?;
             self.buf.reserve(self.missing.max(READ_LEN) + READ_LEN_OVER);
         }
         self.stream.read_buf(&mut self.buf).await
@@ -264,7 +275,7 @@ impl<const COPY: usize> Out<COPY> {
         }
     }
 
-    async fn write(&mut self, stream: &mut OwnedWriteHalf) -> io::Result<()> {
+    async fn write(&mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         while !self.segments.is_empty() {
             let mut slices = [IoSlice::new(&[]); BATCH];
             for (slice, segment) in slices.iter_mut().zip(&self.segments) {
@@ -278,7 +289,7 @@ impl<const COPY: usize> Out<COPY> {
             self.advance(written);
         }
         self.small.clear();
-        Ok(())
+        stream.flush().await
     }
 
     fn advance(&mut self, mut written: usize) {

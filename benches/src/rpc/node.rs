@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chinwag::{
-    Client, Config, Context, Handler, Message, Method, Methods, Node, Raw, Runtime, Secret,
+    Client, Config, Context, Handler, Message, Method, Methods, Node, NodeId, Raw, Runtime, Secret,
     Service, Status, View,
 };
 
 use super::contender::{Caller, Setup};
+use super::floor::Echoed;
 
 /// The node that calls; servers have the next ids.
 const CLIENT: u64 = 1;
@@ -53,7 +54,7 @@ impl Nodes {
     }
 
     fn typed(&self, connection: usize, size: usize) -> TypedCaller<Msg> {
-        let message = Arc::new(Msg { id: 7, name: NAME.into(), body: vec![7; size].into() });
+        let message = Arc::new(Msg::new(size));
         let is_answer = |answer: &View<Msg>, message: &Msg| {
             answer.id == message.id && answer.body.len() == message.body.len()
         };
@@ -111,7 +112,7 @@ struct Echo;
 impl Service for Echo {
     const NAME: &'static str = "bench";
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Msg>().add::<MsgVec>().add::<EchoRaw>().add::<Note>();
+        methods.add::<Msg>().add::<MsgVec>().add::<Later>().add::<EchoRaw>().add::<Note>();
     }
 }
 
@@ -125,6 +126,21 @@ pub(super) struct Msg {
     body: Bytes,
 }
 
+impl Echoed for Msg {
+    fn new(size: usize) -> Self {
+        Self { id: 7, name: NAME.into(), body: vec![7; size].into() }
+    }
+
+    fn echo(msg: &ArchivedMsg, bytes: &Bytes) -> Self {
+        let body = bytes.slice_ref(&msg.body);
+        Self { id: msg.id.to_native(), name: msg.name.as_str().to_owned(), body }
+    }
+
+    fn size(msg: &ArchivedMsg) -> usize {
+        msg.body.len()
+    }
+}
+
 impl Message for Msg {
     type Reply = Self;
     const NAME: &'static str = "echo";
@@ -132,8 +148,7 @@ impl Message for Msg {
 
 impl Handler<Msg> for Echo {
     async fn handle(&self, _: &Context, msg: View<Msg>) -> Result<Msg, Status> {
-        let body = msg.bytes().slice_ref(&msg.body);
-        Ok(Msg { id: msg.id.to_native(), name: msg.name.as_str().to_owned(), body })
+        Ok(Msg::echo(&msg, msg.bytes()))
     }
 }
 
@@ -145,6 +160,21 @@ pub(super) struct MsgVec {
     body: Vec<u8>,
 }
 
+impl Echoed for MsgVec {
+    fn new(size: usize) -> Self {
+        Self { id: 7, name: NAME.into(), body: vec![7; size] }
+    }
+
+    fn echo(msg: &ArchivedMsgVec, _: &Bytes) -> Self {
+        let body = msg.body.as_slice().to_owned();
+        Self { id: msg.id.to_native(), name: msg.name.as_str().to_owned(), body }
+    }
+
+    fn size(msg: &ArchivedMsgVec) -> usize {
+        msg.body.len()
+    }
+}
+
 impl Message for MsgVec {
     type Reply = Self;
     const NAME: &'static str = "echo vec";
@@ -152,8 +182,24 @@ impl Message for MsgVec {
 
 impl Handler<MsgVec> for Echo {
     async fn handle(&self, _: &Context, msg: View<MsgVec>) -> Result<MsgVec, Status> {
-        let body = msg.body.as_slice().to_owned();
-        Ok(MsgVec { id: msg.id.to_native(), name: msg.name.as_str().to_owned(), body })
+        Ok(MsgVec::echo(&msg, msg.bytes()))
+    }
+}
+
+/// A [`Msg`] whose handler waits once before it answers.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+pub(super) struct Later(Msg);
+
+impl Message for Later {
+    type Reply = Self;
+    const NAME: &'static str = "echo later";
+}
+
+impl Handler<Later> for Echo {
+    async fn handle(&self, _: &Context, msg: View<Later>) -> Result<Later, Status> {
+        // The first poll is in the connection's task, and the second in a task of its own.
+        futures_lite::future::yield_now().await;
+        Ok(Later(Msg::echo(&msg.0, msg.bytes())))
     }
 }
 
@@ -261,6 +307,59 @@ impl Setup for Typed {
     }
 }
 
+/// [`Typed`] with a handler that waits.
+pub(super) struct Waiting(Nodes);
+
+impl Setup for Waiting {
+    type Caller = TypedCaller<Later>;
+
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
+        Self(Nodes::start(&runtime, connections).await)
+    }
+
+    fn caller(&self, connection: usize, size: usize) -> TypedCaller<Later> {
+        let is_answer = |answer: &View<Later>, message: &Later| {
+            answer.0.id == message.0.id && answer.0.body.len() == message.0.body.len()
+        };
+        TypedCaller {
+            client: self.0.client.client(self.0.servers[connection].id()),
+            message: Arc::new(Later(Msg::new(size))),
+            is_answer,
+        }
+    }
+}
+
+/// Makes a client for each call.
+#[derive(Clone)]
+pub(super) struct NewClientCaller {
+    node: Node,
+    server: NodeId,
+    message: Arc<Msg>,
+}
+
+impl Caller for NewClientCaller {
+    async fn call(&mut self) {
+        let answer = self.node.client::<Echo>(self.server).call(&*self.message).await;
+        assert_eq!(answer.expect("echoed").body.len(), self.message.body.len());
+    }
+}
+
+/// [`Typed`] as `node.client(id).call(..)`.
+pub(super) struct NewClient(Nodes);
+
+impl Setup for NewClient {
+    type Caller = NewClientCaller;
+
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
+        Self(Nodes::start(&runtime, connections).await)
+    }
+
+    fn caller(&self, connection: usize, size: usize) -> NewClientCaller {
+        let (node, server) = (self.0.client.clone(), self.0.servers[connection].id());
+        NewClientCaller { node, server, message: Arc::new(Msg::new(size)) }
+    }
+}
+
 /// [`Typed`] in a cluster with a secret.
 pub(super) struct Encrypted(Nodes);
 
@@ -287,7 +386,7 @@ impl Setup for TypedVec {
     }
 
     fn caller(&self, connection: usize, size: usize) -> TypedCaller<MsgVec> {
-        let message = Arc::new(MsgVec { id: 7, name: NAME.into(), body: vec![7; size] });
+        let message = Arc::new(MsgVec::new(size));
         let is_answer = |answer: &View<MsgVec>, message: &MsgVec| {
             answer.id == message.id && answer.body.len() == message.body.len()
         };
@@ -323,7 +422,7 @@ impl Setup for OneWay {
     }
 
     fn caller(&self, connection: usize, size: usize) -> Sender {
-        let note = Note(Msg { id: 7, name: NAME.into(), body: vec![7; size].into() });
+        let note = Note(Msg::new(size));
         Sender { client: self.0.client.client(self.0.servers[connection].id()), note: note.into() }
     }
 }

@@ -95,12 +95,22 @@ impl Report {
         Some(median(self.values(kind, metric, size)?.to_vec()))
     }
 
-    /// To the floor: the median of the rounds' ratios, so that what disturbs a whole round does not
-    /// show.
+    /// The ratio to the floor.
     pub(super) fn ratio(&self, kind: Kind, metric: Metric, size: usize) -> Option<f64> {
+        self.ratio_to(kind, Kind::Floor, metric, size)
+    }
+
+    /// The median of the rounds' ratios, so that what disturbs a whole round does not show.
+    pub(super) fn ratio_to(
+        &self,
+        kind: Kind,
+        base: Kind,
+        metric: Metric,
+        size: usize,
+    ) -> Option<f64> {
         let values = self.values(kind, metric, size)?;
-        let floor = self.values(Kind::Floor, metric, size)?;
-        Some(median(values.iter().zip(floor).map(|(value, floor)| value / floor).collect()))
+        let base = self.values(base, metric, size)?;
+        Some(median(values.iter().zip(base).map(|(value, base)| value / base).collect()))
     }
 
     pub(super) fn kinds(&self) -> &[Kind] {
@@ -259,7 +269,7 @@ impl fmt::Display for Report {
         for Verdict { what, value, limit, holds } in verdicts {
             writeln!(
                 f,
-                "{what:<58}{value:>8.2}  {limit:<9}{}",
+                "{what:<66}{value:>8.2}  {limit:<9}{}",
                 if holds { "holds" } else { "MISSED" }
             )?;
         }

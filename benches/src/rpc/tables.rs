@@ -14,7 +14,7 @@ pub(super) fn of(report: &Report) -> Vec<Table> {
             for &size in report.sizes() {
                 if let Some(values) = report.values(kind, *metric, size) {
                     let values = values.iter().map(|value| value * *factor).collect();
-                    table.add(role(kind), name(kind), &bytes(size), values);
+                    table.add(kind.role(), kind.label(), &bytes(size), values);
                 }
             }
         }
@@ -129,13 +129,15 @@ fn others() -> Vec<Shown> {
 }
 
 fn table(id: &str, title: &str, unit: &str, better: Better, about: &str) -> Table {
-    Table::new(id, title, unit, better).about(about).base(name(Kind::Floor))
+    Table::new(id, title, unit, better).about(about).base(Kind::Floor.label())
 }
 
 const HOW: &str = "An echo over loopback TCP, with clients and servers on the two threads of one \
     runtime. The floor is a minimal multiplexed echo on tokio, and `pingpong` has no \
     multiplexing. chinwag sends a typed message with a `Bytes` field, unless the row says raw \
-    bytes or a copied `Vec`. smol has one thread by default, and async-std one per core. The \
+    bytes or a copied `Vec`. The floors with rkyv encode and validate the same messages and read \
+    the clock once a call. A handler that waits yields once, and a new client is \
+    `node.client(id).call(..)`. smol has one thread by default, and async-std one per core. The \
     peers send the same message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC) and tarpc \
     (bincode).";
 
@@ -147,53 +149,66 @@ const ALLOCATIONS: &str = "Counted in a process of its own, after a warm-up, one
 const MEMORY: &str = "The most memory that a process with both sides had, with up to 64 calls of \
     up to 1 MiB in flight.";
 
-fn role(kind: Kind) -> Role {
-    match kind {
-        Kind::PingPong
-        | Kind::PingPongSmol
-        | Kind::PingPongSmol2
-        | Kind::Floor
-        | Kind::FloorCopy => Role::Floor,
-        Kind::Typed => Role::Main,
-        Kind::Raw
-        | Kind::TypedVec
-        | Kind::OneWay
-        | Kind::Encrypted
-        | Kind::Smol
-        | Kind::Smol2
-        | Kind::AsyncStd => Role::Chinwag,
-        #[cfg(feature = "compio")]
-        Kind::Compio => Role::Chinwag,
-        #[cfg(feature = "peers")]
-        Kind::Datacake | Kind::Tonic | Kind::TonicEncrypted | Kind::Tarpc => Role::Peer,
+impl Kind {
+    /// Its part in the tables of the page.
+    pub fn role(self) -> Role {
+        match self {
+            Self::PingPong
+            | Self::PingPongSmol
+            | Self::PingPongSmol2
+            | Self::Floor
+            | Self::FloorCopy
+            | Self::FloorRkyv
+            | Self::FloorVec
+            | Self::FloorTls => Role::Floor,
+            Self::Typed => Role::Main,
+            Self::Raw
+            | Self::TypedVec
+            | Self::Waiting
+            | Self::NewClient
+            | Self::OneWay
+            | Self::Encrypted
+            | Self::Smol
+            | Self::Smol2
+            | Self::AsyncStd => Role::Chinwag,
+            #[cfg(feature = "compio")]
+            Self::Compio => Role::Chinwag,
+            #[cfg(feature = "peers")]
+            Self::Datacake | Self::Tonic | Self::TonicEncrypted | Self::Tarpc => Role::Peer,
+        }
     }
-}
 
-/// As the page has it.
-fn name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::PingPong => "pingpong",
-        Kind::PingPongSmol => "pingpong, smol",
-        Kind::PingPongSmol2 => "pingpong, smol, 2 threads",
-        Kind::Floor => "floor",
-        Kind::FloorCopy => "floor, copying",
-        Kind::Raw => "chinwag, raw",
-        Kind::Typed => "chinwag",
-        Kind::TypedVec => "chinwag, Vec",
-        Kind::OneWay => "chinwag, one-way messages",
-        Kind::Encrypted => "chinwag, encrypted",
-        Kind::Smol => "chinwag on smol",
-        Kind::Smol2 => "chinwag on smol, 2 threads",
-        Kind::AsyncStd => "chinwag on async-std",
-        #[cfg(feature = "compio")]
-        Kind::Compio => "chinwag on compio",
-        #[cfg(feature = "peers")]
-        Kind::Datacake => "datacake-rpc",
-        #[cfg(feature = "peers")]
-        Kind::Tonic => "tonic",
-        #[cfg(feature = "peers")]
-        Kind::TonicEncrypted => "tonic, encrypted",
-        #[cfg(feature = "peers")]
-        Kind::Tarpc => "tarpc",
+    /// Its name on the page.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::PingPong => "pingpong",
+            Self::PingPongSmol => "pingpong, smol",
+            Self::PingPongSmol2 => "pingpong, smol, 2 threads",
+            Self::Floor => "floor",
+            Self::FloorCopy => "floor, copying",
+            Self::FloorRkyv => "floor, rkyv",
+            Self::FloorVec => "floor, rkyv, Vec",
+            Self::FloorTls => "floor, rkyv, encrypted",
+            Self::Raw => "chinwag, raw",
+            Self::Typed => "chinwag",
+            Self::TypedVec => "chinwag, Vec",
+            Self::Waiting => "chinwag, handler waits",
+            Self::NewClient => "chinwag, new client",
+            Self::OneWay => "chinwag, one-way messages",
+            Self::Encrypted => "chinwag, encrypted",
+            Self::Smol => "chinwag on smol",
+            Self::Smol2 => "chinwag on smol, 2 threads",
+            Self::AsyncStd => "chinwag on async-std",
+            #[cfg(feature = "compio")]
+            Self::Compio => "chinwag on compio",
+            #[cfg(feature = "peers")]
+            Self::Datacake => "datacake-rpc",
+            #[cfg(feature = "peers")]
+            Self::Tonic => "tonic",
+            #[cfg(feature = "peers")]
+            Self::TonicEncrypted => "tonic, encrypted",
+            #[cfg(feature = "peers")]
+            Self::Tarpc => "tarpc",
+        }
     }
 }

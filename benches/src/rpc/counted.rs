@@ -1,0 +1,125 @@
+//! Whole remote calls for a counter of instructions: both sides and their sockets, on one thread.
+//!
+//! Under callgrind everything takes fifty times as long, so every handler would count as long and
+//! run in a task. The nodes therefore get a clock that does not show how long their work takes.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use chinwag::protocol::time::{Instant, Now};
+use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
+use chinwag_tokio::Tokio;
+
+use super::contender::{Caller, Kind, Setup};
+use super::floor::FloorRkyv;
+use super::node::{NewClient, RawBytes, Typed, Waiting};
+
+/// Calls of each caller before those that count, after which short handlers run in place.
+const WARM_UP: u64 = 100;
+
+/// Has so many callers on one connection make `count` calls of `size` bytes each.
+///
+/// # Panics
+/// The kind is not one of the five that are counted, or its nodes do not start.
+pub fn remote_calls(kind: Kind, callers: usize, size: usize, count: u64) {
+    let calls = match kind {
+        Kind::FloorRkyv => calls::<FloorRkyv>,
+        Kind::Raw => calls::<RawBytes>,
+        Kind::Typed => calls::<Typed>,
+        Kind::Waiting => calls::<Waiting>,
+        Kind::NewClient => calls::<NewClient>,
+        _ => panic!("{} is not counted", kind.name()),
+    };
+    calls(callers, size, count);
+}
+
+fn calls<S: Setup>(callers: usize, size: usize, count: u64) {
+    let host = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let host = host.expect("a runtime");
+    let clock = Arc::new(Stepped {
+        tokio: Tokio::new(host.handle().clone()),
+        since: Arc::default(),
+        readings: AtomicU64::new(0),
+    });
+    host.block_on(async {
+        let setup = S::start(clock.clone(), 1).await;
+        setup.caller(0, size).call().await;
+        clock.since.get_or_init(|| clock.tokio.now());
+        let call = |mut caller: S::Caller| async move {
+            for _ in 0..WARM_UP + count {
+                caller.call().await;
+            }
+        };
+        let tasks: Vec<_> =
+            (0..callers).map(|_| tokio::spawn(call(setup.caller(0, size)))).collect();
+        for task in tasks {
+            task.await.expect("every call is answered");
+        }
+    });
+}
+
+/// tokio, whose clock from some moment on advances by a microsecond for each reading.
+struct Stepped {
+    tokio: Tokio,
+    since: Arc<OnceLock<Now>>,
+    readings: AtomicU64,
+}
+
+impl Runtime for Stepped {
+    fn now(&self) -> Now {
+        // The real clock is read in any case, since that is part of the cost.
+        let real = self.tokio.now();
+        let Some(since) = self.since.get() else { return real };
+        let passed = Duration::from_micros(self.readings.fetch_add(1, Relaxed));
+        Now { mono: since.mono + passed, wall: since.wall + passed }
+    }
+
+    fn seed(&self) -> u64 {
+        self.tokio.seed()
+    }
+
+    fn spawn(&self, task: BoxFuture<()>) {
+        self.tokio.spawn(task);
+    }
+
+    fn timer(&self) -> Box<dyn Timer> {
+        Box::new(SteppedTimer { tokio: self.tokio.timer(), since: self.since.clone() })
+    }
+
+    fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
+        self.tokio.bind_udp(addr)
+    }
+
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Listener>>> {
+        self.tokio.listen(addr)
+    }
+
+    fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>> {
+        self.tokio.connect(addr)
+    }
+
+    fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+        self.tokio.lookup(name)
+    }
+}
+
+/// A timer that never expires once the clock is stepped: by that clock it would be early.
+struct SteppedTimer {
+    tokio: Box<dyn Timer>,
+    since: Arc<OnceLock<Now>>,
+}
+
+impl Timer for SteppedTimer {
+    fn reset(&mut self, deadline: Instant) {
+        self.tokio.reset(deadline);
+    }
+
+    fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let polled = self.tokio.poll_expired(cx);
+        if self.since.get().is_some() { Poll::Pending } else { polled }
+    }
+}

@@ -1,0 +1,101 @@
+//! [`Wire`]: what a floor's bytes travel over.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use chinwag::Runtime;
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio_rustls::rustls::pki_types::{PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+
+/// A layer over TCP.
+pub(in crate::rpc) trait Wire: Send + Sync + 'static {
+    type Read: AsyncRead + Send + Sync + Unpin;
+    type Write: AsyncWrite + Send + Unpin;
+
+    fn new(runtime: &dyn Runtime) -> Self;
+
+    /// Returns the halves of both ends of a connection, the dialler's first.
+    fn open(
+        &self,
+        dialled: TcpStream,
+        accepted: TcpStream,
+    ) -> impl Future<Output = [(Self::Read, Self::Write); 2]> + Send;
+
+    /// Waits until there is something to read, if that can be known without reading.
+    fn readable(read: &Self::Read) -> impl Future<Output = io::Result<()>> + Send;
+}
+
+/// TCP as it is.
+pub(in crate::rpc) struct Plain;
+
+impl Wire for Plain {
+    type Read = OwnedReadHalf;
+    type Write = OwnedWriteHalf;
+
+    fn new(_: &dyn Runtime) -> Self {
+        Self
+    }
+
+    async fn open(
+        &self,
+        dialled: TcpStream,
+        accepted: TcpStream,
+    ) -> [(Self::Read, Self::Write); 2] {
+        [dialled.into_split(), accepted.into_split()]
+    }
+
+    async fn readable(read: &Self::Read) -> io::Result<()> {
+        read.readable().await
+    }
+}
+
+/// TLS 1.3 by tokio-rustls, with the algorithms that chinwag uses.
+pub(in crate::rpc) struct Tls {
+    connector: TlsConnector,
+    acceptor: TlsAcceptor,
+}
+
+impl Wire for Tls {
+    type Read = ReadHalf<TlsStream<TcpStream>>;
+    type Write = WriteHalf<TlsStream<TcpStream>>;
+
+    fn new(runtime: &dyn Runtime) -> Self {
+        let own = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
+        let own = own.expect("a certificate");
+        let mut roots = RootCertStore::empty();
+        roots.add(own.cert.der().clone()).expect("a root");
+        let client = ClientConfig::builder_with_provider(runtime.crypto_provider())
+            .with_protocol_versions(&[&TLS13])
+            .expect("the provider has TLS 1.3")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+        let server = ServerConfig::builder_with_provider(runtime.crypto_provider())
+            .with_protocol_versions(&[&TLS13])
+            .expect("the provider has TLS 1.3")
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert.der().clone()], key)
+            .expect("the key is the certificate's");
+        Self { connector: Arc::new(client).into(), acceptor: Arc::new(server).into() }
+    }
+
+    async fn open(
+        &self,
+        dialled: TcpStream,
+        accepted: TcpStream,
+    ) -> [(Self::Read, Self::Write); 2] {
+        let dialled = self.connector.connect(ServerName::from(Ipv4Addr::LOCALHOST), dialled);
+        let (dialled, accepted) =
+            tokio::try_join!(dialled, self.acceptor.accept(accepted)).expect("a handshake");
+        [dialled.into(), accepted.into()].map(tokio::io::split)
+    }
+
+    async fn readable(_: &Self::Read) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! [`Work`]: what a floor does with the bodies that it carries.
+
+use std::hint::black_box;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chinwag::{Payload, Runtime};
+use rkyv::rancor::Error;
+use rkyv::util::AlignedVec;
+
+use crate::rpc::node::{Msg, MsgVec};
+
+/// A caller's message, and what both ends do with it.
+pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
+    /// A message whose payload has `size` bytes.
+    fn new(runtime: &Arc<dyn Runtime>, size: usize) -> Self;
+
+    /// Returns the body of a request.
+    fn request(&self) -> Bytes;
+
+    /// Returns the answer to a request.
+    fn handle(request: Bytes) -> Bytes;
+
+    /// Panics unless this is the answer.
+    fn check(&self, answer: &Bytes);
+}
+
+/// Bytes as they are.
+impl Work for Bytes {
+    fn new(_: &Arc<dyn Runtime>, size: usize) -> Self {
+        vec![7; size].into()
+    }
+
+    fn request(&self) -> Bytes {
+        self.clone()
+    }
+
+    fn handle(request: Bytes) -> Bytes {
+        request
+    }
+
+    fn check(&self, answer: &Bytes) {
+        assert_eq!(answer.len(), self.len());
+    }
+}
+
+/// A message of chinwag's rows, and what its handler does.
+pub(in crate::rpc) trait Echoed: Payload + Sized {
+    /// A message whose payload has `size` bytes.
+    fn new(size: usize) -> Self;
+
+    /// Returns the answer to `request`, which lies in `bytes`.
+    fn echo(request: &Self::Archived, bytes: &Bytes) -> Self;
+
+    /// Bytes of the payload.
+    fn size(archived: &Self::Archived) -> usize;
+}
+
+/// The least that a typed call with a deadline costs: each message is encoded once and validated
+/// once, and the caller reads the clock.
+pub(in crate::rpc) struct Rkyv<M> {
+    runtime: Arc<dyn Runtime>,
+    message: Arc<M>,
+    size: usize,
+}
+
+pub(in crate::rpc) type RkyvBytes = Rkyv<Msg>;
+pub(in crate::rpc) type RkyvVec = Rkyv<MsgVec>;
+
+impl<M> Clone for Rkyv<M> {
+    fn clone(&self) -> Self {
+        Self { runtime: self.runtime.clone(), message: self.message.clone(), size: self.size }
+    }
+}
+
+impl<M: Echoed> Work for Rkyv<M> {
+    fn new(runtime: &Arc<dyn Runtime>, size: usize) -> Self {
+        Self { runtime: runtime.clone(), message: Arc::new(M::new(size)), size }
+    }
+
+    fn request(&self) -> Bytes {
+        black_box(self.runtime.now());
+        encode(&*self.message, self.size)
+    }
+
+    fn handle(request: Bytes) -> Bytes {
+        encode(&M::echo(validate::<M>(&request), &request), request.len())
+    }
+
+    fn check(&self, answer: &Bytes) {
+        assert_eq!(M::size(validate::<M>(answer)), self.size);
+    }
+}
+
+/// Encodes into a buffer that never has to grow.
+fn encode(message: &impl Payload, size: usize) -> Bytes {
+    const OTHER_FIELDS_LEN_MAX: usize = 64;
+    let buffer = AlignedVec::<16>::with_capacity(size + OTHER_FIELDS_LEN_MAX);
+    Bytes::from_owner(rkyv::api::high::to_bytes_in::<_, Error>(message, buffer).expect("encoded"))
+}
+
+/// Headers and archives are multiples of 8 bytes long, so every body is aligned where it arrives.
+fn validate<M: Payload>(bytes: &[u8]) -> &M::Archived {
+    rkyv::access::<M::Archived, Error>(bytes).expect("an aligned archive")
+}
