@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex};
 
 pub use models::{KeyValue, KeyValueOp, Register, RegisterOp};
 
-use crate::node::lock;
+use crate::base::pool::lock;
 
 /// What the operations mean, one at a time.
 pub trait Model: 'static {

@@ -277,19 +277,12 @@ impl Choices for Tape {
 }
 
 /// A text that is not a tape: the number of its first bad line, from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} of the tape is not `site who whom nth answer`")]
 pub struct TapeError {
     /// The number of the invalid line.
     pub line: usize,
 }
-
-impl std::fmt::Display for TapeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "line {} of the tape is not `site who whom nth answer`", self.line)
-    }
-}
-
-impl std::error::Error for TapeError {}
 
 impl FromStr for Tape {
     type Err = TapeError;

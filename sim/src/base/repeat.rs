@@ -1,12 +1,11 @@
 //! Whether a seed is a run: two runs of one seed are compared, event by event.
 
-use std::fmt::Write as _;
+use std::ops::Range;
 
 use crate::base::trace::record::Record;
 
 /// One seed in so many is run twice, unless all are.
 const TWICE_EVERY: u64 = 16;
-const TAKES_ALL: &str = "strings take all";
 
 /// What an author looks for when two runs of one seed differ.
 pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. Look for: \
@@ -53,13 +52,20 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
             |record| serde_json::to_string(record).unwrap_or_else(|error| error.to_string()),
         )
     };
-    let mut text = String::new();
     let last = shared.checked_sub(1).and_then(|last| one.get(last));
     let last = last.map_or_else(|| "their beginning".into(), |last| line(Some(last)));
-    writeln!(text, "the last event that both runs have: {last}").expect(TAKES_ALL);
-    writeln!(text, "the next event of one run: {}", line(one.get(shared))).expect(TAKES_ALL);
-    write!(text, "the next event of the other: {}", line(other.get(shared))).expect(TAKES_ALL);
-    Some(text)
+    let (one, other) = (line(one.get(shared)), line(other.get(shared)));
+    Some(format!(
+        "the last event that both runs have: {last}\nthe next event of one run: {one}\n\
+         the next event of the other: {other}"
+    ))
+}
+
+/// Reads seeds such as `0..100`; `None` if that is no range, or an empty one.
+pub fn parse_seeds(text: &str) -> Option<Range<u64>> {
+    let (first, end) = text.split_once("..")?;
+    let seeds = first.parse().ok()?..end.parse().ok()?;
+    (!seeds.is_empty()).then_some(seeds)
 }
 
 #[cfg(test)]
@@ -69,6 +75,13 @@ mod tests {
 
     fn note(at: u64, text: &str) -> Record {
         Record { at, node: Some(1), what: RecordKind::Note { text: text.into() } }
+    }
+
+    #[test]
+    fn seeds_are_a_range() {
+        assert_eq!(parse_seeds("3..9"), Some(3..9));
+        assert_eq!(parse_seeds("3"), None);
+        assert_eq!(parse_seeds("9..9"), None, "nothing would run");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 use std::{fmt, fs};
 
+use chinwag_core::membership::Member;
 use chinwag_core::rng::mix;
 
 use self::record::{Record, write_lines};
@@ -30,6 +31,13 @@ impl TraceHash {
         self.lanes[0] = mix(self.lanes[0] ^ word);
         self.lanes[1] = (self.lanes[1].rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.count += 1;
+    }
+
+    /// Adds what the node with this index has come to believe of `member`.
+    pub(crate) fn add_view(&mut self, at: u64, node: u32, member: &Member) {
+        let life = mix(member.epoch.get() << 2 | member.state as u64);
+        let claim = life ^ u64::from(member.incarnation.get()) ^ mix(member.id.get());
+        self.add(at, 8 << 32 | u64::from(node), claim);
     }
 
     /// Returns the number of events added to the hash.

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Epoch, Node};
 
 use super::world::World;
-use crate::node::{Hook, lock};
+use crate::base::pool::lock;
+use crate::node::Hook;
 
 /// What `boot` has returned on each host, for the process that runs there now; see
 /// [`World::cluster_of`]. A value is dropped when its process ends, so the next process finds free

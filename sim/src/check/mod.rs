@@ -24,7 +24,7 @@ mod hosts;
 mod panics;
 mod report;
 mod seeds;
-mod small;
+mod shrink;
 mod story;
 mod token;
 mod world;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::seeds::variable;
-use super::story::{Ask, Failed, StoryOutcome};
+use super::story::{Failed, RunInput, StoryOutcome};
 use super::token::Chance;
 use crate::base::repeat::{CAUSES, difference};
 use crate::base::trace::timeline::Heading;
@@ -64,12 +64,12 @@ impl Test {
     /// away that the test may expect.
     pub(super) fn report(
         &self,
-        ask: &Ask,
+        input: &RunInput,
         outcome: &StoryOutcome,
         failed: &Failed,
         may_prove_nothing: bool,
     ) {
-        let mut text = format!("seed {} fails: {failed}\n", ask.token.seed);
+        let mut text = format!("seed {} fails: {failed}\n", input.token.seed);
         lines_of(&mut text, outcome);
         for fault in outcome.faults.values() {
             let timed = &fault.timed;
@@ -83,16 +83,16 @@ impl Test {
         }
         let chance: Vec<&str> = Chance::ALL
             .iter()
-            .filter(|kind| !ask.token.calm.contains(kind))
+            .filter(|kind| !input.token.calm.contains(kind))
             .map(|kind| kind.name())
             .collect();
         if !chance.is_empty() {
             writeln!(text, "  by chance it needs: {}", chance.join(", ")).expect(TAKES_ALL);
         }
         // A run that does not fail says so, and tests that pass are not shown.
-        let replay = self.command(&format!("SIM_REPLAY={}", ask.token.text()), "--nocapture");
+        let replay = self.command(&format!("SIM_REPLAY={}", input.token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
-        let seed = ask.token.seed;
+        let seed = input.token.seed;
         let note = if may_prove_nothing {
             format!(
                 "\n  No seed nearby passes. If the test expects what its own faults do, repeat it \

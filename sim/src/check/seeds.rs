@@ -1,32 +1,27 @@
 //! Many seeds of one story, on several threads.
 
 use std::future::Future;
-use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::Pin;
+use std::ops::{ControlFlow, Range};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
-
-use tracing::subscriber::NoSubscriber;
 
 use super::panics::{quietly, take_hidden};
 use super::report::{Test, say};
-use super::small::make_small;
-use super::story::{Ask, Failed, StoryOutcome, run_story, run_story_with};
+use super::shrink::shrink;
+use super::story::{BoxedStory, Failed, RunInput, StoryOutcome, run_story, run_story_with};
 use super::token::Token;
 use super::world::World;
 use crate::base::choices::Bytes;
+use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
-use crate::base::repeat::Twice;
-use crate::node::lock;
+use crate::base::repeat::{Twice, parse_seeds};
 
 /// So many times a failing seed is repeated, each time with the same trace and the same failure,
 /// before it is made small.
 const REPEATS: usize = 2;
 /// So many times at most, to find two runs of it that are not the same.
 const REPEATS_MAX: usize = 6;
-/// Lines of what happened that a failing seed shows.
-const LINES: usize = 30;
 
 /// Runs `story` in a world of its own under every seed, and panics if a seed fails, with what
 /// failed and how to repeat it. Of several failing seeds the lowest is reported. It is made small
@@ -54,27 +49,25 @@ where
     check_boxed(seeds, &|world| Box::pin(story(world)));
 }
 
-/// A story without its type, so that the harness is compiled once and not for every test.
-type BoxedStory<'a> = dyn Fn(World) -> Pin<Box<dyn Future<Output = ()> + 'a>> + Sync + 'a;
-
 fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     let test = Test::here();
     if let Some(token) = variable("SIM_REPLAY") {
         let token = Token::parse(&token).unwrap_or_else(|| {
             panic!("SIM_REPLAY={token} is no token: 17, 17.0-3 or 17.0h2-3.calm-tasks")
         });
-        let ask = Ask { token, traces: true, story_lines: LINES };
-        let outcome = isolated(|| run_story(&ask, story));
+        let input = RunInput { token, traces: true };
+        let outcome = isolated(|| run_story(&input, story));
         if let Some(failed) = &outcome.failed {
-            test.report(&ask, &outcome, failed, false);
+            test.report(&input, &outcome, failed, false);
         }
-        say(&format!("{} did not fail", ask.token.text()));
+        say(&format!("{} did not fail", input.token.text()));
         return;
     }
     let seeds = variable("SIM_SEEDS").map_or(seeds, |text| {
         parse_seeds(&text).unwrap_or_else(|| panic!("SIM_SEEDS={text} are no seeds: 0..100"))
     });
     assert!(!seeds.is_empty(), "`check` was given no seeds: {seeds:?}");
+    let available = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = variable("SIM_JOBS").map_or_else(available, |text| {
         text.parse().unwrap_or_else(|_| panic!("SIM_JOBS={text} is no number of threads"))
     });
@@ -82,68 +75,41 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         "all" => Twice::All,
         _ => panic!("SIM_TWICE={text} is not known: all"),
     });
-    if let Some((seed, first)) = first_failing(seeds, jobs, twice, &story) {
+    if let Some((seed, first)) = first_failing(&seeds, jobs, twice, story) {
         test.announce(seed, &first);
-        examine(&test, seed, &first, &story);
+        examine(&test, seed, &first, story);
     }
 }
 
 /// Repeats a seed that has failed, and panics with what that shows. `first` is kept whatever the
 /// repetitions do: a failure that was seen is never taken back.
-fn examine<F, S>(test: &Test, seed: u64, first: &Failed, story: &F)
-where
-    F: Fn(World) -> S + Sync,
-    S: Future<Output = ()>,
-{
-    let traced = |ask: &Ask| {
-        let ask = Ask { traces: true, story_lines: LINES, ..ask.clone() };
-        isolated(|| quietly(|| run_story(&ask, story)))
+fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
+    let traced = |input: &RunInput| {
+        let input = RunInput { traces: true, ..input.clone() };
+        isolated(|| quietly(|| run_story(&input, story)))
     };
     let what = first.clone().what();
     let fails_alike =
         |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);
-    let mut again: Vec<StoryOutcome> = (0..REPEATS).map(|_| traced(&ask(seed))).collect();
+    let mut again: Vec<StoryOutcome> = (0..REPEATS).map(|_| traced(&RunInput::of(seed))).collect();
     let has_parted =
         |again: &[StoryOutcome]| again.iter().any(|outcome| outcome.hash != again[0].hash);
     if has_parted(&again) || !again.iter().all(fails_alike) {
         while !has_parted(&again) && again.len() < REPEATS_MAX {
-            again.push(traced(&ask(seed)));
+            again.push(traced(&RunInput::of(seed)));
         }
         return test.report_once(seed, first, &again, fails_alike);
     }
-    let small = isolated(|| quietly(|| make_small(&ask(seed), story)));
-    let outcome = traced(&small.ask);
+    let small = isolated(|| quietly(|| shrink(&RunInput::of(seed), story)));
+    let outcome = traced(&small.input);
     match &outcome.failed {
         Some(failed) if fails_alike(&outcome) => {
-            test.report(&small.ask, &outcome, failed, small.may_prove_nothing);
+            test.report(&small.input, &outcome, failed, small.may_prove_nothing);
         }
         _ => {
             again.push(outcome);
             test.report_once(seed, first, &again, fails_alike);
         }
-    }
-}
-
-/// Runs `work` on a thread of its own, which has entered no runtime.
-fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join())
-        .unwrap_or_else(|panic| resume_unwind(panic))
-}
-
-/// Returns `work` for another thread, with the log subscriber of this one.
-fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
-    let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
-    // Without one, a story may still install a global subscriber.
-    let is_set = !subscriber.is::<NoSubscriber>();
-    if is_set {
-        // While a process has only one subscriber, `tracing` asks the first thread that reaches a
-        // log line whether it is wanted. A test without a subscriber would silence it for all.
-        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
-        SECOND.get_or_init(|| tracing::Dispatch::new(NoSubscriber::default()));
-    }
-    move || {
-        let _guard = is_set.then(|| tracing::dispatcher::set_default(&subscriber));
-        work()
     }
 }
 
@@ -160,10 +126,10 @@ where
     F: FnOnce(World) -> S,
     S: Future<Output = ()>,
 {
-    let ask = Ask { traces: true, story_lines: LINES, ..ask(0) };
+    let input = RunInput { traces: true, ..RunInput::of(0) };
     // A fuzzer ends the process at the first panic that it sees: the timeline comes before that.
     take_hidden();
-    let outcome = quietly(|| run_story_with(&ask, Box::new(Bytes::new(bytes)), story));
+    let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
     let fail = |what: &str, text: &dyn std::fmt::Display| {
         let left = Test::here().leave_input(bytes, &outcome, what);
         panic!("{text}\n    {}\n  {left}", outcome.lines.join("\n    "));
@@ -177,76 +143,32 @@ where
 }
 
 /// The lowest seed that fails, as far as the threads have come, and how it failed.
-fn first_failing<F, S>(
-    seeds: Range<u64>,
+fn first_failing(
+    seeds: &Range<u64>,
     jobs: usize,
     twice: Twice,
-    story: &F,
-) -> Option<(u64, Failed)>
-where
-    F: Fn(World) -> S + Sync,
-    S: Future<Output = ()>,
-{
-    let next = AtomicU64::new(seeds.start);
-    let failing: Mutex<Option<(u64, Failed)>> = Mutex::new(None);
-    let is_past = |seed| lock(&failing).as_ref().is_some_and(|(failing, _)| *failing < seed);
+    story: &BoxedStory<'_>,
+) -> Option<(u64, Failed)> {
+    let (failing, done) = (Mutex::new(Vec::new()), AtomicU64::new(0));
     let progress = Progress::new(seeds.end.saturating_sub(seeds.start));
-    let done = AtomicU64::new(0);
-    let work = || {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end || is_past(seed) {
-                return;
-            }
-            let outcome = quietly(|| run_story(&ask(seed), story));
-            let failed = outcome.failed.clone().or_else(|| {
-                let again = twice.holds(seed - seeds.start);
-                let again = again.then(|| quietly(|| run_story(&ask(seed), story)))?;
-                let has_parted = again.hash != outcome.hash;
-                again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))
-            });
-            progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
-            if let Some(failed) = failed
-                && !is_past(seed)
-            {
-                *lock(&failing) = Some((seed, failed));
-            }
-        }
-    };
-    std::thread::scope(|scope| {
-        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(work))));
+    pool::for_each(seeds.clone(), jobs, |seed| {
+        let run = || quietly(|| run_story(&RunInput::of(seed), story));
+        let outcome = run();
+        let failed = outcome.failed.or_else(|| {
+            let again = twice.holds(seed - seeds.start).then(run)?;
+            let has_parted = again.hash != outcome.hash;
+            again.failed.or_else(|| has_parted.then(|| Failed::of_two_runs(outcome.ended_at)))
+        });
+        progress.done(done.fetch_add(1, Ordering::Relaxed) + 1);
+        let Some(failed) = failed else { return ControlFlow::Continue(()) };
+        lock(&failing).push((seed, failed));
+        ControlFlow::Break(())
     });
     progress.end();
-    failing.into_inner().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub(super) const fn ask(seed: u64) -> Ask {
-    Ask { token: Token::of(seed), traces: false, story_lines: 0 }
-}
-
-fn parse_seeds(text: &str) -> Option<Range<u64>> {
-    let (first, end) = text.split_once("..")?;
-    let seeds = first.parse().ok()?..end.parse().ok()?;
-    (!seeds.is_empty()).then_some(seeds)
+    lock(&failing).drain(..).min_by_key(|(seed, _)| *seed)
 }
 
 #[expect(clippy::disallowed_methods, reason = "how a test is run is its environment's to say")]
 pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
-}
-
-fn available() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seeds_are_a_range() {
-        assert_eq!(parse_seeds("3..9"), Some(3..9));
-        assert_eq!(parse_seeds("3"), None);
-        assert_eq!(parse_seeds("9..9"), None, "nothing would run");
-    }
 }

@@ -14,7 +14,7 @@ use super::world::{ClusterOrder, Look, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::clock::nanos;
 use crate::base::trace::TraceHash;
-use crate::base::trace::record::{Record, RecordKind};
+use crate::base::trace::record::Record;
 use crate::checker::{Check, Violation};
 use crate::fault::swarm;
 use crate::fault::{Fault, Plan, Scheduled, Timed};
@@ -28,16 +28,29 @@ const WAIT_MAX: u64 = 3_600_000_000_000;
 pub(super) const SWARM_FIRST: usize = 1_000;
 /// Nanoseconds between one node's start and the next's.
 const START_EVERY: u64 = 10_000_000;
+/// Lines of what happened that a failing seed shows.
+const LINES: usize = 30;
+
+/// A story without its type, so that the harness is compiled once and not for every test.
+pub(super) type BoxedStory<'a> =
+    dyn Fn(World) -> Pin<Box<dyn Future<Output = ()> + 'a>> + Sync + 'a;
 
 /// See [`Failed::what`].
 pub(super) type FailureKey = (&'static str, Option<String>);
 
 /// Which run of a story, and what is kept of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ask {
+pub(super) struct RunInput {
     pub(super) token: Token,
+    /// Whether its trace and its last lines are kept.
     pub(super) traces: bool,
-    pub(super) story_lines: usize,
+}
+
+impl RunInput {
+    /// Returns the whole run of this seed, of which nothing is kept.
+    pub(super) const fn of(seed: u64) -> Self {
+        Self { token: Token::of(seed), traces: false }
+    }
 }
 
 /// How a run of a story failed.
@@ -101,20 +114,20 @@ pub(super) struct StoryOutcome {
 
 /// Runs `story` once, under its seed.
 pub(super) fn run_story<F: Future<Output = ()>>(
-    ask: &Ask,
+    input: &RunInput,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
-    let choices = Without { source: Seeded::new(ask.token.seed), calm: ask.token.calm.clone() };
-    run_story_with(ask, Box::new(choices), story)
+    let choices = Without { source: Seeded::new(input.token.seed), calm: input.token.calm.clone() };
+    run_story_with(input, Box::new(choices), story)
 }
 
 /// Runs `story` once, with other choices than those of its seed.
 pub(super) fn run_story_with<F: Future<Output = ()>>(
-    ask: &Ask,
+    input: &RunInput,
     choices: Box<dyn Choices>,
     story: impl FnOnce(World) -> F,
 ) -> StoryOutcome {
-    let world = World::new(ask.token.seed);
+    let world = World::new(input.token.seed);
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
         let first = story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -130,7 +143,7 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
             "the test waits for something outside of the world; `World::cluster` comes first";
         return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
     };
-    let mut story_run = StoryRun::new(ask, &world, order, choices);
+    let mut story_run = StoryRun::new(input, &world, order, choices);
     let nodes = story_run.cluster.setup.nodes;
     let ended = story_run.run_to_its_end(story.as_mut());
     let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
@@ -170,7 +183,7 @@ fn panic_of(panic: &Caught) -> Violation {
 }
 
 struct StoryRun<'a> {
-    ask: &'a Ask,
+    input: &'a RunInput,
     world: &'a World,
     cluster: Cluster,
     /// Faults asked for so far, those left out included: by the story itself, and by its swarms.
@@ -181,26 +194,38 @@ struct StoryRun<'a> {
 }
 
 impl<'a> StoryRun<'a> {
-    fn new(ask: &'a Ask, world: &'a World, order: ClusterOrder, choices: Box<dyn Choices>) -> Self {
+    fn new(
+        input: &'a RunInput,
+        world: &'a World,
+        order: ClusterOrder,
+        choices: Box<dyn Choices>,
+    ) -> Self {
         let ClusterOrder { count, config, configure, boot } = order;
         let setup = Setup {
             nodes: count + world.orders(|orders| orders.spare_hosts),
-            seed: ask.token.seed,
+            seed: input.token.seed,
             config,
             configure,
             boot,
-            story_lines: ask.story_lines,
-            traces: ask.traces,
+            story_lines: if input.traces { LINES } else { 0 },
+            traces: input.traces,
             mutant: None,
             absent: Vec::new(),
         };
         let mut cluster = Cluster::new(setup, Plan::default(), choices);
-        cluster.views.allow_users();
+        cluster.oracles.views.allow_users();
         for host in (0..cluster.hosts()).take(count) {
             cluster.start_at(u64::from(host) * START_EVERY, host);
         }
         world.is_made(Arc::clone(cluster.engine.inner()));
-        Self { ask, world, cluster, asked: [0, SWARM_FIRST], faults: BTreeMap::new(), place: None }
+        Self {
+            input,
+            world,
+            cluster,
+            asked: [0, SWARM_FIRST],
+            faults: BTreeMap::new(),
+            place: None,
+        }
     }
 
     fn run_to_its_end(
@@ -283,7 +308,7 @@ impl<'a> StoryRun<'a> {
             let (now, nodes) = (self.cluster.engine.now(), self.cluster.setup.nodes);
             let draw = if is_odd { swarm::odd } else { swarm::plan };
             let plan =
-                self.cluster.engine.with(|state| draw(state.network().1, nodes, nanos(span)));
+                self.cluster.engine.with(|state| draw(&mut *state.choices, nodes, nanos(span)));
             // Drawn as if the world began now.
             let later = |at: u64| if at == u64::MAX { at } else { at.saturating_add(now) };
             for Timed { at, until, fault } in plan.faults {
@@ -309,7 +334,7 @@ impl<'a> StoryRun<'a> {
         let asked = &mut self.asked[usize::from(is_of_swarm)];
         let number = *asked;
         *asked += 1;
-        let kept = match &self.ask.token.kept {
+        let kept = match &self.input.token.kept {
             None => Some(timed),
             Some(kept) => {
                 kept.iter().find(|kept| kept.number == number).map(|kept| kept.applied(timed))
@@ -339,20 +364,14 @@ impl<'a> StoryRun<'a> {
     }
 
     fn outcome(&mut self, failed: Option<Failed>, nodes: usize) -> StoryOutcome {
-        if let Some(Failed { violation: Violation { oracle, detail }, .. }) = &failed {
-            let record = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
-            self.cluster.engine.with(|state| state.trace.record(state.now, None, || record));
-        }
+        failed.iter().for_each(|failed| self.cluster.trace(None, || failed.violation.record()));
+        let trace = self.cluster.engine.with(|state| std::mem::take(&mut state.trace));
         StoryOutcome {
             failed,
             hash: self.cluster.engine.hash(),
             faults: std::mem::take(&mut self.faults),
-            trace: self
-                .cluster
-                .engine
-                .with(|state| std::mem::take(&mut state.trace))
-                .into_records(),
-            lines: std::mem::take(&mut self.cluster.story).into_lines(),
+            trace: trace.into_records(),
+            lines: std::mem::take(&mut self.cluster.oracles.story).into_lines(),
             nodes,
             ended_at: self.cluster.engine.now(),
         }
@@ -369,8 +388,8 @@ mod tests {
     #[test]
     fn each_swarm_has_its_own_faults() {
         let drawn = |seed, is_odd| {
-            let ask = Ask { token: Token::of(seed), traces: false, story_lines: 0 };
-            let outcome = run_story(&ask, |world| async move {
+            let input = RunInput::of(seed);
+            let outcome = run_story(&input, |world| async move {
                 world.cluster(4, |_: &chinwag::Node| Ok::<(), String>(())).await;
                 let draw = if is_odd { World::odd_swarm } else { World::swarm };
                 draw(&world, secs(30));

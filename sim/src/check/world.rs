@@ -15,9 +15,10 @@ use chinwag::{Builder, Config, Node, OnRuntime, Runtime};
 use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
+use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
-use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer, lock};
+use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer};
 
 /// How often a calm looks whether the cluster has converged.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

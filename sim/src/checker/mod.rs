@@ -24,19 +24,23 @@
 //! `docs/testing.md` describes them. Each oracle is a value of its own that takes observations,
 //! so a test can give it a stream with a defect and see that the oracle reports it.
 
+pub(crate) mod agreement;
+pub(crate) mod calm;
 pub mod clocks;
 pub mod deaths;
 pub mod groups;
 pub mod machine;
 pub mod mutant;
+pub(crate) mod oracles;
 pub mod suspicions;
 pub mod tally;
 pub mod views;
 
-use std::fmt;
+use crate::base::trace::record::RecordKind;
 
 /// A broken invariant that an oracle found.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{oracle}: {detail}")]
 pub struct Violation {
     /// The name of the oracle.
     pub oracle: &'static str,
@@ -44,13 +48,12 @@ pub struct Violation {
     pub detail: String,
 }
 
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.oracle, self.detail)
+impl Violation {
+    /// Returns the last record of a run that ends in it.
+    pub(crate) fn record(&self) -> RecordKind {
+        RecordKind::Fail { oracle: self.oracle.into(), detail: self.detail.clone() }
     }
 }
-
-impl std::error::Error for Violation {}
 
 /// The result of a check.
 pub type Check = Result<(), Violation>;

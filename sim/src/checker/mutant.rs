@@ -4,6 +4,7 @@
 //!
 //! `sim/tests/mutants` runs each and names the oracle that catches it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -108,18 +109,18 @@ pub struct Mutant {
 impl Mutant {
     /// Whether `node` has `defect` now.
     pub(crate) fn has(&self, node: u32, now: u64, defect: Defect) -> bool {
-        self.defect == defect && self.is_on(node, now)
+        self.of(node, now) == Some(defect)
     }
 
-    fn is_on(&self, node: u32, now: u64) -> bool {
-        now >= self.since && self.node.is_none_or(|mutant| mutant == node)
+    fn of(&self, node: u32, now: u64) -> Option<Defect> {
+        (now >= self.since && self.node.is_none_or(|mutant| mutant == node)).then_some(self.defect)
     }
 }
 
-/// A mutant at work.
+/// A mutant at work. Without one, it alters nothing.
 #[derive(Debug)]
 pub(crate) struct Mutation {
-    mutant: Mutant,
+    pub(crate) mutant: Option<Mutant>,
     /// Senders that it takes nothing from any more.
     shunned: BTreeSet<u64>,
     stamp: Option<Vec<u8>>,
@@ -128,32 +129,33 @@ pub(crate) struct Mutation {
 }
 
 impl Mutation {
-    pub(crate) const fn new(mutant: Mutant) -> Self {
+    pub(crate) const fn new(mutant: Option<Mutant>) -> Self {
         Self { mutant, shunned: BTreeSet::new(), stamp: None, known: BTreeMap::new() }
     }
 
     /// Whether `node` has `defect` now.
     pub(crate) fn has(&self, node: u32, now: u64, defect: Defect) -> bool {
-        self.mutant.has(node, now, defect)
+        self.defect(node, now) == Some(defect)
     }
 
-    fn is_on(&self, node: u32, now: u64) -> bool {
-        self.mutant.is_on(node, now)
+    fn defect(&self, node: u32, now: u64) -> Option<Defect> {
+        self.mutant?.of(node, now)
     }
 
-    /// What the machine takes for the payload, if it takes it.
-    pub(crate) fn input(&self, node: u32, now: u64, from: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
-        let mut bytes = bytes.to_vec();
-        if !self.is_on(node, now) {
-            return Some(bytes);
-        }
-        match self.mutant.defect {
-            Defect::Deaf => return None,
-            Defect::NeverForgives if self.shunned.contains(&from.get()) => return None,
-            Defect::IgnoresStamps => {
-                if let Some(stamp) = bytes.get_mut(STAMP_AT) {
-                    stamp.fill(0);
-                }
+    /// What the machine takes for a payload of the node with the id `from`, if it takes it.
+    pub(crate) fn input<'a>(
+        &self,
+        node: u32,
+        now: u64,
+        from: NodeId,
+        bytes: &'a [u8],
+    ) -> Option<Cow<'a, [u8]>> {
+        let mut bytes = Cow::Borrowed(bytes);
+        match self.defect(node, now) {
+            Some(Defect::Deaf) => return None,
+            Some(Defect::NeverForgives) if self.shunned.contains(&from.get()) => return None,
+            Some(Defect::IgnoresStamps) if bytes.len() >= STAMP_AT.end => {
+                bytes.to_mut()[STAMP_AT].fill(0);
             }
             _ => {}
         }
@@ -169,11 +171,8 @@ impl Mutation {
         bytes: &[u8],
     ) -> Option<Vec<Vec<u8>>> {
         let is_datagram = transmit.plane == chinwag_core::membership::Plane::Datagram;
-        if !self.is_on(node, now) {
-            return None;
-        }
-        let mut bytes = bytes.to_vec();
-        match self.mutant.defect {
+        let (defect, mut bytes) = (self.defect(node, now)?, bytes.to_vec());
+        match defect {
             Defect::RepeatsStamp => {
                 let stamp = self.stamp.get_or_insert_with(|| bytes[STAMP_AT].to_vec());
                 bytes[STAMP_AT].copy_from_slice(stamp);
@@ -200,16 +199,14 @@ impl Mutation {
 
     /// What it emits instead of an event, if it does.
     pub(crate) fn event(&mut self, node: u32, now: u64, event: &Event) -> Option<Vec<Event>> {
-        if !self.is_on(node, now) {
-            return None;
-        }
-        if let (Defect::NeverForgives, Event::Died(member)) = (self.mutant.defect, event) {
+        let defect = self.defect(node, now)?;
+        if let (Defect::NeverForgives, Event::Died(member)) = (defect, event) {
             self.shunned.insert(member.id.get());
         }
         if let Some(member) = event.member() {
             self.known.insert(member.id.get(), member.clone());
         }
-        let events = match (self.mutant.defect, event) {
+        let events = match (defect, event) {
             (Defect::TrustsTwins, Event::Conflict { id: of, .. }) if *of != id(node) => {
                 let death = Some(Arc::new(Death::new(Cause::Superseded, [])));
                 let member = self.known.get(&of.get())?;

@@ -19,8 +19,6 @@ pub struct Tally {
     /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
     /// conflict, isolated.
     pub emitted: [u64; 8],
-    /// Refutations, of all nodes.
-    pub refutations: u64,
     /// The number of broadcasts given out.
     pub broadcasts: u64,
 }
@@ -42,4 +40,14 @@ pub(crate) fn event_index(event: &Event) -> Option<usize> {
         Event::Isolated => 7,
         _ => return None,
     })
+}
+
+impl Tally {
+    /// Counts an event that a node emits.
+    pub(crate) fn count(&mut self, event: &Event) {
+        match event_index(event) {
+            Some(kind) => self.emitted[kind] += 1,
+            None => self.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
+        }
+    }
 }

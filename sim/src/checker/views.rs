@@ -107,6 +107,11 @@ impl Views {
         self.forges = forges;
     }
 
+    /// Whether bytes are forged, so that nobody's word counts.
+    pub(crate) const fn forges(&self) -> bool {
+        self.forges
+    }
+
     /// What `observer` believes of `subject`, by its events.
     pub fn of(&self, observer: u32, subject: u32) -> Option<Rank> {
         self.seen[observer as usize * self.nodes + subject as usize]

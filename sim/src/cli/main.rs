@@ -19,7 +19,7 @@ use chinwag_sim::case::{self, Case};
 use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
 use chinwag_sim::progress::Progress;
-use chinwag_sim::repeat::Twice;
+use chinwag_sim::repeat::{Twice, parse_seeds};
 use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -218,10 +218,7 @@ struct ReplayArgs {
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let wrong = || format!("`{text}` are not seeds such as 0..1000");
-    let (first, end) = text.split_once("..").ok_or_else(wrong)?;
-    let range = first.parse().map_err(|_| wrong())?..end.parse().map_err(|_| wrong())?;
-    if range.is_empty() { Err(wrong()) } else { Ok(range) }
+    parse_seeds(text).ok_or_else(|| format!("`{text}` are not seeds such as 0..1000"))
 }
 
 fn main() -> ExitCode {
@@ -353,18 +350,14 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     let mut failures = Vec::new();
     for (seed, outcome) in &found.failures {
         let failing = Scenario { seed: *seed, ..scenario.clone() };
-        failures.push(make_small(&failing, outcome, args)?);
+        failures.push(shrink(&failing, outcome, args)?);
     }
     show_search(&found, wall_s, &unreached, &failures, args.json);
     Ok(found.failures.is_empty() && unreached.is_empty())
 }
 
 /// Makes a failing seed small, leaves its files, and says how to repeat it.
-fn make_small(
-    scenario: &Scenario,
-    outcome: &RunOutcome,
-    args: &ExploreArgs,
-) -> Result<Value, String> {
+fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Result<Value, String> {
     let seed = scenario.seed;
     if run(scenario).hash != outcome.hash {
         eprintln!(

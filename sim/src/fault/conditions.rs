@@ -14,6 +14,8 @@ pub(crate) struct Conditions {
     answers: Vec<Answers>,
     /// Nanoseconds between two reads, for each fault that makes the host read slowly.
     read_intervals: Vec<u64>,
+    /// Look-ups that the host has begun, by which changing answers go.
+    pub(crate) lookups: u32,
 }
 
 impl Conditions {

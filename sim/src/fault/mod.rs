@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::trace::record::RecordKind;
+
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};
 pub use odd::{Addresses, Answers, ODD_FAMILIES};
@@ -333,6 +335,11 @@ impl Fault {
             | &Self::Suspend { node, .. } => Some(node),
             Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. } => None,
         }
+    }
+
+    /// Returns the record of its beginning, as the fault with this number.
+    pub(crate) fn record(&self, number: usize) -> RecordKind {
+        RecordKind::begin(number, self.family(), self.sides(), self.to_string())
     }
 
     /// What users do, as against what befalls them.

@@ -152,13 +152,7 @@ fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
 }
 
 fn world(config: &Config, members: usize, plan: Plan, seed: u64, vanish: bool) -> World {
-    let setup = Setup {
-        nodes: members,
-        config: config.clone(),
-        start_every: 1_000_000,
-        checks: false,
-        ..Setup::default()
-    };
+    let setup = Setup::unchecked(members, config.clone());
     World::new(setup, plan, seed, Box::new(Hosts { seeded: Seeded::new(seed), vanish }))
 }
 

@@ -10,8 +10,8 @@
 //! could read it, so the grid here is our own, and only orders and ratios compare.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chinwag_core::membership::Config;
@@ -19,6 +19,7 @@ use chinwag_core::rng::Rng;
 use serde_json::{Value, json};
 
 use crate::base::choices::Seeded;
+use crate::base::pool::{self, lock};
 use crate::checker::deaths::seconds;
 use crate::fault::{Fault, Plan};
 use crate::protocol::{DeclaredDeath, Setup, World};
@@ -215,21 +216,11 @@ pub fn compare(
     jobs: usize,
 ) -> Vec<(&'static str, Row)> {
     let rows = Mutex::new(vec![Row::default(); configurations.len()]);
-    let work: Vec<(usize, Case)> = grid
-        .cases()
-        .into_iter()
-        .flat_map(|case| (0..configurations.len()).map(move |at| (at, case)))
-        .collect();
-    let next = AtomicUsize::new(0);
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(|| {
-                while let Some(&(row, case)) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let result = case.run(&configurations[row].1);
-                    rows.lock().expect("no run panics")[row].add(result);
-                }
-            });
-        }
+    let of_all = |case| (0..configurations.len()).map(move |row| (row, case));
+    pool::for_each(grid.cases().into_iter().flat_map(of_all), jobs, |(row, case): (_, Case)| {
+        let result = case.run(&configurations[row].1);
+        lock(&rows)[row].add(result);
+        ControlFlow::Continue(())
     });
     let mut rows = rows.into_inner().expect("no run panics");
     for row in &mut rows {
@@ -242,13 +233,7 @@ pub fn compare(
 impl Case {
     fn run(self, config: &Config) -> Row {
         let slow = self.draw();
-        let setup = Setup {
-            nodes: MEMBERS,
-            config: config.clone(),
-            start_every: 1_000_000,
-            checks: false,
-            ..Setup::default()
-        };
+        let setup = Setup::unchecked(MEMBERS, config.clone());
         let mut world =
             World::new(setup, self.plan(&slow), self.seed, Box::new(Seeded::new(self.seed)));
         let begins = SETTLES_FOR * 1_000_000_000;

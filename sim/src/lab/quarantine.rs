@@ -218,13 +218,7 @@ pub fn wronged(
 fn world(config: &Config, members: u32, plan: Plan, seed: u64) -> World {
     let mut config = config.clone();
     config.quarantine = true;
-    let setup = Setup {
-        nodes: members as usize,
-        config,
-        start_every: 1_000_000,
-        checks: false,
-        ..Setup::default()
-    };
+    let setup = Setup::unchecked(members as usize, config);
     World::new(setup, plan, seed, Box::new(Seeded::new(seed)))
 }
 

@@ -2,17 +2,20 @@
 
 mod addresses;
 mod fault_counts;
+mod names;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::choices::{Choices, Key, Odds, Site};
-use crate::base::clock::nanos;
+use crate::base::clock::{HostClock, nanos};
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, QUEUE_MAX, Quality};
 
 pub use addresses::AddressBook;
 pub(crate) use addresses::{addr, first_addr, node_at};
 pub use fault_counts::FaultCounts;
+pub(crate) use names::SEEDS;
 
 /// Bytes of datagrams that wait for a process at most; more are dropped, as by Linux's default
 /// receive buffer.
@@ -45,6 +48,16 @@ pub struct Fate {
     pub flips: Option<u32>,
     /// The length that is left of it.
     pub cut_to: Option<usize>,
+}
+
+impl Fate {
+    /// Does to the bytes of the copy what the network does.
+    pub(crate) fn damage(&self, bytes: &mut Vec<u8>) {
+        if let Some(bit) = self.flips {
+            bytes[bit as usize / 8] ^= 1 << (bit % 8);
+        }
+        bytes.truncate(self.cut_to.unwrap_or(usize::MAX));
+    }
 }
 
 /// What becomes of a stretch of a stream.
@@ -122,6 +135,8 @@ pub struct Network {
     pub addresses: AddressBook,
     /// How often each family has taken effect.
     pub applied: FaultCounts,
+    /// The same for the families that change something else than a payload.
+    applied_elsewhere: BTreeMap<&'static str, u64>,
 }
 
 impl Network {
@@ -141,7 +156,45 @@ impl Network {
             troubles: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
             applied: FaultCounts::default(),
+            applied_elsewhere: BTreeMap::new(),
         }
+    }
+
+    /// A fault of this family did something to a process, a clock, an address or a look-up.
+    pub(crate) fn count_fault(&mut self, family: &'static str) {
+        *self.applied_elsewhere.entry(family).or_default() += 1;
+    }
+
+    /// Applies `fault` to the host that has this clock, if it holds from before the start on.
+    pub(crate) fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
+        match *fault {
+            Fault::Offset { ms, .. } => clock.step(ms),
+            Fault::Ipv6(node) => self.addresses.is_v6(node),
+            _ => return,
+        }
+        self.count_fault(fault.family());
+    }
+
+    /// Where others see what `host` sends from `bound`; counted.
+    pub(crate) fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
+        let (source, family) = self.addresses.source(now, host, bound);
+        family.into_iter().for_each(|family| self.count_fault(family));
+        source
+    }
+
+    /// How `host` sees the source of a datagram; counted.
+    pub(crate) fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
+        let (from, is_mapped) = self.addresses.seen_by(host, from);
+        if is_mapped {
+            self.count_fault("mapped");
+        }
+        from
+    }
+
+    /// How often each family has taken effect. One that met nothing is not in here.
+    pub fn applied_by_family(&self) -> BTreeMap<&'static str, u64> {
+        let counted = self.applied.by_family().into_iter().filter(|(_, count)| *count > 0);
+        counted.chain(self.applied_elsewhere.clone()).collect()
     }
 
     /// The fault with this number begins, if it is one of the network.

@@ -16,21 +16,18 @@ use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
 use super::ledger::Ledger;
 use super::state::{HostEvent, Step};
-use super::tasks::lock;
 use crate::base::choices::{Choices, Odds, Site};
 use crate::base::clock::nanos;
-use crate::base::trace::Story;
+use crate::base::pool::lock;
 use crate::base::trace::record::{RecordKind, Trace};
-use crate::checker::deaths::{Deaths, Truth};
-use crate::checker::mutant::{Mutant, Mutation};
-use crate::checker::tally::Tally;
-use crate::checker::views::{Views, id};
+use crate::checker::deaths::Truth;
+use crate::checker::mutant::Mutant;
+use crate::checker::oracles::Oracles;
+use crate::checker::views::id;
 use crate::checker::{Check, Violation};
 use crate::fault::{Fault, HostFault, Plan, Return, Timed};
-use crate::network::FIRST_PORT;
+use crate::network::{FIRST_PORT, SEEDS};
 
-/// Names of hosts that every node is given as seeds: the first so many.
-const SEEDS: u32 = 8;
 /// A process that crashes takes its host's word with it (a power cut) about so often, in
 /// millionths.
 const POWER_CUT_ODDS: u32 = 300_000;
@@ -113,15 +110,10 @@ pub(crate) struct Cluster {
     pub(crate) engine: Engine,
     pub(crate) setup: Setup,
     pub(crate) ledger: Ledger,
-    mutation: Option<Mutation>,
     pub(crate) plan: Plan,
     sites: Vec<Operated>,
     post: Arc<Mutex<Post>>,
-    pub(crate) views: Views,
-    pub(crate) deaths: Deaths,
-    pub(crate) story: Story,
-    emitted: [u64; 8],
-    broadcasts: u64,
+    pub(crate) oracles: Oracles,
     pub(super) clear: Clear,
     /// Faults that have begun, and that are over or are never to begin.
     has_begun: Vec<bool>,
@@ -147,14 +139,9 @@ impl Cluster {
         let mut cluster = Self {
             engine,
             ledger: Ledger::default(),
-            mutation: setup.mutant.map(Mutation::new),
             sites: (0..nodes).map(|_| Operated::default()).collect(),
             post: Arc::default(),
-            views: Views::new(nodes, plan.forges()),
-            deaths: Deaths::new(nodes),
-            story: Story::of_last(setup.story_lines),
-            emitted: [0; 8],
-            broadcasts: 0,
+            oracles: Oracles::new(nodes, true, setup.mutant, setup.story_lines),
             clear: Clear::default(),
             has_begun: Vec::new(),
             is_over: Vec::new(),
@@ -184,17 +171,9 @@ impl Cluster {
     pub(crate) fn add_fault(&mut self, timed: Timed) {
         let number = self.plan.faults.len();
         self.engine.with(|state| {
-            match timed.fault {
-                Fault::Offset { node, ms } => {
-                    state.host_state(node).clock.step(ms);
-                    state.count_fault("offset");
-                }
-                Fault::Ipv6(node) => {
-                    state.network.addresses.is_v6(node);
-                    state.set_name(&name(node), node);
-                    state.count_fault("ipv6");
-                }
-                _ => {}
+            if let Some(node) = timed.fault.node() {
+                state.network.install(&timed.fault, &mut state.host_states[node as usize].clock);
+                state.set_name(&name(node), node);
             }
             state.queue.push(timed.at.max(state.now), HostEvent::Step(Step::Begin(number)));
             if timed.until != u64::MAX {
@@ -202,17 +181,10 @@ impl Cluster {
             }
         });
         self.plan.faults.push(timed);
-        self.views.set_forges(self.plan.forges());
+        self.oracles.views.set_forges(self.plan.forges());
         self.ledger.set_forges(self.plan.forges());
         self.has_begun.push(false);
         self.is_over.push(false);
-    }
-
-    /// Runs up to and including true nanosecond `until`.
-    pub(crate) fn run_until(&mut self, until: u64) -> Check {
-        while self.step(until)? {}
-        self.engine.with(|state| state.now = until.max(state.now));
-        Ok(())
     }
 
     /// One step, if there is one that is not after `until`.
@@ -274,8 +246,25 @@ impl Cluster {
     }
 
     fn record(&mut self, line: impl FnOnce() -> String) {
-        let at = std::time::Duration::from_nanos(self.engine.now()).as_secs_f64();
-        self.story.record(|| format!("{at:>12.6} {}", line()));
+        self.oracles.note(self.engine.now(), line);
+    }
+
+    /// Writes a record of `host` into the trace, if one is kept.
+    pub(crate) fn trace(&self, host: impl Into<Option<u32>>, what: impl FnOnce() -> RecordKind) {
+        self.engine.with(|state| state.record(host, what));
+    }
+
+    /// Returns the number of the process that runs on `host`, or of the next one.
+    fn process_number(&self, host: u32) -> u32 {
+        self.engine.with(|state| state.host_state(host).process)
+    }
+
+    /// Notes that the node's own process on `host` has ended, and lets go of it.
+    fn stopped(&mut self, host: u32, truth: Truth, why: &str) {
+        self.oracles.deaths.is(host, truth);
+        self.trace(host, || RecordKind::Stop { why: why.into() });
+        self.has_new_nodes = true;
+        self.sites[host as usize].process = None;
     }
 
     // ---- processes ----
@@ -290,8 +279,7 @@ impl Cluster {
         self.engine.start(host);
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
-        let (runtime, process) =
-            (self.engine.runtime(host), self.engine.with(|state| state.host_state(host).process));
+        let (runtime, process) = (self.engine.runtime(host), self.process_number(host));
         let builder = self.builder(host, id(host)).clock_floor(floor);
         let (post, on) = (self.post.clone(), runtime.clone());
         runtime.spawn(Box::pin(async move {
@@ -333,14 +321,8 @@ impl Cluster {
         let site = &mut self.sites[host as usize];
         site.crashed_by = Some(number);
         site.commands.clear();
-        self.has_new_nodes = true;
-        let process = site.process.take();
-        site.floor = process.as_ref().map(|process| process.last_stamp).unwrap_or_default();
-        drop(process);
-        self.engine.with(|state| {
-            state.trace.record(state.now, host, || RecordKind::Stop { why: "crash".into() });
-        });
-        self.deaths.is(host, Truth::Down(self.engine.now()));
+        site.floor = site.process.take().map(|process| process.last_stamp).unwrap_or_default();
+        self.stopped(host, Truth::Down(self.engine.now()), "crash");
     }
 
     /// Ends whatever runs on `host`, and records what its disk has lost.
@@ -382,10 +364,10 @@ impl Cluster {
             return Ok(());
         }
         self.record(|| format!("begins: {fault:?}"));
-        self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
+        self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         let is_up = fault.node().is_some_and(|host| self.node(host).is_some());
         self.engine.with(|state| {
-            state.record_fault(number, &fault);
+            state.record(fault.node(), || fault.record(number));
             state.begin_fault(number, &fault);
             if let Fault::Flap { every, .. } = fault {
                 state
@@ -393,7 +375,7 @@ impl Cluster {
                     .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
             }
             if (is_up && fault.applies_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
-                state.count_fault(fault.family());
+                state.network.count_fault(fault.family());
             }
         });
         match fault {
@@ -444,8 +426,7 @@ impl Cluster {
             self.engine.end_fault(number, &fault);
         }
         self.clear.end(self.engine.now(), &self.plan.faults[number]);
-        let record = RecordKind::End { fault: u32::try_from(number).unwrap_or(u32::MAX) };
-        self.engine.with(|state| state.trace.record(state.now, fault.node(), || record));
+        self.trace(fault.node(), || RecordKind::end(number));
         if let (Some(host), Some(how)) = (fault.node(), fault.comes_back()) {
             self.come_back(host, number, how);
         }
@@ -484,44 +465,25 @@ impl Cluster {
 
     // ---- what is true ----
 
+    /// Whether the process of `host` runs and can receive.
+    fn can_read(&self, host: u32) -> bool {
+        self.engine.with(|state| state.host_state(host).conditions.can_read())
+    }
+
+    /// Whether a node is up on `host`, stays, and can be reached as far as its own host goes.
     fn is_well(&self, host: u32) -> bool {
-        let is_reached = self.engine.with(|state| {
-            let host_state = state.host_state(host);
-            host_state.conditions.can_read()
-        });
-        is_reached
-            && self.sites[host as usize].process.as_ref().is_some_and(|process| !process.has_left)
+        let process = self.sites[host as usize].process.as_ref();
+        self.can_read(host) && process.is_some_and(|process| !process.has_left)
     }
 
-    /// Nodes that are up, stay, and can be reached as far as their own host goes.
-    pub(crate) fn well(&self) -> Vec<u32> {
-        (0..self.hosts()).filter(|&host| self.is_well(host)).collect()
+    fn well_views(&self) -> Vec<(u32, &Node)> {
+        let well = (0..self.hosts()).filter(|&host| self.is_well(host));
+        well.filter_map(|host| Some((host, self.node(host)?))).collect()
     }
 
-    /// How often each family of faults has taken effect.
-    pub(crate) fn applied(&self) -> BTreeMap<&'static str, u64> {
-        self.engine.with(|state| {
-            let mut applied = state.applied.clone();
-            for (family, count) in
-                state.network.applied.by_family().into_iter().filter(|(_, count)| *count > 0)
-            {
-                *applied.entry(family).or_default() += count;
-            }
-            applied
-        })
-    }
-
-    /// What the run has come to.
-    pub(crate) fn tally(&self) -> Tally {
-        self.engine.with(|state| Tally {
-            events: state.events + state.polls,
-            datagrams: state.datagrams,
-            datagram_bytes: state.datagram_bytes,
-            stream_bytes: state.stream_bytes,
-            emitted: self.emitted,
-            broadcasts: self.broadcasts,
-            ..Tally::default()
-        })
+    /// Why the views of the well are not the truth, if they are not.
+    pub(crate) fn unconverged(&self) -> Option<String> {
+        self.oracles.unconverged(self.engine.now(), &self.well_views())
     }
 }
 

@@ -12,8 +12,9 @@ use chinwag::runtime::BoxFuture;
 
 use super::runtime::Virtual;
 use super::state::State;
-use super::tasks::{Bells, Running, Unended, lock};
+use super::tasks::{Bells, Running, Unended};
 use crate::base::choices::Choices;
+use crate::base::pool::lock;
 use crate::checker::{Check, Violation};
 
 /// What everybody in a world shares.

@@ -74,11 +74,6 @@ impl Engine {
     pub fn hash(&self) -> TraceHash {
         self.with(|state| state.hash)
     }
-
-    /// What was chosen other than 0, if the choices are recorded.
-    pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
-        self.with(State::take_tape)
-    }
 }
 
 impl HostState {
@@ -135,7 +130,7 @@ impl State {
         // The waker stays: a wake-up for nothing is not the one that was asked for.
         let wakers: Vec<_> = of_host.filter_map(|timing| timing.waker.clone()).collect();
         if !wakers.is_empty() {
-            self.count_fault("early_timers");
+            self.network.count_fault("early_timers");
         }
         self.wakers.extend(wakers);
         if self.host_state(host).conditions.has_early_timers() {

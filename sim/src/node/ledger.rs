@@ -10,7 +10,7 @@ use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
 use serde_json::{Value, json};
 
-use super::tasks::lock;
+use crate::base::pool::lock;
 use crate::checker::{Check, Violation, ensure};
 
 /// How late a call's future may be, by the caller's clock: an answer and a deadline are both seen

@@ -31,7 +31,6 @@ pub(crate) mod files;
 pub(crate) mod ledger;
 mod moment;
 mod names;
-mod recording;
 mod runtime;
 mod state;
 mod tasks;
@@ -46,7 +45,7 @@ pub(crate) use engine::{Inner, message};
 pub use ledger::Calls;
 pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};
-pub(crate) use tasks::{Unended, lock};
+pub(crate) use tasks::Unended;
 pub use udp::Captured;
 
 #[cfg(test)]

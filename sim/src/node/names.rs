@@ -1,10 +1,9 @@
 //! What look-ups of names find.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use super::state::State;
 use crate::fault::Answers;
-use crate::network::{FIRST_PORT, addr};
 
 impl State {
     /// From now on `name` is the address of host `host`.
@@ -15,15 +14,7 @@ impl State {
 
     /// A look-up begins on `host`: whether it fails, and how it is answered if it does not.
     pub(super) fn begin_lookup(&mut self, host: u32) -> (bool, Option<Answers>) {
-        let host_state = self.host_state(host);
-        host_state.lookups += 1;
-        let (fails, answers) =
-            (host_state.conditions.fails_lookups(), host_state.conditions.answers());
-        let family = if fails { Some("lookup") } else { answers.map(Answers::family) };
-        if let Some(family) = family {
-            self.count_fault(family);
-        }
-        (fails, answers)
+        self.network.look_up(&mut self.host_states[host as usize].conditions)
     }
 
     /// What `name` is, with its port, in the eyes of `host`.
@@ -36,19 +27,8 @@ impl State {
         let (name, port) = name.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
         let place = self.names.keys().position(|known| known == name)?;
-        let of = |ip: IpAddr| SocketAddr::new(ip, port);
-        match answers {
-            Some(Answers::Partial) if (place + host as usize) % 2 == 1 => None,
-            Some(Answers::Changing) => {
-                let next = place + self.host_states[host as usize].lookups as usize;
-                self.names.values().nth(next % self.names.len()).map(|&ip| vec![of(ip)])
-            }
-            Some(Answers::Foreign) => {
-                let nobody = u32::try_from(self.host_states.len()).unwrap_or(0) + 8;
-                let own = self.network.addresses.home(host, port);
-                Some(vec![own, addr(nobody, FIRST_PORT)])
-            }
-            _ => Some(vec![of(*self.names.get(name)?)]),
-        }
+        let names: Vec<_> = self.names.values().map(|&ip| SocketAddr::new(ip, port)).collect();
+        let how = (answers, self.host_states[host as usize].conditions.lookups);
+        Some(self.network.resolve((host, port), how, &names, place)).filter(|all| !all.is_empty())
     }
 }

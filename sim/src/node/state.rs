@@ -18,10 +18,9 @@ use super::udp::{Datagram, Udp};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::HostClock;
 use crate::base::queue::Queue;
-use crate::base::trace::frames::{Frame, words};
-use crate::base::trace::record::says;
-use crate::base::trace::record::{RecordKind, Trace, Way};
-use crate::base::trace::{TraceHash, short_digest};
+use crate::base::trace::TraceHash;
+use crate::base::trace::record::{RecordKind, Trace};
+use crate::checker::tally::Tally;
 use crate::fault::conditions::Conditions;
 use crate::network::Network;
 
@@ -93,7 +92,6 @@ pub(crate) struct HostState {
     pub(crate) stalled_until: u64,
     /// The true nanosecond from which on it has been blocked by that without a pause.
     pub(crate) stalled_since: u64,
-    pub(crate) lookups: u32,
     pub(crate) disk: HostDisk,
     /// Datagrams that wait in the host because it is blocked, and their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
@@ -123,7 +121,7 @@ pub(crate) struct State {
     pub(crate) now: u64,
     pub(crate) seed: u64,
     pub(crate) queue: Queue<HostEvent>,
-    choices: Box<dyn Choices>,
+    pub(crate) choices: Box<dyn Choices>,
     asked: BTreeMap<(Site, u32, u32), u32>,
     pub(crate) network: Network,
     pub(crate) host_states: Vec<HostState>,
@@ -150,16 +148,12 @@ pub(crate) struct State {
     pub(crate) panics: Vec<(u32, String)>,
     pub(crate) hash: TraceHash,
     pub(crate) trace: Trace,
-    payloads: u64,
-    /// How often each family has taken effect, as far as the network does not count it.
-    pub(crate) applied: BTreeMap<&'static str, u64>,
-    pub(crate) events: u64,
-    pub(crate) polls: u64,
-    pub(crate) datagrams: u64,
-    pub(crate) datagram_bytes: u64,
+    /// Payloads put on their way, which numbers them in the trace.
+    pub(super) payloads: u64,
+    /// Its events are polls of tasks, and what has happened between them.
+    pub(crate) tally: Tally,
     /// The datagrams that were sent, while somebody listens.
     pub(crate) wiretap: Option<Vec<super::Captured>>,
-    pub(crate) stream_bytes: u64,
     polls_at_once: u32,
 }
 
@@ -196,13 +190,8 @@ impl State {
             hash: TraceHash::default(),
             trace: Trace::default(),
             payloads: 0,
-            applied: BTreeMap::new(),
-            events: 0,
-            polls: 0,
-            datagrams: 0,
-            datagram_bytes: 0,
+            tally: Tally::default(),
             wiretap: None,
-            stream_bytes: 0,
             polls_at_once: 0,
         }
     }
@@ -242,15 +231,6 @@ impl State {
         self.choices.choose(Key { site, who, whom, nth: *asked }, odds)
     }
 
-    /// The choices themselves, with the network that asks them.
-    pub(crate) fn network(&mut self) -> (&mut Network, &mut dyn Choices) {
-        (&mut self.network, &mut *self.choices)
-    }
-
-    pub(crate) fn take_tape(&mut self) -> Option<crate::base::choices::Tape> {
-        self.choices.take_tape()
-    }
-
     pub(crate) fn next_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
@@ -266,33 +246,18 @@ impl State {
         mix(self.seed ^ mix(place))
     }
 
-    /// A fault of this family did something.
-    pub(crate) fn count_fault(&mut self, family: &'static str) {
-        *self.applied.entry(family).or_default() += 1;
+    /// Writes a record of `host` into the trace, if one is kept.
+    pub(crate) fn record(
+        &mut self,
+        host: impl Into<Option<u32>>,
+        what: impl FnOnce() -> RecordKind,
+    ) {
+        self.trace.record(self.now, host, what);
     }
 
-    /// Writes a payload into the trace, and numbers it. `frames` are those in a stretch of a
-    /// stream.
-    pub(crate) fn record_send(
-        &mut self,
-        host: u32,
-        peer: u32,
-        way: Way,
-        bytes: &[u8],
-        frames: Vec<Frame>,
-    ) -> u64 {
-        self.payloads += 1;
-        let id = self.payloads;
-        self.trace.record(self.now, host, || RecordKind::Send {
-            peer,
-            id,
-            way,
-            len: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
-            digest: short_digest(bytes),
-            says: if way == Way::Datagram { says(bytes) } else { words(&frames) },
-            frames,
-        });
-        id
+    pub(super) fn record_clock(&mut self, host: u32) {
+        let (clock, now) = (self.host_state(host).clock, self.now);
+        self.record(host, || RecordKind::clock(&clock, now));
     }
 
     /// Has everybody woken in `wakers` run once the lock is free.
@@ -314,7 +279,7 @@ impl State {
             let odds = Odds { per_million: SCHEDULE_ODDS, most };
             let place = if most > 0 { self.choose(Site::Schedule, host, 0, odds) } else { 0 };
             let Some(running) = self.tasks.begin(host, place as usize) else { continue };
-            self.polls += 1;
+            self.tally.events += 1;
             self.polls_at_once += 1;
             return Some(running);
         }
@@ -328,7 +293,7 @@ impl State {
         let Some((at, what)) = self.queue.pop(until) else { return false };
         self.now = at.max(self.now);
         self.polls_at_once = 0;
-        self.events += 1;
+        self.tally.events += 1;
         match what {
             HostEvent::Datagram(datagram) => self.datagram_arrives(*datagram),
             HostEvent::Arrive { conn, pipe } => self.packets_arrive(conn, pipe),
@@ -465,11 +430,7 @@ impl State {
         }
         let book = &self.network.addresses;
         let home = if bound.ip().is_unspecified() { book.home(host, bound.port()) } else { bound };
-        let (source, why) = book.source(self.now, host, home);
-        if let Some(family) = why {
-            self.count_fault(family);
-        }
-        source
+        self.network.source(self.now, host, home)
     }
 
     // ---- processes ----

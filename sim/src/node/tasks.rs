@@ -7,21 +7,17 @@
 use std::collections::VecDeque;
 use std::panic::Location;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, Weak};
 use std::task::{Wake, Waker};
 use std::thread::{self, ThreadId};
 
 use chinwag::runtime::BoxFuture;
 
+use crate::base::pool::lock;
+
 /// Tasks of one process that a choice picks from at most. More would not reach more orders: the
 /// rest come up next.
 pub(crate) const PICKED_FROM_MAX: usize = 8;
-
-/// Locks, also after a panic elsewhere: a run that panicked is over, and only its remains are
-/// dropped.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A task: its slot, and the number of the task in that slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use super::state::{HostEvent, State};
 use crate::base::choices::{Odds, Site};
 use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
-use crate::base::trace::record::Way;
+use crate::base::trace::record::RecordKind;
 
 /// Bytes of one direction that are under way or unread at most: what holds a writer back.
 pub(super) const WINDOW: usize = 128 * 1024;
@@ -255,7 +255,7 @@ impl State {
         if let Some(every) = slow {
             conn.ends[end].is_resting = true;
             self.queue.push(self.now + every, HostEvent::Readable { conn: id, end });
-            self.count_fault("slow_reader");
+            self.network.count_fault("slow_reader");
         }
         if room > 0 {
             self.send_packet(id, end, Packet::Room(room));
@@ -292,14 +292,14 @@ impl State {
         for buf in bufs {
             bytes.extend_from_slice(&buf[..buf.len().min(len - bytes.len())]);
         }
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.pipes[end].taken += len;
-        }
-        self.stream_bytes += len as u64;
+        let conn = self.conns.get_mut(&id)?;
+        conn.pipes[end].taken += len;
+        self.tally.stream_bytes += len as u64;
         self.hash.add(self.now, 0x19 << 32 | u64::from(host), digest(&bytes) ^ u64::from(peer));
-        let conn = self.conns.get_mut(&id).filter(|_| self.trace.is_on());
-        let frames = conn.map_or_else(Vec::new, |conn| conn.frames.read(end, &bytes));
-        let number = self.record_send(host, peer, Way::Stream, &bytes, frames);
+        self.payloads += 1;
+        let number = self.payloads;
+        let record = || RecordKind::write(peer, number, &bytes, conn.frames.read(end, &bytes));
+        self.trace.record(self.now, host, record);
         self.send_packet(id, end, Packet::Data(number, bytes));
         Some(Ok(len))
     }

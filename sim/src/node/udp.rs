@@ -95,7 +95,7 @@ impl State {
         if let Some(every) = slow {
             udp.is_resting = true;
             self.queue.push(self.now + every, HostEvent::UdpReadable((host, port)));
-            self.count_fault("slow_reader");
+            self.network.count_fault("slow_reader");
         }
         let len = bytes.len().min(buf.len());
         buf[..len].copy_from_slice(&bytes[..len]);
@@ -129,8 +129,8 @@ impl State {
         if let Some(wiretap) = &mut self.wiretap {
             wiretap.push(Captured { from, to, bytes: bytes.to_vec() });
         }
-        self.datagrams += 1;
-        self.datagram_bytes += bytes.len() as u64;
+        self.tally.datagrams += 1;
+        self.tally.datagram_bytes += bytes.len() as u64;
         self.hash.add(self.now, 0x17 << 32 | u64::from(host), digest(bytes));
         if is_blocked {
             let host_state = self.host_state(host);
@@ -167,24 +167,18 @@ impl State {
             self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
             return;
         }
-        let id = self.record_send(host, to_host, Way::Datagram, bytes, Vec::new());
-        let (now, before) = (self.now, self.network.applied);
-        let (network, choices) = self.network();
-        let fates = network.datagram(choices, now, (host, to_host), bytes.len());
+        self.payloads += 1;
+        let (id, before) = (self.payloads, self.network.applied);
+        self.record(host, || RecordKind::send(to_host, id, Way::Datagram, bytes));
+        let way = (host, to_host);
+        let fates = self.network.datagram(&mut *self.choices, self.now, way, bytes.len());
         if fates == [None; 2] {
-            let why = network.applied.since(&before);
-            self.trace.record(now, host, || RecordKind::Drop {
-                peer: to_host,
-                id,
-                why: why.into(),
-            });
+            let why = self.network.applied.since(&before);
+            self.record(host, || RecordKind::lost(to_host, id, why));
         }
         for fate in fates.into_iter().flatten() {
             let mut copy = bytes.to_vec();
-            if let Some(bit) = fate.flips {
-                copy[bit as usize / 8] ^= 1 << (bit % 8);
-            }
-            copy.truncate(fate.cut_to.unwrap_or(usize::MAX));
+            fate.damage(&mut copy);
             let datagram = Datagram { id, from_host: host, from, to_host, to, bytes: copy };
             self.queue.push(self.now + fate.takes, HostEvent::Datagram(Box::new(datagram)));
         }
@@ -207,15 +201,9 @@ impl State {
 
     pub(super) fn datagram_arrives(&mut self, datagram: Datagram) {
         let Datagram { id, from_host, from, to_host, to, bytes } = datagram;
-        let (from, is_mapped) = self.network.addresses.seen_by(to_host, from);
-        if is_mapped {
-            self.count_fault("mapped");
-        }
-        let lost =
-            |why: &'static str| move || RecordKind::Drop { peer: to_host, id, why: why.into() };
+        let from = self.network.seen_by(to_host, from);
         let Some(udp) = self.udp.get_mut(&(to_host, to.port())) else {
-            self.trace.record(self.now, from_host, lost("nobody"));
-            return;
+            return self.record(from_host, || RecordKind::lost(to_host, id, "nobody"));
         };
         // What is bound to one address of a host does not hear the others.
         let is_loopback = to.ip().is_loopback();
@@ -223,8 +211,7 @@ impl State {
             return;
         }
         if udp.inbox_len + bytes.len() > INBOX_LEN_MAX {
-            self.trace.record(self.now, from_host, lost("buffer full"));
-            return;
+            return self.record(from_host, || RecordKind::lost(to_host, id, "buffer full"));
         }
         udp.inbox_len += bytes.len();
         let waker = udp.reader.take();

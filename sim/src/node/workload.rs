@@ -17,8 +17,9 @@ use chinwag::{
     View,
 };
 
-pub(crate) use self::oddities::Square;
+use self::oddities::WorkloadState;
 use self::streams::{Chat, Download, Upload, unless_after};
+use super::Cluster;
 use super::engine::Inner;
 use super::ledger::{Ledger, Ticket};
 use super::runtime::Virtual;
@@ -229,17 +230,22 @@ pub(crate) struct User {
     pub(crate) host: u32,
     pub(crate) hosts: u32,
     pub(crate) mutant: Option<Mutant>,
-    /// Set when users are to begin nothing more.
-    pub(crate) is_over: Arc<AtomicBool>,
-    pub(crate) square: Arc<Square>,
+    pub(crate) shared: Arc<WorkloadState>,
 }
 
 impl User {
+    /// Returns the user of node 0 of this cluster.
+    pub(crate) fn of(cluster: &Cluster) -> Self {
+        let (world, ledger) = (cluster.engine.inner().clone(), cluster.ledger.clone());
+        let (hosts, mutant) = (cluster.hosts(), cluster.setup.mutant);
+        Self { world, ledger, host: 0, hosts, mutant, shared: Arc::default() }
+    }
+
     /// Offers the services, and begins to call.
     pub(crate) fn boot(&self, node: &Node) -> Result<(), String> {
         let always = Here { user: self.clone(), is_offered: Arc::new(AtomicBool::new(true)) };
         node.add_service(Work(always)).map_err(|error| error.to_string())?;
-        self.square.enter(self.host, node);
+        self.shared.enter(self.host, node);
         self.breaks(node)?;
         let (user, on) = (self.clone(), node.clone());
         node.spawn(async move { user.calls(on).await });
@@ -291,7 +297,7 @@ impl User {
 
     async fn calls(self, node: Node) {
         let open = Arc::new(());
-        while !self.is_over.load(Ordering::SeqCst) {
+        while !self.shared.is_over() {
             node.sleep(Duration::from_millis(u64::from(
                 GAP_MAX_MS - self.choose(0, Odds::up_to(GAP_MAX_MS - 1)),
             )))
@@ -299,7 +305,7 @@ impl User {
             if Arc::strong_count(&open) > OPEN_MAX {
                 continue;
             }
-            if let Some(host) = self.square.take_rush().filter(|&host| host != self.host) {
+            if let Some(host) = self.shared.take_rush().filter(|&host| host != self.host) {
                 self.rushes(&node, host, &open);
             }
             // The next node is asked, if nothing else is chosen; itself too, if that is.
@@ -432,7 +438,7 @@ impl User {
 
     /// A service that is added, used, and removed, again and again.
     async fn has_guests(self, node: Node) {
-        while !self.is_over.load(Ordering::SeqCst) {
+        while !self.shared.is_over() {
             let is_offered = Arc::new(AtomicBool::new(true));
             let here = Here { user: self.clone(), is_offered: is_offered.clone() };
             if let Err(error) = node.add_service(Guest(here)) {
@@ -445,7 +451,7 @@ impl User {
                     + Duration::from_millis(u64::from(self.choose(7, Odds::up_to(5_000)))),
             )
             .await;
-            self.square.rush(self.host);
+            self.shared.rush(self.host);
             node.sleep(Duration::from_millis(u64::from(self.choose(22, Odds::up_to(600))))).await;
             // From here on no call may reach it: the two are one step of this task.
             is_offered.store(false, Ordering::SeqCst);

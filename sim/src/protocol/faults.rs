@@ -49,11 +49,8 @@ impl World {
         self.trace.record(self.now, node, || RecordKind::Start { epoch });
         self.record_clock(node);
         if impostor.is_none() {
-            if self.setup.checks {
-                self.views.started(node);
-                self.suspicions.started(node);
-            }
-            self.deaths.is(node, Truth::Up);
+            self.oracles.started(node);
+            self.suspicions.started(node);
         }
         self.settle(node).map(|_| ())
     }
@@ -61,11 +58,9 @@ impl World {
     pub(super) fn begin(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
-        self.story.record(|| {
-            format!("{:>12.6} begins: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
-        });
-        self.record_fault(number, &fault);
-        self.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
+        self.oracles.note(at, || format!("begins: {fault:?}"));
+        self.trace.record(at, fault.node(), || fault.record(number));
+        self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
             self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
@@ -97,11 +92,11 @@ impl World {
                     return self.command(number);
                 }
             }
-            Fault::TakeOver { .. } => self.count_fault("take_over"),
+            Fault::TakeOver { .. } => self.network.count_fault("take_over"),
             _ => {}
         }
         if is_up && fault.applies_at_once() {
-            self.count_fault(fault.family());
+            self.network.count_fault(fault.family());
         }
         if is_up { self.put_in(node, &fault) } else { Ok(()) }
     }
@@ -110,14 +105,16 @@ impl World {
     /// refuses connections there.
     pub fn crash(&mut self, node: u32, is_off: bool) {
         self.hosts[node as usize].is_off = is_off;
+        self.oracles.deaths.is(node, Truth::Down(self.now));
+        self.stop(node, "crash");
+    }
+
+    /// Ends whatever process runs on the host of `node`.
+    fn stop(&mut self, node: u32, why: &str) {
         self.close_connections(node);
-        let host = &mut self.hosts[node as usize];
-        self.tally.refutations +=
-            host.machine.as_ref().map(Membership::stats).unwrap_or_default().refutations;
-        host.stop();
+        self.hosts[node as usize].stop();
         self.timers.clear(node);
-        self.deaths.is(node, Truth::Down(self.now));
-        self.trace.record(self.now, node, || RecordKind::Stop { why: "crash".into() });
+        self.trace.record(self.now, node, || RecordKind::Stop { why: why.into() });
     }
 
     /// A cut that comes and goes turns, until its fault has ended.
@@ -134,12 +131,8 @@ impl World {
     pub(super) fn end(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
-        self.story.record(|| {
-            format!("{:>12.6} ends: {fault:?}", std::time::Duration::from_nanos(at).as_secs_f64())
-        });
-        self.trace.record(at, fault.node(), || RecordKind::End {
-            fault: u32::try_from(number).unwrap_or(u32::MAX),
-        });
+        self.oracles.note(at, || format!("ends: {fault:?}"));
+        self.trace.record(at, fault.node(), || RecordKind::end(number));
         self.network.end(number);
         let Some(node) = fault.node() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
@@ -164,7 +157,9 @@ impl World {
 
     /// The process of `node`, which has died, starts again.
     fn come_back(&mut self, node: u32, how: Return) -> Check {
-        self.put_out(node);
+        if self.hosts[node as usize].impostor.is_some() {
+            self.stop(node, "not its own process");
+        }
         let host = &mut self.hosts[node as usize];
         host.crashed_by = None;
         host.port += u16::from(how.moves);
@@ -194,12 +189,12 @@ impl World {
             Fault::Broadcast(_) => {
                 let payload = (number as u64).to_le_bytes();
                 if machine.broadcast(now, &payload).is_ok() {
-                    self.views.broadcast(&payload);
+                    self.oracles.views.broadcast(&payload);
                 }
             }
             _ => {}
         }
-        self.count_fault(family);
+        self.network.count_fault(family);
         self.settle(node).map(|_| ())
     }
 
@@ -214,12 +209,7 @@ impl World {
         if reads_first {
             self.read_inbox(node)?;
         }
-        let host = &mut self.hosts[node as usize];
-        let now = host.now(self.now);
-        if let Some(machine) = &mut host.machine {
-            self.tally.events += 1;
-            machine.handle_timeout(now);
-        }
+        self.input(node, Membership::handle_timeout);
         self.settle(node)?;
         for number in std::mem::take(&mut self.hosts[node as usize].commands) {
             self.command(number)?;
@@ -257,16 +247,12 @@ impl World {
     pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
         let host = &mut self.hosts[node as usize];
         let is_slow = host.conditions.read_interval().is_some();
-        let (from, to, number) = (payload.from, node, payload.number);
+        let (from, number) = (payload.from, payload.number);
         if !host.hold(payload) {
-            self.trace.record(self.now, from, || RecordKind::Drop {
-                peer: to,
-                id: number,
-                why: "buffer full".into(),
-            });
+            self.trace.record(self.now, from, || RecordKind::lost(node, number, "buffer full"));
         }
         if is_slow {
-            self.count_fault("slow_reader");
+            self.network.count_fault("slow_reader");
             self.read_later(node);
         }
     }

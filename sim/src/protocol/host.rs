@@ -79,7 +79,6 @@ pub(crate) struct Host {
     pub(crate) started_at: u64,
     pub(crate) port: u16,
     pub(crate) conditions: Conditions,
-    pub(crate) lookups: u32,
     /// A reading of one payload is in the queue.
     pub(crate) is_reading: bool,
     inbox: VecDeque<Box<Payload>>,
@@ -99,7 +98,6 @@ pub(crate) struct Host {
     pub(crate) crashed_by: Option<usize>,
     /// Who runs here, if it is not the node's own process.
     pub(crate) impostor: Option<Impostor>,
-    pub(crate) dropped: u64,
 }
 
 impl Host {
@@ -113,7 +111,6 @@ impl Host {
             started_at: 0,
             port: FIRST_PORT,
             conditions: Conditions::default(),
-            lookups: 0,
             is_reading: false,
             inbox: VecDeque::new(),
             inbox_len: 0,
@@ -126,7 +123,6 @@ impl Host {
             persisted: Timestamp::default(),
             crashed_by: None,
             impostor: None,
-            dropped: 0,
         }
     }
 
@@ -171,7 +167,6 @@ impl Host {
     pub(crate) fn hold(&mut self, payload: Box<Payload>) -> bool {
         if payload.transmit.plane == Plane::Datagram {
             if self.inbox_len + payload.bytes.len() > INBOX_LEN_MAX {
-                self.dropped += 1;
                 return false;
             }
             self.inbox_len += payload.bytes.len();

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 
 use super::World;
-use crate::base::trace::record::RecordKind;
 use crate::checker::Check;
 use crate::fault::{Fault, Impostor};
 use crate::protocol::host::Payload;
@@ -22,30 +21,6 @@ impl World {
         host.hlc = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
         self.clocks.started(node, false);
         self.start(node)
-    }
-
-    /// That process ends, if there is one.
-    pub(super) fn put_out(&mut self, node: u32) {
-        if self.hosts[node as usize].impostor.is_none() {
-            return;
-        }
-        self.close_connections(node);
-        self.hosts[node as usize].stop();
-        self.timers.clear(node);
-        self.trace
-            .record(self.now, node, || RecordKind::Stop { why: "not its own process".into() });
-    }
-
-    /// What the process that runs on the host of `node` says of itself, for those who hear it.
-    /// Returns false if that is the node's own process, which has oracles for it.
-    pub(super) fn hears_impostor(&mut self, node: u32) -> bool {
-        let host = &self.hosts[node as usize];
-        let (Some(impostor), Some(machine)) = (host.impostor, &host.machine) else { return false };
-        // Nobody is ever to believe that a node of another cluster is a member.
-        if let Impostor::Twin(of) = impostor {
-            self.views.twin(of, &machine.local());
-        }
-        true
     }
 
     /// Whether the process on the host of `node` does not take this from a connection: the hello

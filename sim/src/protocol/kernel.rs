@@ -111,7 +111,7 @@ impl World {
 
     pub(super) fn take_notice(&mut self, notice: Box<Notice>) -> Check {
         let Notice { node, generation, said } = *notice;
-        let host = &mut self.hosts[node as usize];
+        let host = &self.hosts[node as usize];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
@@ -120,14 +120,10 @@ impl World {
             return Ok(());
         }
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
-        let now = host.now(self.now);
-        let Some(machine) = &mut host.machine else { return Ok(()) };
-        self.tally.events += 1;
-        match said {
+        self.feed(node, |machine, now| match said {
             KernelNotice::Broken(peer) => machine.handle_lost(now, peer),
             KernelNotice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
-        }
-        self.settle(node).map(|_| ())
+        })
     }
 
     /// Whether the host of a process that dies is gone as well, so that nobody refuses there.

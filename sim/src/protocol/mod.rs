@@ -7,30 +7,25 @@ mod impostors;
 mod kernel;
 mod names;
 mod node;
-mod recording;
-
-use std::collections::BTreeMap;
 
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
-use chinwag_core::membership::{Config, Destination, Event, Plane};
+use chinwag_core::membership::{Config, Destination, Membership, Plane};
+use chinwag_core::time::Now;
 
+use self::host::{Host, Payload, Spares};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::queue::{Queue, Timers};
+use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
-use crate::base::trace::{Story, TraceHash};
+use crate::checker::Check;
 use crate::checker::clocks::Clocks;
-use crate::checker::deaths::Deaths;
 use crate::checker::machine::Machines;
-use crate::checker::mutant::{Mutant, Mutation};
+use crate::checker::mutant::Mutant;
+use crate::checker::oracles::Oracles;
 use crate::checker::suspicions::Suspicions;
-use crate::checker::tally::event_index;
 pub use crate::checker::tally::{EVENT_NAMES, Tally};
-use crate::checker::views::Views;
-use crate::checker::{Check, Violation};
-use crate::fault::{Fault, Plan};
-use crate::network::FIRST_PORT;
-use crate::network::Network;
-use crate::protocol::host::{Host, Payload, Spares};
+use crate::fault::Plan;
+use crate::network::{FIRST_PORT, Network, SEEDS, node_at};
 
 /// A stream that cannot deliver fails to its sender after this long, as a dial or a write that
 /// times out does.
@@ -72,7 +67,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             nodes: 5,
-            seeds: 8,
+            seeds: SEEDS as usize,
             config: Config::lan(),
             start_every: 10_000_000,
             story_lines: 0,
@@ -81,6 +76,13 @@ impl Default for Setup {
             absent: Vec::new(),
             mutant: None,
         }
+    }
+}
+
+impl Setup {
+    /// Returns a cluster for measuring: its nodes start 1 ms apart, and no oracle looks.
+    pub fn unchecked(nodes: usize, config: Config) -> Self {
+        Self { nodes, config, start_every: 1_000_000, checks: false, ..Self::default() }
     }
 }
 
@@ -127,7 +129,7 @@ pub struct DeclaredDeath {
 pub struct World {
     setup: Setup,
     plan: Plan,
-    choices: Box<dyn Choices>,
+    pub(crate) choices: Box<dyn Choices>,
     now: u64,
     queue: Queue<WorldEvent>,
     timers: Timers,
@@ -136,24 +138,15 @@ pub struct World {
     /// The network, and what it has done to payloads.
     pub network: Network,
     hash: TraceHash,
-    story: Story,
-    /// The views that the nodes have of each other.
-    pub views: Views,
+    oracles: Oracles,
     clocks: Clocks,
     machines: Machines,
-    /// Who is there, and who was declared dead.
-    pub deaths: Deaths,
+    suspicions: Suspicions,
     tally: Tally,
-    /// How often each family has taken effect, as far as the network does not count it.
-    applied: BTreeMap<&'static str, u64>,
     /// What happened, if it is kept.
     pub trace: Trace,
     /// Payloads put on their way.
     carried: u64,
-    mutation: Option<Mutation>,
-    suspicions: Suspicions,
-    /// No fault is left and all agree: nobody may be doubted from now on.
-    rests: bool,
     seed: u64,
     /// Whom events of the present step were about.
     reported: Vec<u32>,
@@ -174,18 +167,13 @@ impl World {
             spares: Spares::default(),
             hosts: (0..nodes).map(|_| Host::new()).collect(),
             hash: TraceHash::default(),
-            story: Story::of_last(setup.story_lines),
-            views: Views::new(if setup.checks { nodes } else { 0 }, plan.forges()),
+            oracles: Oracles::new(nodes, setup.checks, setup.mutant, setup.story_lines),
             clocks: Clocks::new(nodes, drift_max),
             machines: Machines::new(nodes, setup.config.datagram_len_max),
-            deaths: Deaths::new(nodes),
             tally: Tally::default(),
-            applied: BTreeMap::new(),
             trace: Trace::new(setup.traces),
             carried: 0,
-            mutation: setup.mutant.map(Mutation::new),
             suspicions: Suspicions::new(&setup.config, plan.forges()),
-            rests: false,
             now: 0,
             seed,
             reported: Vec::new(),
@@ -194,22 +182,14 @@ impl World {
             plan,
             setup,
         };
-        for (node, at) in (0..world.count()).zip((0..).step_by(world.step_of_starts())) {
-            if !world.setup.absent.contains(&node) {
-                world.queue.push(at, WorldEvent::Start(node));
-            }
+        world.oracles.views.set_forges(world.plan.forges());
+        for node in (0..world.count()).filter(|node| !world.setup.absent.contains(node)) {
+            let at = u64::from(node) * world.setup.start_every.max(1);
+            world.queue.push(at, WorldEvent::Start(node));
         }
-        for (number, timed) in world.plan.faults.clone().iter().enumerate() {
-            match timed.fault {
-                Fault::Offset { node, ms } => {
-                    world.hosts[node as usize].clock.step(ms);
-                    world.count_fault("offset");
-                }
-                Fault::Ipv6(node) => {
-                    world.network.addresses.is_v6(node);
-                    world.count_fault("ipv6");
-                }
-                _ => {}
+        for (number, timed) in world.plan.faults.iter().enumerate() {
+            if let Some(node) = timed.fault.node() {
+                world.network.install(&timed.fault, &mut world.hosts[node as usize].clock);
             }
             world.queue.push(timed.at, WorldEvent::Begin(number));
             if timed.until != u64::MAX {
@@ -219,10 +199,6 @@ impl World {
         world
     }
 
-    fn step_of_starts(&self) -> usize {
-        usize::try_from(self.setup.start_every).unwrap_or(usize::MAX).max(1)
-    }
-
     fn count(&self) -> u32 {
         u32::try_from(self.hosts.len()).expect("nodes are counted in 32 bits")
     }
@@ -230,8 +206,8 @@ impl World {
     /// Runs up to and including true nanosecond `until`.
     ///
     /// # Errors
-    /// The first [`Violation`]; the world stands where it happened.
-    pub fn run_until(&mut self, until: u64) -> Result<(), Violation> {
+    /// The first [`Violation`](crate::checker::Violation); the world stands where it happened.
+    pub fn run_until(&mut self, until: u64) -> Check {
         loop {
             let queued = self.queue.next().unwrap_or((u64::MAX, u64::MAX));
             match self.timers.next() {
@@ -281,16 +257,29 @@ impl World {
                     return Ok(());
                 }
                 self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
-                let now = self.hosts[node as usize].now(self.now);
-                let Some(machine) = &mut self.hosts[node as usize].machine else { return Ok(()) };
-                self.tally.events += 1;
-                machine.handle_stream_failed(now, to);
-                if is_refused {
-                    machine.handle_refused(now, to.addr);
-                }
-                self.settle(node).map(|_| ())
+                self.feed(node, |machine, now| {
+                    machine.handle_stream_failed(now, to);
+                    if is_refused {
+                        machine.handle_refused(now, to.addr);
+                    }
+                })
             }
         }
+    }
+
+    /// Gives the machine of `node` an input. Returns false if none runs there.
+    fn input(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> bool {
+        let host = &mut self.hosts[node as usize];
+        let now = host.now(self.now);
+        let Some(machine) = &mut host.machine else { return false };
+        self.tally.events += 1;
+        handle(machine, now);
+        true
+    }
+
+    /// Gives the machine of `node` an input and drains it, if one runs there.
+    fn feed(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> Check {
+        if self.input(node, handle) { self.settle(node).map(drop) } else { Ok(()) }
     }
 
     /// A payload has come to the end of its way.
@@ -361,75 +350,6 @@ impl World {
         self.tally
     }
 
-    /// Whether nothing goes wrong in this run at all.
-    pub fn is_faultless(&self) -> bool {
-        self.plan.faults.is_empty()
-    }
-
-    /// Whether bytes are forged in this run, so that nobody's word counts.
-    pub fn forges(&self) -> bool {
-        self.plan.forges()
-    }
-
-    /// How often each family of faults has taken effect: changed what became of a payload, a
-    /// process, a clock, a look-up. A family that is in the plan and met nothing is not in here.
-    pub fn applied(&self) -> BTreeMap<&'static str, u64> {
-        let mut applied = self.applied.clone();
-        for (family, count) in self.network.applied.by_family() {
-            if count > 0 {
-                *applied.entry(family).or_default() += count;
-            }
-        }
-        applied
-    }
-
-    fn count_fault(&mut self, family: &'static str) {
-        *self.applied.entry(family).or_default() += 1;
-    }
-
-    /// The worst that one of the well thinks of itself at present.
-    pub fn awareness_max(&self) -> u8 {
-        let well = self.hosts.iter().filter(|host| host.is_well());
-        let scores = well
-            .filter_map(|host| host.machine.as_ref())
-            .map(chinwag_core::membership::Membership::awareness);
-        scores.max().unwrap_or(0)
-    }
-
-    /// Whether a fault between nodes never ends.
-    pub fn disturbs_for_ever(&self) -> bool {
-        self.plan.disturbs_for_ever()
-    }
-
-    /// Whether a fault between nodes never ends that may keep them apart.
-    pub fn parts_for_ever(&self) -> bool {
-        self.plan.parts_for_ever()
-    }
-
-    /// From now on nobody of the well may doubt another of them.
-    pub fn rest(&mut self) {
-        self.rests = true;
-    }
-
-    /// The run ends in this violation.
-    pub fn record_failure(&mut self, violation: &Violation) {
-        let Violation { oracle, detail } = violation;
-        self.trace.record(self.now, None, || RecordKind::Fail {
-            oracle: (*oracle).into(),
-            detail: detail.clone(),
-        });
-    }
-
-    /// The last lines of the story.
-    pub fn take_story(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.story).into_lines()
-    }
-
-    /// What was chosen other than 0, if the choices are recorded.
-    pub fn take_tape(&mut self) -> Option<crate::base::choices::Tape> {
-        self.choices.take_tape()
-    }
-
     /// Writes down every death that is declared from now on.
     pub fn record_deaths(&mut self) {
         self.declared_deaths = Some(Vec::new());
@@ -451,10 +371,13 @@ impl World {
             .collect()
     }
 
-    fn count_emitted(&mut self, event: &Event) {
-        match event_index(event) {
-            Some(kind) => self.tally.emitted[kind] += 1,
-            None => self.tally.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
-        }
+    fn record_drop(&mut self, payload: &Payload, why: &str) {
+        let peer = node_at(payload.transmit.to.addr).unwrap_or(payload.from);
+        self.trace.record(self.now, payload.from, || RecordKind::lost(peer, payload.number, why));
+    }
+
+    fn record_clock(&mut self, node: u32) {
+        let clock = &self.hosts[node as usize].clock;
+        self.trace.record(self.now, node, || RecordKind::clock(clock, self.now));
     }
 }

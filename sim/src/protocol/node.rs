@@ -2,20 +2,19 @@
 
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
-use chinwag_core::membership::{Event, Plane, Stats, StreamPeer};
-use chinwag_core::rng::mix;
+use chinwag_core::membership::{Event, Membership, Plane, Stats, StreamPeer};
 use chinwag_core::time::Now;
 use chinwag_core::wire::datagram::STAMP_AT;
 
 use super::{DeclaredDeath, SNAPSHOT_EVERY_UP_TO, StreamFailed, World, WorldEvent};
 use crate::base::choices::{Odds, Site};
 use crate::base::trace::digest;
-use crate::base::trace::record::RecordKind;
+use crate::base::trace::record::{RecordKind, Way};
 use crate::checker::clocks::Receipt;
 use crate::checker::deaths::Truth;
 use crate::checker::machine::POLLS_MAX;
 use crate::checker::mutant::Defect;
-use crate::checker::views::{Word, id, index, rank};
+use crate::checker::views::{Word, id};
 use crate::checker::{Check, Violation};
 use crate::network::{Fate, StreamFate};
 use crate::protocol::host::Payload;
@@ -26,25 +25,20 @@ impl World {
         let Payload { transmit, peer, bytes, .. } = payload;
         let what = 5 << 32 | u64::from(transmit.plane == Plane::Stream) << 31 | u64::from(node);
         self.hash.add(self.now, what, payload.digest ^ u64::from(payload.from));
-        self.record_arrival(node, payload);
-        let altered =
-            self.mutation.as_mut().map(|mutation| mutation.input(node, self.now, peer.id, bytes));
-        let bytes = match &altered {
-            None => bytes,
-            Some(Some(altered)) => altered,
-            Some(None) => return Ok(()),
+        let arrival = RecordKind::Arrive { peer: payload.from, id: payload.number };
+        self.trace.record(self.now, node, || arrival);
+        let Some(bytes) = &self.oracles.mutation.input(node, self.now, peer.id, bytes) else {
+            return Ok(());
         };
-        let (from, is_mapped) = self.network.addresses.seen_by(node, peer.addr);
-        if is_mapped && transmit.plane == Plane::Datagram {
-            *self.applied.entry("mapped").or_default() += 1;
-        }
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
         let before = machine.stats();
         self.tally.events += 1;
         match transmit.plane {
-            Plane::Datagram => machine.handle_datagram(now, from, bytes),
+            Plane::Datagram => {
+                machine.handle_datagram(now, self.network.seen_by(node, peer.addr), bytes);
+            }
             Plane::Stream => machine.handle_stream(now, *peer, bytes),
         }
         if self.setup.checks {
@@ -79,12 +73,10 @@ impl World {
             machine.timeout_reason().map_or(0, |why| why as u64),
         );
         self.tally.events += 1;
-        let defect = self.mutation.as_ref();
-        if defect
-            .is_some_and(|mutation| is_early && mutation.has(node, self.now, Defect::FiresEarly))
-        {
+        let has = |defect| self.oracles.mutation.has(node, self.now, defect);
+        if is_early && has(Defect::FiresEarly) {
             machine.handle_timeout(Now { mono: before.0.unwrap_or(now.mono), ..now });
-        } else if !defect.is_some_and(|mutation| mutation.has(node, self.now, Defect::Oversleeps)) {
+        } else if !has(Defect::Oversleeps) {
             machine.handle_timeout(now);
         }
         let sent = self.settle(node)?;
@@ -114,7 +106,7 @@ impl World {
             } else if let Some(event) = machine.poll_event() {
                 self.emit(node, &event)?;
             } else if machine.poll_lookup() {
-                self.look_up(node, now);
+                self.look_up(node);
             } else {
                 break;
             }
@@ -142,34 +134,30 @@ impl World {
         }
         host.version = machine.version();
         host.changes += 1;
-        if self.hears_impostor(node) {
+        if host.impostor.is_some() {
+            self.oracles.impostor(node, &machine.local());
             return Ok(());
         }
-        let host = &self.hosts[node as usize];
-        let Some(machine) = &host.machine else { return Ok(()) };
         for subject in self.reported.drain(..) {
-            self.views.got(node, subject, machine.get(id(subject)).as_ref())?;
-        }
-        let mut local = machine.local();
-        let mut score = machine.awareness();
-        if let Some(mutation) = &self.mutation {
-            mutation.local(node, self.now, &mut local);
-            score = mutation.awareness(node, self.now, score);
+            self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
         }
         let word = Word::new(machine.has_left(), &machine.stats());
-        self.deaths.epoch(node, local.epoch.get());
-        self.views.life(node, &local, word)?;
-        self.views.local(node, &local, machine.has_left())?;
+        self.oracles.own(self.now, node, machine.local(), word)?;
+        let score = self.oracles.mutation.awareness(node, self.now, machine.awareness());
         self.machines.is_aware(node, score, machine.config().awareness_max)?;
         let every = (nodes / SNAPSHOT_EVERY_UP_TO).max(1) as u64;
         if host.changes.is_multiple_of(every * every) {
-            self.views.snapshot(node, machine.snapshot().members(), machine.live_count())?;
+            self.oracles.views.snapshot(
+                node,
+                machine.snapshot().members(),
+                machine.live_count(),
+            )?;
         }
         Ok(())
     }
 
     fn transmit(&mut self, node: u32, payload: Box<Payload>) -> Check {
-        let Some(mutation) = &mut self.mutation else { return self.send(node, payload) };
+        let mutation = &mut self.oracles.mutation;
         let Some(altered) = mutation.output(node, self.now, payload.transmit, &payload.bytes)
         else {
             return self.send(node, payload);
@@ -211,13 +199,12 @@ impl World {
                 && machine.version() != host.own_version
             {
                 host.own_version = machine.version();
-                let (local, has_left) = (machine.local(), machine.has_left());
-                if !self.hears_impostor(node) {
-                    self.views.local(node, &local, has_left)?;
+                match host.impostor {
+                    Some(_) => self.oracles.impostor(node, &machine.local()),
+                    None => self.oracles.views.local(node, &machine.local(), machine.has_left())?,
                 }
             }
         }
-        let host = &mut self.hosts[node as usize];
         if host.conditions.is_blocked() {
             host.unsent.push(payload);
             return Ok(());
@@ -251,23 +238,20 @@ impl World {
         payload.peer = StreamPeer { id: who, epoch, addr: home };
         payload.sent_at = self.now;
         if !is_stream {
-            let (source, why) = self.network.addresses.source(self.now, node, home);
-            payload.peer.addr = source;
-            if let Some(family) = why {
-                self.count_fault(family);
-            }
+            payload.peer.addr = self.network.source(self.now, node, home);
         }
+        let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
             if is_stream {
-                let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
                 self.queue.push(self.now + 1_000_000, WorldEvent::StreamFailed(Box::new(failed)));
             }
             return self.spares.give(payload);
         };
         self.carried += 1;
-        let number = self.carried;
-        payload.number = number;
-        self.record_send(node, to, number, transmit, &payload.bytes);
+        payload.number = self.carried;
+        let way = if is_stream { Way::Stream } else { Way::Datagram };
+        let record = || RecordKind::send(to, payload.number, way, &payload.bytes);
+        self.trace.record(self.now, node, record);
         let len = payload.bytes.len();
         if is_stream {
             let resets = self.network.applied.reset;
@@ -279,8 +263,6 @@ impl World {
             match fate {
                 StreamFate::Arrives(at) => self.queue.push(at, WorldEvent::Arrive(payload)),
                 StreamFate::Vanishes(until) => {
-                    let (generation, to) = (payload.generation, transmit.to);
-                    let failed = StreamFailed { node, generation, to, is_refused: false };
                     self.queue.push(until, WorldEvent::StreamFailed(Box::new(failed)));
                     self.record_drop(&payload, "half_open");
                     self.spares.give(payload);
@@ -306,79 +288,42 @@ impl World {
 
     /// A copy of a datagram is under way, and what becomes of it is known.
     fn arrive_as(&mut self, fate: Fate, mut payload: Box<Payload>) {
-        let bytes = &mut payload.bytes;
-        if let Some(len) = fate.cut_to {
-            bytes.truncate(len);
-        }
-        if let Some(byte) =
-            fate.flips.and_then(|bit| Some((bytes.get_mut(bit as usize / 8)?, bit % 8)))
-        {
-            *byte.0 ^= 1 << byte.1;
-        }
+        fate.damage(&mut payload.bytes);
         if fate.cut_to.is_some() || fate.flips.is_some() {
-            payload.digest = digest(bytes);
+            payload.digest = digest(&payload.bytes);
         }
         self.queue.push(self.now + fate.takes, WorldEvent::Arrive(payload));
     }
 
     fn emit(&mut self, node: u32, event: &Event) -> Check {
-        if let Some(mutation) = &mut self.mutation
-            && let Some(events) = mutation.event(node, self.now, event)
-        {
-            return events.iter().try_for_each(|event| self.observe_event(node, event));
-        }
-        self.observe_event(node, event)
+        let altered = self.oracles.mutation.event(node, self.now, event);
+        let events = altered.as_deref().unwrap_or(std::slice::from_ref(event));
+        events.iter().try_for_each(|event| self.observe_event(node, event))
     }
 
     fn observe_event(&mut self, node: u32, event: &Event) -> Check {
-        let now = self.now;
-        self.record_event(node, event);
-        self.story.record(|| {
-            format!(
-                "{:>12.6} node {node}: {event:?}",
-                std::time::Duration::from_nanos(now).as_secs_f64()
-            )
-        });
-        self.count_emitted(event);
-        if let Some(member) = event.member() {
-            let (epoch, incarnation, state) = rank(member);
-            let claim = mix(epoch << 2 | state as u64) ^ u64::from(incarnation);
-            self.hash.add(now, 8 << 32 | u64::from(node), mix(member.id.get()) ^ claim);
+        let (at, about) = (self.now, self.oracles.subject(event));
+        self.oracles.note(at, || format!("node {node}: {event:?}"));
+        self.tally.count(event);
+        match event.member() {
+            Some(member) => self.hash.add_view(at, node, member),
+            None => self.trace.record(at, node, || RecordKind::Note { text: format!("{event:?}") }),
         }
-        if let (Some(declared_deaths), Event::Died(member)) = (&mut self.declared_deaths, event) {
-            let life = (member.epoch.get(), member.incarnation.get());
-            declared_deaths.extend(
-                index(member.id, self.setup.nodes).map(|subject| DeclaredDeath {
-                    at: now,
-                    observer: node,
-                    subject,
-                    life,
-                }),
-            );
+        if let Some((subject, member)) = about {
+            self.trace.record(at, node, || RecordKind::view(subject, member));
+            if let (Some(deaths), Event::Died(_)) = (&mut self.declared_deaths, event) {
+                let life = (member.epoch.get(), member.incarnation.get());
+                deaths.push(DeclaredDeath { at, observer: node, subject, life });
+            }
         }
-        if !self.setup.checks || self.hosts[node as usize].impostor.is_some() {
+        let (host, subject) = (&self.hosts[node as usize], about.map(|(subject, _)| subject));
+        if !self.setup.checks || host.impostor.is_some() {
             return Ok(());
         }
-        self.views.event(node, event)?;
-        self.suspicions.event(node, self.hosts[node as usize].now(now).mono, event)?;
-        let Some((member, subject)) =
-            event.member().and_then(|member| Some((member, self.views.index(member.id)?)))
-        else {
-            return Ok(());
-        };
-        self.reported.push(subject);
-        let is_change = !matches!(event, Event::Updated(_));
-        if self.rests
-            && is_change
-            && self.hosts[node as usize].is_well()
-            && self.hosts[subject as usize].is_well()
-        {
-            let detail =
-                format!("all had agreed, no fault is left, and node {node} emits {event:?}");
-            return Err(Violation { oracle: "rests", detail });
-        }
-        let run = (subject, member.epoch.get());
-        self.deaths.event(now, node, event, run, self.plan.forges())
+        self.reported.extend(subject);
+        self.suspicions.event(node, host.now(at).mono, event)?;
+        let is_well = |subject: u32| self.hosts[subject as usize].is_well();
+        self.oracles.event(at, node, event, host.is_well() && subject.is_some_and(is_well))
     }
 
     /// Writes the clock's bound down where the node does so.
@@ -389,21 +334,12 @@ impl World {
         if let Some(bound) = host.hlc.persist_bound(wall) {
             host.persisted = bound;
         }
-        let has_left = host
-            .machine
-            .as_ref()
-            .is_some_and(|machine| machine.has_left() && machine.poll_timeout().is_none());
-        if has_left {
-            let stats = host
-                .machine
-                .as_ref()
-                .map(chinwag_core::membership::Membership::stats)
-                .unwrap_or_default();
-            self.tally.refutations += stats.refutations;
-            if self.hosts[node as usize].impostor.is_none() {
-                self.deaths.is(node, Truth::Left);
+        let is_gone = |machine: &Membership| machine.has_left() && machine.poll_timeout().is_none();
+        if host.machine.as_ref().is_some_and(is_gone) {
+            if host.impostor.is_none() {
+                self.oracles.deaths.is(node, Truth::Left);
             }
-            self.hosts[node as usize].stop();
+            host.stop();
             self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });
         }
     }
@@ -411,8 +347,7 @@ impl World {
     /// Moves the node's timer to where the machine wants it.
     pub(super) fn rearm(&mut self, node: u32) {
         let host = &mut self.hosts[node as usize];
-        let due =
-            host.machine.as_ref().and_then(chinwag_core::membership::Membership::poll_timeout);
+        let due = host.machine.as_ref().and_then(Membership::poll_timeout);
         let Some(due) = due.filter(|_| !host.conditions.is_paused()) else {
             return self.timers.clear(node);
         };
@@ -422,7 +357,7 @@ impl World {
             let (nth, span) = (host.wakes, at - self.now);
             if self.choose(Site::EarlyWake, node, nth, Odds::chance(62_500)) > 0 {
                 at = self.now + span.div_ceil(2);
-                self.count_fault("early_timers");
+                self.network.count_fault("early_timers");
             }
         }
         if self.timers.get(node) != Some(at) {

@@ -1,12 +1,13 @@
 //! Many seeds, on several threads with one world each, until one fails.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use chinwag_core::rng::mix;
 
+use crate::base::pool::{self, lock};
 use crate::base::repeat::{CAUSES, Twice};
 use crate::base::trace::digest;
 use crate::checker::Violation;
@@ -58,32 +59,19 @@ pub fn search(
     failures_max: usize,
     progress: &(dyn Fn(u64) + Sync),
 ) -> Search {
-    let next = AtomicU64::new(seeds.start);
     let total = Mutex::new(Search::default());
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        break;
-                    }
-                    let scenario = Scenario { seed, ..scenario.clone() };
-                    let mut outcome = run(&scenario);
-                    if twice.holds(seed - seeds.start) && outcome.failure.is_none() {
-                        outcome = compare(outcome, run(&scenario));
-                    }
-                    let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-                    total.add(seed, outcome);
-                    progress(total.seeds);
-                    if total.failures.len() >= failures_max {
-                        next.store(seeds.end, Ordering::Relaxed);
-                    }
-                }
-            });
+    pool::for_each(seeds.clone(), jobs, |seed| {
+        let scenario = Scenario { seed, ..scenario.clone() };
+        let mut outcome = run(&scenario);
+        if twice.holds(seed - seeds.start) && outcome.failure.is_none() {
+            outcome = compare(outcome, run(&scenario));
         }
+        let mut total = lock(&total);
+        total.add(seed, outcome);
+        progress(total.seeds);
+        if total.failures.len() < failures_max { Continue(()) } else { Break(()) }
     });
-    let mut total = total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut total = std::mem::take(&mut *lock(&total));
     total.failures.sort_by_key(|(seed, _)| *seed);
     total
 }

@@ -12,21 +12,18 @@ use serde_json::{Value, json};
 use crate::base::choices::{Choices, Seeded, Tape};
 use crate::base::clock::nanos;
 use crate::base::trace::TraceHash;
-use crate::base::trace::record::Record;
-use crate::checker::Violation;
+use crate::base::trace::record::{Record, Trace};
+use crate::checker::calm::Simulation;
 use crate::checker::deaths::{Detection, converges_within, seconds};
 use crate::checker::mutant::Mutant;
+use crate::checker::oracles::Oracles;
+use crate::checker::{Check, Violation, ensure};
 use crate::fault::Plan;
 use crate::fault::swarm;
 use crate::node::Calls;
 use crate::protocol::{EVENT_NAMES, Setup, Tally, World};
 
 const SECOND: u64 = 1_000_000_000;
-/// How often convergence is looked for, nanoseconds.
-const LOOK_EVERY: u64 = 100_000_000;
-/// So long a cluster must stay as it is once it has converged, in the calm after the faults: the
-/// longest round of a node that thinks the worst of itself, and a few more of the others.
-const STAYS_FOR: u64 = 15 * SECOND;
 
 /// What goes wrong in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,7 +127,7 @@ impl fmt::Display for Failure {
 pub type Outcome = RunOutcome;
 
 /// The results of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RunOutcome {
     /// The hash of everything that happened.
     pub hash: TraceHash,
@@ -196,10 +193,15 @@ pub fn run(scenario: &Scenario) -> RunOutcome {
 
 /// Runs a scenario with other choices than those of its seed.
 pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
-    if scenario.level == Level::Node {
-        return node::run_with(scenario, choices);
+    let mut outcome = RunOutcome { plan: plan_of(scenario, &mut *choices), ..Default::default() };
+    match scenario.level {
+        Level::Protocol => run_protocol(scenario, choices, &mut outcome),
+        Level::Node => node::run(scenario, choices, &mut outcome),
     }
-    let plan = plan_of(scenario, &mut *choices);
+    outcome
+}
+
+fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut RunOutcome) {
     let setup = Setup {
         nodes: scenario.nodes,
         config: scenario.config.clone(),
@@ -211,124 +213,48 @@ pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcom
         mutant: scenario.mutant,
         ..Setup::default()
     };
-    let mut world = World::new(setup, plan.clone(), scenario.seed, choices);
-    let mut times = Times::default();
-    let ended = drive(scenario, &mut world, &mut times);
-    if let Err(violation) = &ended {
-        world.record_failure(violation);
-    }
-    let failure = ended.err().map(|violation| Failure {
-        violation,
-        at: world.now(),
-        event: world.tally().events,
-    });
-    RunOutcome {
-        hash: world.hash(),
-        virtual_nanos: world.now(),
-        failure,
-        converged: times.converged,
-        healed: times.healed,
-        tally: world.tally(),
-        detections: world.deaths.detections().collect(),
-        false_suspicions: world.deaths.false_suspicions,
-        false_deaths: world.deaths.false_deaths,
-        excused: world.deaths.excused.clone(),
-        flaps: world.deaths.flaps,
-        applied: world.applied(),
-        trace: std::mem::take(&mut world.trace).into_records(),
-        story: world.take_story(),
-        tape: world.take_tape(),
-        calls: None,
-        plan,
-    }
+    let mut world = World::new(setup, outcome.plan.clone(), scenario.seed, choices);
+    let ended = drive(scenario, &mut world, outcome);
+    (outcome.hash, outcome.tally) = (world.hash(), world.tally());
+    (outcome.applied, outcome.tape) =
+        (world.network.applied_by_family(), world.choices.take_tape());
+    outcome.conclude(std::mem::take(&mut world.trace), &mut world, ended);
 }
 
-#[derive(Default)]
-struct Times {
-    converged: Option<u64>,
-    healed: Option<u64>,
-}
-
-fn drive(scenario: &Scenario, world: &mut World, times: &mut Times) -> Result<(), Violation> {
-    while times.converged.is_none() && world.now() < scenario.span {
-        world.run_until((world.now() + LOOK_EVERY).min(scenario.span))?;
-        if world.unconverged().is_none() {
-            times.converged = Some(world.now());
-        }
+fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Check {
+    let (Scenario { config, nodes, span, .. }, plan) = (scenario, &outcome.plan);
+    world.converge(*span, &mut outcome.converged)?;
+    if !scenario.checks {
+        return Ok(());
     }
-    world.run_until(scenario.span)?;
-    if scenario.checks && scenario.nodes > 1 && world.tally().emitted[0] == 0 {
-        return Err(Violation { oracle: "vacuity", detail: "nobody ever joined".into() });
-    }
-    let within = nanos(converges_within(&scenario.config, scenario.nodes));
-    if scenario.checks
-        && world.is_faultless()
-        && scenario.span >= within
-        && times.converged.is_none()
-    {
-        let reason = world.unconverged().unwrap_or_default();
-        return Err(Violation {
-            oracle: "convergence",
-            detail: format!("{reason}, and nothing ever went wrong"),
-        });
-    }
-    let can_converge = !world.forges() && !world.parts_for_ever() && world.can_meet();
-    if scenario.calms && scenario.checks && can_converge {
-        times.healed = Some(calm(scenario, world)?);
+    let has_joined = *nodes <= 1 || world.tally().emitted[0] > 0;
+    ensure(has_joined, "vacuity", || "nobody ever joined".into())?;
+    let is_due = plan.faults.is_empty() && *span >= nanos(converges_within(config, *nodes));
+    ensure(!is_due || outcome.converged.is_some(), "convergence", || {
+        format!("{}, and nothing ever went wrong", world.unconverged().unwrap_or_default())
+    })?;
+    if scenario.calms && !plan.forges() && !plan.parts_for_ever() && world.can_meet() {
+        outcome.healed = Some(world.calm(config, *nodes, plan)?);
     }
     Ok(())
 }
 
-/// No more faults, and no help: all views must become the truth, and stay so.
-fn calm(scenario: &Scenario, world: &mut World) -> Result<u64, Violation> {
-    let within = nanos(converges_within(&scenario.config, scenario.nodes));
-    // What a fault held back arrives now, perhaps from a process that will not say anything again:
-    // agreement counts after that.
-    world.run_until(world.now() + LOOK_EVERY)?;
-    while let Some(reason) = world.unconverged() {
-        if world.now() - scenario.span > within {
-            return Err(unhealed(&reason, &world.groups(), within));
-        }
-        world.run_until(world.now() + LOOK_EVERY)?;
-    }
-    let healed = world.now() - scenario.span;
-    stay(scenario, world)?;
-    match world.unconverged() {
-        None => Ok(healed),
-        Some(reason) => {
-            let detail =
-                format!("{reason}, although all had agreed {} s before", STAYS_FOR / SECOND);
-            Err(Violation { oracle: "convergence", detail })
-        }
-    }
-}
-
-/// The views are not the truth so many nanoseconds after the last fault. `groups` do not see each
-/// other.
-pub(crate) fn unhealed(reason: &str, groups: &[Vec<u32>], within: u64) -> Violation {
-    let after = format!("{:.0} s after the last fault", seconds(within));
-    if groups.len() > 1 {
-        let detail = format!("{after} there are several clusters: {groups:?}");
-        return Violation { oracle: "one_cluster", detail };
-    }
-    Violation { oracle: "convergence", detail: format!("{reason}, {after}") }
-}
-
-/// Once the rounds that had begun before are over, nobody may be doubted. A round is stretched by
-/// the awareness that it begins with, which may yet have grown by one.
-fn stay(scenario: &Scenario, world: &mut World) -> Result<(), Violation> {
-    let until = world.now() + STAYS_FOR;
-    let score = (world.awareness_max() + 1).min(scenario.config.awareness_max);
-    let rounds = scenario.config.probe_interval * (u32::from(score) + 1);
-    let rests_at = world.now() + nanos(rounds);
-    if rests_at < until && !world.disturbs_for_ever() {
-        world.run_until(rests_at)?;
-        world.rest();
-    }
-    world.run_until(until)
-}
-
 impl RunOutcome {
+    /// Takes over what the oracles have found in a run that has `ended` so.
+    fn conclude(&mut self, mut trace: Trace, cluster: &mut impl Simulation, ended: Check) {
+        let (at, event) = (cluster.now(), self.tally.events);
+        if let Err(violation) = ended {
+            trace.record(at, None, || violation.record());
+            self.failure = Some(Failure { violation, at, event });
+        }
+        let Oracles { deaths, story, .. } = cluster.oracles();
+        self.virtual_nanos = at;
+        self.detections = deaths.detections().collect();
+        (self.false_suspicions, self.false_deaths) = (deaths.false_suspicions, deaths.false_deaths);
+        (self.excused, self.flaps) = (deaths.excused.clone(), deaths.flaps);
+        (self.trace, self.story) = (trace.into_records(), std::mem::take(story).into_lines());
+    }
+
     /// The report as one JSON object; `wall_s` is how long the run took.
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
         let virtual_s = seconds(self.virtual_nanos);

@@ -7,11 +7,14 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 
+use chinwag_core::membership::{Member, State};
 use chinwag_core::wire::Reader;
 use chinwag_core::wire::datagram::HEADER_LEN;
 use serde::{Serialize, Serializer};
 
-use super::frames::Frame;
+use super::frames::{Frame, words};
+use super::short_digest;
+use crate::base::clock::{HostClock, WALL_START};
 
 /// Records kept at most, the last ones: about 200 MB. A minute of 50 busy nodes is a tenth of it.
 pub const RECORDS_MAX: usize = 2_000_000;
@@ -160,6 +163,59 @@ pub enum RecordKind {
         /// A description of what the oracle found.
         detail: String,
     },
+}
+
+impl RecordKind {
+    /// Returns the sending of a datagram, or of a payload of membership on a stream.
+    pub(crate) fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
+        let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
+        Self::Send { peer, id, way, len, digest, says: says(bytes), frames: Vec::new() }
+    }
+
+    /// Returns the sending of a stretch of a connection, in which these frames are.
+    pub(crate) fn write(peer: u32, id: u64, bytes: &[u8], frames: Vec<Frame>) -> Self {
+        let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
+        Self::Send { peer, id, way: Way::Stream, len, digest, says: words(&frames), frames }
+    }
+
+    pub(crate) fn lost(peer: u32, id: u64, why: &str) -> Self {
+        Self::Drop { peer, id, why: why.into() }
+    }
+
+    pub(crate) fn view(peer: u32, member: &Member) -> Self {
+        let state = match member.state {
+            State::Alive => Belief::Alive,
+            State::Suspect => Belief::Suspect,
+            State::Dead => Belief::Dead,
+            State::Left => Belief::Left,
+        };
+        let (epoch, incarnation) = (member.epoch.get(), member.incarnation.get());
+        let why = member.death.as_ref().map(ToString::to_string);
+        Self::View { peer, state, epoch, incarnation, why }
+    }
+
+    /// Returns how `clock` runs from the true nanosecond `at` on.
+    pub(crate) fn clock(clock: &HostClock, at: u64) -> Self {
+        let wall = clock.read(at).wall.as_nanos();
+        let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
+        let ahead_ns = i64::try_from(ahead).unwrap_or(i64::MAX);
+        Self::Clock { ahead_ns, drift_ppm: clock.drift_ppm() }
+    }
+
+    /// Returns the beginning of the fault with this number, which touches these two sides.
+    pub(crate) fn begin(
+        number: usize,
+        family: &str,
+        sides: (Vec<u32>, Vec<u32>),
+        text: String,
+    ) -> Self {
+        let (fault, (from, to)) = (u32::try_from(number).unwrap_or(u32::MAX), sides);
+        Self::Begin { fault, family: family.into(), from, to, text }
+    }
+
+    pub(crate) fn end(number: usize) -> Self {
+        Self::End { fault: u32::try_from(number).unwrap_or(u32::MAX) }
+    }
 }
 
 fn as_seconds<S: Serializer>(at: &u64, serializer: S) -> Result<S::Ok, S::Error> {

@@ -76,7 +76,7 @@ pub(super) struct Cluster {
     views: Views,
     suspicions: Suspicions,
     machines: Machines,
-    mutation: Option<Mutation>,
+    mutation: Mutation,
     /// Events emitted, by [`EVENT_NAMES`].
     pub(super) emitted: [u64; EVENT_NAMES.len()],
     pub(super) lines: Vec<String>,
@@ -104,7 +104,7 @@ impl Cluster {
             views: Views::new(nodes, false),
             suspicions: Suspicions::new(config, false),
             machines: Machines::new(nodes, config.datagram_len_max),
-            mutation: mutant.map(Mutation::new),
+            mutation: Mutation::new(mutant),
             emitted: [0; EVENT_NAMES.len()],
             lines: Vec::new(),
             is_tracing: false,
@@ -239,14 +239,8 @@ impl Cluster {
         if !is_there {
             return if is_stream { self.fail(payload) } else { Ok(()) };
         }
-        let altered = self
-            .mutation
-            .as_ref()
-            .map(|mutation| mutation.input(node, 0, payload.peer.id, &payload.bytes));
-        let bytes = match &altered {
-            None => &payload.bytes,
-            Some(Some(altered)) => altered,
-            Some(None) => return Ok(()),
+        let Some(bytes) = &self.mutation.input(node, 0, payload.peer.id, &payload.bytes) else {
+            return Ok(());
         };
         let process = &mut self.processes[node as usize];
         let now = process.now();
@@ -340,7 +334,7 @@ impl Cluster {
     }
 
     fn hear(&mut self, node: u32, now: Now, event: &Event, touched: &mut Vec<u32>) -> Check {
-        let altered = self.mutation.as_mut().and_then(|mutation| mutation.event(node, 0, event));
+        let altered = self.mutation.event(node, 0, event);
         for event in altered.as_deref().unwrap_or(std::slice::from_ref(event)) {
             self.record(|| format!("    {node} emits {event:?}"));
             self.views.event(node, event)?;

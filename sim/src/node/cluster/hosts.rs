@@ -38,20 +38,12 @@ impl Cluster {
         let timed = &self.plan.faults[number];
         // Of the faults of a disk, only waiting for it excuses a death.
         if !matches!(fault, HostFault::Disk(DiskFault::Full | DiskFault::Failing)) {
-            self.deaths.fault(timed, false);
+            self.oracles.deaths.fault(timed, false);
         }
         let is_up = self.node(host).is_some();
-        self.engine.with(|state| {
-            let family = if let HostFault::Disk(_) = fault { "disk" } else { "crash" };
-            state.count_fault(family);
-            state.trace.record(state.now, host, || RecordKind::Begin {
-                fault: u32::try_from(number).unwrap_or(u32::MAX),
-                family: family.into(),
-                from: vec![host],
-                to: Vec::new(),
-                text,
-            });
-        });
+        let family = if let HostFault::Disk(_) = fault { "disk" } else { "crash" };
+        self.engine.with(|state| state.network.count_fault(family));
+        self.trace(host, || RecordKind::begin(number, family, (vec![host], Vec::new()), text));
         match fault {
             HostFault::Disk(fault) => {
                 self.engine.with(|state| state.begin_disk_fault(host, number, fault));

@@ -5,17 +5,17 @@
 use chinwag::{Node, StartError};
 
 use super::Cluster;
-use crate::checker::views::{id, index};
+use crate::base::pool::lock;
+use crate::checker::views::id;
 use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Impostor};
-use crate::node::tasks::lock;
 
 impl Cluster {
     /// Another process begins to run in the place of `host`, whose own has just died.
     pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
-        let run = self.engine.with(|state| state.host_state(host).process);
+        let run = self.process_number(host);
         let runtime = self.engine.runtime(host);
         let builder = self.builder(host, id(impostor.id_of(host)));
         let builder = match impostor {
@@ -44,7 +44,7 @@ impl Cluster {
         started: Vec<(u32, u32, Result<Node, StartError>)>,
     ) -> Check {
         for (host, run, started) in started {
-            if self.engine.with(|state| state.host_state(host).process) != run {
+            if self.process_number(host) != run {
                 continue;
             }
             let failed = |error: String| Violation {
@@ -58,14 +58,5 @@ impl Cluster {
             self.sites[host as usize].impostor = Some(node);
         }
         Ok(())
-    }
-
-    /// What a second node of an id says of itself, for those who hear it.
-    pub(super) fn hear_impostor(&mut self, host: u32) {
-        let Some(node) = &self.sites[host as usize].impostor else { return };
-        let of = index(node.id(), self.setup.nodes).filter(|&of| of != host);
-        if let Some(of) = of {
-            self.views.twin(of, node.members().local());
-        }
     }
 }

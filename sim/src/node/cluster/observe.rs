@@ -1,18 +1,16 @@
 //! What the oracles see of a node after every poll of one of its host's tasks.
 
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
-use chinwag::protocol::rng::mix;
 use chinwag::{Event, Node, State};
 
 use super::{Cluster, Post, Process};
+use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
 use crate::checker::mutant::Defect;
-use crate::checker::tally::event_index;
-use crate::checker::views::{Word, id, rank};
+use crate::checker::views::{Word, id};
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Fault, Return};
-use crate::node::tasks::lock;
 
 /// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
 const SLACK_MICROS: u64 = 1_000;
@@ -29,7 +27,9 @@ impl Cluster {
             });
         }
         self.take_post()?;
-        self.hear_impostor(host);
+        if let Some(node) = &self.sites[host as usize].impostor {
+            self.oracles.impostor(host, node.members().local());
+        }
         self.deafen();
         let Some(mut process) = self.sites[host as usize].process.take() else { return Ok(()) };
         let looked = self.look(host, &mut process);
@@ -38,7 +38,7 @@ impl Cluster {
         self.sites[host as usize].process = Some(process);
         if has_ended {
             // Its own code or the story has aborted it, or shut it down.
-            self.is_down(host);
+            self.stopped(host, Truth::Down(now), "shut down");
         }
         looked
     }
@@ -64,7 +64,7 @@ impl Cluster {
         let Post { started, left, impostors, shut_down } = std::mem::take(&mut *lock(&self.post));
         self.take_impostors(impostors)?;
         for (host, run, started) in started {
-            if self.engine.with(|state| state.host_state(host).process) != run {
+            if self.process_number(host) != run {
                 continue;
             }
             self.sites[host as usize].is_starting = false;
@@ -72,16 +72,15 @@ impl Cluster {
                 oracle: "start",
                 detail: format!("node {host} does not start: {error}"),
             })?;
-            self.views.started(host);
+            self.oracles.started(host);
             let epoch = node.epoch().get();
             (0..self.hosts()).for_each(|subject| {
                 self.ledger.holds(host, subject, (subject == host).then_some(epoch));
             });
             self.engine.with(|state| {
                 state.record_clock(host);
-                state.trace.record(state.now, host, || RecordKind::Start { epoch });
+                state.record(host, || RecordKind::Start { epoch });
             });
-            self.deaths.is(host, Truth::Up);
             self.boot(&node, host).map_err(|error| Violation {
                 oracle: "start",
                 detail: format!("node {host}: {error}"),
@@ -100,13 +99,8 @@ impl Cluster {
             });
         }
         for (host, run, number) in left {
-            if self.engine.with(|state| state.host_state(host).process) == run {
-                self.deaths.is(host, Truth::Left);
-                self.engine.with(|state| {
-                    state.trace.record(state.now, host, || RecordKind::Stop { why: "left".into() });
-                });
-                self.has_new_nodes = true;
-                self.sites[host as usize].process = None;
+            if self.process_number(host) == run {
+                self.stopped(host, Truth::Left, "left");
                 self.sites[host as usize].crashed_by = Some(number);
                 if self.is_over[number] {
                     self.come_back(host, number, Return::default());
@@ -114,22 +108,12 @@ impl Cluster {
             }
         }
         for (host, run) in shut_down {
-            if self.engine.with(|state| state.host_state(host).process) == run {
-                self.is_down(host);
+            if self.process_number(host) == run {
+                self.stopped(host, Truth::Down(self.engine.now()), "shut down");
                 self.nothing_is_left(host)?;
             }
         }
         Ok(())
-    }
-
-    /// The node on `host` has ended without a crash or a leave.
-    fn is_down(&mut self, host: u32) {
-        self.deaths.is(host, Truth::Down(self.engine.now()));
-        self.engine.with(|state| {
-            state.trace.record(state.now, host, || RecordKind::Stop { why: "shut down".into() });
-        });
-        self.has_new_nodes = true;
-        self.sites[host as usize].process = None;
     }
 
     /// Runs `boot` as the code of a node that has started.
@@ -155,28 +139,18 @@ impl Cluster {
                 };
                 self.ledger.holds(host, subject, held);
             }
-            let mut altered = view.local().clone();
-            if let Some(mutation) = &self.mutation {
-                mutation.local(host, self.engine.now(), &mut altered);
-            }
-            let local = &altered;
-            self.deaths.epoch(host, local.epoch.get());
-            let has_left = process.has_left && local.state == State::Left;
+            let has_left = process.has_left && view.local().state == State::Left;
             let word = Word::new(has_left, &process.node.stats().membership);
-            self.views.life(host, local, word)?;
-            self.views.local(host, local, has_left)?;
+            self.oracles.own(self.engine.now(), host, view.local().clone(), word)?;
         }
         while let Some(event) = process.watch.try_next() {
-            let now = self.engine.now();
-            match self.mutation.as_mut().and_then(|mutation| mutation.event(host, now, &event)) {
-                Some(others) => {
-                    others.iter().try_for_each(|other| self.hear(host, process, other))?;
-                }
-                None => self.hear(host, process, &event)?,
+            let altered = self.oracles.mutation.event(host, self.engine.now(), &event);
+            for event in altered.as_deref().unwrap_or(std::slice::from_ref(&event)) {
+                self.hear(host, process, event)?;
             }
         }
         if has_changed {
-            self.views.snapshot(host, view.members(), view.members().len())?;
+            self.oracles.views.snapshot(host, view.members(), view.members().len())?;
         }
         self.look_at_clock(host, process)
     }
@@ -186,7 +160,7 @@ impl Cluster {
     fn look_at_clock(&mut self, host: u32, process: &mut Process) -> Check {
         let clock = process.node.clock();
         let (now, last) = (self.engine.now(), clock.last());
-        let last = self.mutation.as_ref().map_or(last, |mutation| mutation.stands(host, now, last));
+        let last = self.oracles.mutation.stands(host, now, last);
         let before = std::mem::replace(&mut process.last_stamp, last);
         // A clock that was kept begins past its last stamp with the first that it gives.
         ensure(before <= last || last == chinwag::Timestamp::default(), "hlc_rises", || {
@@ -208,43 +182,27 @@ impl Cluster {
 
     fn hear(&mut self, host: u32, process: &mut Process, event: &Event) -> Check {
         self.record(|| format!("node {host}: {event:?}"));
-        self.count(event);
-        if let Some(member) = event.member() {
-            let (epoch, incarnation, state) = rank(member);
-            let claim =
-                mix(epoch << 2 | state as u64) ^ u64::from(incarnation) ^ mix(member.id.get());
-            self.engine.with(|world| world.hash.add(world.now, 8 << 32 | u64::from(host), claim));
-        }
-        if let (Event::Died(member), Some(mutation)) = (event, &self.mutation) {
-            let subject = self.views.index(member.id);
-            if let Some(subject) =
-                subject.filter(|_| mutation.has(host, self.engine.now(), Defect::NeverForgives))
-            {
-                self.shun(vec![subject], host);
-                // Nor is it heard there: the other one would know by it that this one lives.
-                self.shun(vec![host], subject);
-            }
-        }
-        self.views.event(host, event)?;
-        let Some((member, subject)) =
-            event.member().and_then(|member| Some((member, self.views.index(member.id)?)))
-        else {
-            return Ok(());
+        let (now, about) = (self.engine.now(), self.oracles.subject(event));
+        self.engine.with(|state| {
+            state.tally.count(event);
+            event.member().into_iter().for_each(|member| state.hash.add_view(now, host, member));
+        });
+        let Some((subject, member)) = about else {
+            return self.oracles.event(now, host, event, false);
         };
+        self.trace(host, || RecordKind::view(subject, member));
         process.known.insert(subject, member.addr);
-        self.engine.with(|state| state.record_view(host, subject, member));
-        if self.views.is_users_eviction(event) {
-            return Ok(());
+        if matches!(event, Event::Died(_)) && self.has(host, Defect::NeverForgives) {
+            self.shun(vec![subject], host);
+            // Nor is it heard there: the other one would know by it that this one lives.
+            self.shun(vec![host], subject);
         }
-        let now = self.engine.now();
-        let run = (subject, member.epoch.get());
-        self.deaths.event(now, host, event, run, self.plan.forges())
+        let are_well = !process.has_left && self.can_read(host) && self.is_well(subject);
+        self.oracles.event(now, host, event, are_well)
     }
 
-    fn count(&mut self, event: &Event) {
-        match event_index(event) {
-            Some(kind) => self.emitted[kind] += 1,
-            None => self.broadcasts += u64::from(matches!(event, Event::Broadcast { .. })),
-        }
+    /// Whether the node on `host` has this defect, put in on purpose, now.
+    pub(crate) fn has(&self, host: u32, defect: Defect) -> bool {
+        self.oracles.mutation.has(host, self.engine.now(), defect)
     }
 }

@@ -3,10 +3,10 @@
 use chinwag::Metadata;
 
 use super::Cluster;
+use crate::base::pool::lock;
 use crate::checker::mutant::Defect;
 use crate::checker::{Check, ensure};
 use crate::fault::Fault;
-use crate::node::tasks::lock;
 
 impl Cluster {
     /// What a user of the node does.
@@ -15,13 +15,15 @@ impl Cluster {
         let Some(host) = fault.node() else { return };
         let Some(process) = &mut self.sites[host as usize].process else { return };
         let node = process.node.clone();
-        self.engine.with(|state| state.count_fault(fault.family()));
+        self.engine.with(|state| state.network.count_fault(fault.family()));
         match fault {
             Fault::Leave(_) => {
                 process.has_left = true;
                 self.ledger.leaves(host, Some(self.engine.now()));
-                self.hang_up(host);
-                let run = self.engine.with(|state| state.host_state(host).process);
+                if self.has(host, Defect::HangsUp) {
+                    (0..self.hosts()).for_each(|to| _ = self.engine.break_streams(host, to, true));
+                }
+                let run = self.process_number(host);
                 let post = self.post.clone();
                 self.engine.runtime(host).spawn(Box::pin(async move {
                     // On the runtime, because a task of the node would end with the node.
@@ -38,7 +40,7 @@ impl Cluster {
             Fault::Broadcast(_) => {
                 let payload = (number as u64).to_le_bytes();
                 if node.broadcast(&payload).is_ok() {
-                    self.views.broadcast(&payload);
+                    self.oracles.views.broadcast(&payload);
                 }
             }
             _ => {}
@@ -48,20 +50,7 @@ impl Cluster {
     /// Whether a mutant puts off its leave, because no call to it is open that it could break.
     pub(super) fn puts_off(&self, number: usize) -> bool {
         let Fault::Leave(host) = self.plan.faults[number].fault else { return false };
-        let now = self.engine.now();
-        let has_defect =
-            self.setup.mutant.is_some_and(|mutant| mutant.has(host, now, Defect::HangsUp));
-        has_defect && !self.ledger.is_called(host)
-    }
-
-    /// A mutant that leaves breaks its connections at once.
-    fn hang_up(&self, host: u32) {
-        let now = self.engine.now();
-        if self.setup.mutant.is_some_and(|mutant| mutant.has(host, now, Defect::HangsUp)) {
-            (0..self.hosts()).for_each(|other| {
-                self.engine.break_streams(host, other, true);
-            });
-        }
+        self.has(host, Defect::HangsUp) && !self.ledger.is_called(host)
     }
 
     /// The node on `host` is shut down. When it has ended, nothing of it may be left.
@@ -69,7 +58,7 @@ impl Cluster {
         let Some(process) = &mut self.sites[host as usize].process else { return };
         process.is_ending = true;
         let node = process.node.clone();
-        let run = self.engine.with(|state| state.host_state(host).process);
+        let run = self.process_number(host);
         let post = self.post.clone();
         // On the runtime, because a task of the node would end with the node.
         self.engine.runtime(host).spawn(Box::pin(async move {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Books, Ledger, Ticket};
+use crate::base::pool::lock;
 use crate::checker::{Check, ensure};
-use crate::node::tasks::lock;
 
 /// While nothing disturbs calls, each of them moves at least this often, in nanoseconds: longer
 /// than any that has a deadline may take, and than the largest bodies need to be sent back and

@@ -29,8 +29,7 @@ impl State {
             LOOPBACK
         } else {
             let len = if let Packet::Data(_, bytes) = &packet { bytes.len() } else { 0 };
-            let (network, choices) = self.network();
-            let fate = network.segment(choices, now, (from, to), len);
+            let fate = self.network.segment(&mut *self.choices, now, (from, to), len);
             if fate.is_reset {
                 self.fail_end(id, 0, ErrorKind::ConnectionReset);
                 self.fail_end(id, 1, ErrorKind::ConnectionReset);

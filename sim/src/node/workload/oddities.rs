@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use chinwag::{
 
 use super::{CallPlan, Guest, Manner, PATIENCE, User, Work};
 use crate::base::choices::Odds;
+use crate::base::pool::lock;
 use crate::checker::mutant::Defect;
 use crate::checker::views::id;
-use crate::node::lock;
 
 /// Calls that everybody makes to a service that is about to be removed.
 const RUSH: usize = 16;
@@ -37,15 +37,25 @@ const BLOCKED_MAX: u64 = 100;
 /// calls and after others.
 const LOOKS_EVERY: u32 = 15;
 
-/// Where the users of all nodes meet.
+/// What the users of all nodes share.
 #[derive(Default)]
-pub(crate) struct Square {
+pub(crate) struct WorkloadState {
     nodes: Mutex<BTreeMap<u32, Node>>,
     /// The host, counted from 1, whose guest service is about to be removed; 0 for none.
     rush: AtomicU32,
+    is_over: AtomicBool,
 }
 
-impl Square {
+impl WorkloadState {
+    /// Users begin nothing more from now on.
+    pub(crate) fn end(&self) {
+        self.is_over.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::SeqCst)
+    }
+
     pub(super) fn enter(&self, host: u32, node: &Node) {
         let before = lock(&self.nodes).insert(host, node.clone());
         drop(before);
@@ -76,14 +86,14 @@ impl Square {
         builder: Builder<OnRuntime>,
         host: u32,
     ) -> Builder<OnRuntime> {
-        let onlooker = || Onlooker { square: self.clone(), host, looks: AtomicU32::new(0) };
+        let onlooker = || Onlooker { shared: self.clone(), host, looks: AtomicU32::new(0) };
         builder.interceptor(Role::Outbound, onlooker()).interceptor(Role::Inbound, onlooker())
     }
 }
 
 /// An interceptor that calls back into its node.
 struct Onlooker {
-    square: Arc<Square>,
+    shared: Arc<WorkloadState>,
     host: u32,
     looks: AtomicU32,
 }
@@ -94,7 +104,7 @@ impl Onlooker {
         if !self.looks.fetch_add(1, Ordering::SeqCst).is_multiple_of(LOOKS_EVERY) {
             return;
         }
-        if let Some(node) = self.square.node(self.host) {
+        if let Some(node) = self.shared.node(self.host) {
             look_at(&node);
         }
     }
@@ -133,7 +143,7 @@ impl AsRef<[u8]> for LooksBack {
 impl Drop for LooksBack {
     fn drop(&mut self) {
         look_at(&self.node);
-        if !self.user.is_over.load(Ordering::SeqCst) {
+        if !self.user.shared.is_over() {
             self.user.one_way(&self.node, (self.user.host + 1) % self.user.hosts, 32);
         }
     }
@@ -228,7 +238,7 @@ impl User {
 
     /// Two nodes open many streams to each other at once.
     fn bursts(&self, node: &Node, to: u32, open: &Arc<()>) {
-        let other = self.square.node(to);
+        let other = self.shared.node(to);
         let user = Self { host: to, ..self.clone() };
         for number in 0..BURST {
             let shape = 1 + u32::try_from(number % 3).unwrap_or(0);

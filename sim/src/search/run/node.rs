@@ -3,29 +3,22 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use chinwag::Secret;
+use chinwag::{Node, Secret};
 
+use super::{RunOutcome, SECOND, Scenario};
 use crate::base::choices::Choices;
-use crate::base::clock::nanos;
-use crate::base::trace::record::RecordKind;
-use crate::checker::deaths::{converges_within, seconds};
+use crate::checker::calm::Simulation as _;
+use crate::checker::deaths::seconds;
 use crate::checker::mutant::Defect;
 use crate::checker::views::id;
 use crate::checker::{Check, Violation, ensure};
-use crate::node::ledger::Ledger;
-use crate::node::workload::{Square, User};
+use crate::fault::Plan;
+use crate::node::workload::User;
 use crate::node::{Cluster, Setup};
-use crate::search::run::{Failure, RunOutcome, Scenario, plan_of, unhealed};
 
-const SECOND: u64 = 1_000_000_000;
-/// How often convergence is looked for.
-const LOOK_EVERY: u64 = 100_000_000;
-/// So long a cluster must stay as it is once it has converged, in the calm after the faults.
-const STAYS_FOR: u64 = 10 * SECOND;
 /// Nanoseconds between one node's start and the next's.
-const START_EVERY: usize = 10_000_000;
+const START_EVERY: u64 = 10_000_000;
 /// The longest until everybody who is well can call everybody else: connections that went silent
 /// are found out (`keepalive_idle` and `keepalive_timeout`), dials are bounded (`hello_timeout`)
 /// and wait for one another (`BACKOFF_MAX`).
@@ -36,59 +29,29 @@ const QUIET_WITHIN: u64 = 300 * SECOND;
 /// A node that was shut down is gone by then, whatever it did.
 const ENDS_WITHIN: u64 = 2 * SECOND;
 
-/// Runs a scenario at node level with other choices than those of its seed.
-pub(super) fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
-    let plan = plan_of(scenario, &mut *choices);
-    let is_over = Arc::new(AtomicBool::new(false));
-    let mut run = Run::new(scenario, plan.clone(), choices, is_over);
-    let ended = run.drive(scenario);
-    run.square.clear();
-    if let Err(Violation { oracle, detail }) = &ended {
-        let record = RecordKind::Fail { oracle: (*oracle).into(), detail: detail.clone() };
-        run.cluster.engine.with(|state| state.trace.record(state.now, None, || record));
-    }
-    let Run { mut cluster, converged, healed, .. } = run;
-    let failure = ended.err().map(|violation| Failure {
-        violation,
-        at: cluster.engine.now(),
-        event: cluster.tally().events,
+/// Runs a scenario at node level, with the plan that `outcome` has.
+pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut RunOutcome) {
+    let mut run = Run::new(scenario, outcome.plan.clone(), choices);
+    let ended = run.drive(scenario, outcome);
+    run.user.shared.clear();
+    let trace = run.cluster.engine.with(|state| {
+        (outcome.hash, outcome.tally) = (state.hash, state.tally);
+        outcome.applied = state.network.applied_by_family();
+        outcome.tape = state.choices.take_tape();
+        std::mem::take(&mut state.trace)
     });
-    RunOutcome {
-        hash: cluster.engine.hash(),
-        virtual_nanos: cluster.engine.now(),
-        failure,
-        converged,
-        healed,
-        tally: cluster.tally(),
-        detections: cluster.deaths.detections().collect(),
-        false_suspicions: cluster.deaths.false_suspicions,
-        false_deaths: cluster.deaths.false_deaths,
-        excused: cluster.deaths.excused.clone(),
-        flaps: cluster.deaths.flaps,
-        applied: cluster.applied(),
-        trace: cluster.engine.with(|state| std::mem::take(&mut state.trace)).into_records(),
-        story: std::mem::take(&mut cluster.story).into_lines(),
-        tape: cluster.engine.take_tape(),
-        calls: Some(cluster.ledger.calls()),
-        plan,
-    }
+    outcome.calls = Some(run.cluster.ledger.calls());
+    outcome.conclude(trace, &mut run.cluster, ended);
 }
 
 struct Run {
     cluster: Cluster,
-    is_over: Arc<AtomicBool>,
-    square: Arc<Square>,
-    converged: Option<u64>,
-    healed: Option<u64>,
+    /// The user of node 0. Those of the others differ in their host.
+    user: User,
 }
 
 impl Run {
-    fn new(
-        scenario: &Scenario,
-        plan: crate::fault::Plan,
-        choices: Box<dyn Choices>,
-        is_over: Arc<AtomicBool>,
-    ) -> Self {
+    fn new(scenario: &Scenario, plan: Plan, choices: Box<dyn Choices>) -> Self {
         let setup = Setup {
             nodes: scenario.nodes,
             seed: scenario.seed,
@@ -101,9 +64,8 @@ impl Run {
             absent: scenario.absent.clone(),
         };
         let mut cluster = Cluster::new(setup, plan, choices);
-        let square = Arc::new(Square::default());
-        let user = user(&cluster, &is_over, &square, 0);
-        let on = square.clone();
+        let user = User::of(&cluster);
+        let (first, on) = (user.clone(), user.shared.clone());
         let secret = scenario.is_encrypted.then(|| Secret::from_bytes([7; 32]));
         cluster.setup.configure = Arc::new(move |builder, host| {
             let builder = on.watch(builder, host);
@@ -113,25 +75,17 @@ impl Run {
             }
         });
         cluster.setup.boot = Arc::new(move |node, host| {
-            let user = User { host, ..user.clone() };
+            let user = User { host, ..first.clone() };
             if node.id() == id(host) { user.boot(node) } else { user.stands_in(node) }
         });
-        for (host, at) in (0..cluster.hosts()).zip((0_usize..).step_by(START_EVERY)) {
-            cluster.start_at(at as u64, host);
-        }
-        Self { cluster, is_over, square, converged: None, healed: None }
+        (0..cluster.hosts()).for_each(|host| cluster.start_at(u64::from(host) * START_EVERY, host));
+        Self { cluster, user }
     }
 
-    fn drive(&mut self, scenario: &Scenario) -> Check {
+    fn drive(&mut self, scenario: &Scenario, outcome: &mut RunOutcome) -> Check {
         let cluster = &mut self.cluster;
-        while self.converged.is_none() && cluster.engine.now() < scenario.span {
-            cluster.run_until((cluster.engine.now() + LOOK_EVERY).min(scenario.span))?;
-            if cluster.unconverged().is_none() {
-                self.converged = Some(cluster.engine.now());
-            }
-        }
-        cluster.run_until(scenario.span)?;
-        self.is_over.store(true, Ordering::SeqCst);
+        cluster.converge(scenario.span, &mut outcome.converged)?;
+        self.user.shared.end();
         if !scenario.calms || cluster.plan.forges() {
             return Ok(());
         }
@@ -140,7 +94,7 @@ impl Run {
             format!("no call was ever answered: {calls:?}")
         })?;
         if cluster.can_meet() && !cluster.plan.breaks_calls_for_ever() {
-            self.healed = Some(calm(scenario, cluster)?);
+            outcome.healed = Some(cluster.calm(&scenario.config, scenario.nodes, &outcome.plan)?);
             self.reach_each_other()?;
         }
         self.end()
@@ -149,11 +103,8 @@ impl Run {
     /// Everybody who is well can call everybody else.
     fn reach_each_other(&mut self) -> Check {
         let well = self.cluster.well();
-        let mut users = Vec::new();
-        for &host in &well {
-            let user = user(&self.cluster, &self.is_over, &self.square, host);
-            users.extend(self.cluster.node(host).map(|node| (user, node.clone())));
-        }
+        let of = |&(host, node): &(u32, &Node)| (User { host, ..self.user.clone() }, node.clone());
+        let users: Vec<_> = self.cluster.well_views().iter().map(of).collect();
         let story = async move {
             for (user, node) in users {
                 for &to in &well {
@@ -188,10 +139,8 @@ impl Run {
         }
         let nodes: Vec<_> =
             well.iter().filter_map(|&host| self.cluster.node(host).cloned()).collect();
-        self.square.clear();
-        let (mutant, now) = (self.cluster.setup.mutant, self.cluster.engine.now());
-        let stays = mutant
-            .is_some_and(|mutant| well.iter().any(|&host| mutant.has(host, now, Defect::StaysUp)));
+        self.user.shared.clear();
+        let stays = well.iter().any(|&host| self.cluster.has(host, Defect::StaysUp));
         self.cluster.shutdown();
         let story = async move {
             if stays {
@@ -228,44 +177,6 @@ impl Run {
                 let detail = format!("not within {:.0} s of the calm", seconds(within));
                 return Err(Violation { oracle, detail });
             }
-        }
-    }
-}
-
-fn user(cluster: &Cluster, is_over: &Arc<AtomicBool>, square: &Arc<Square>, host: u32) -> User {
-    let ledger: Ledger = cluster.ledger.clone();
-    let world = cluster.engine.inner().clone();
-    User {
-        world,
-        ledger,
-        host,
-        hosts: cluster.hosts(),
-        mutant: cluster.setup.mutant,
-        is_over: is_over.clone(),
-        square: square.clone(),
-    }
-}
-
-/// No more faults, and no help: all views must become the truth, and stay so.
-fn calm(scenario: &Scenario, cluster: &mut Cluster) -> Result<u64, Violation> {
-    let within = nanos(converges_within(&scenario.config, scenario.nodes));
-    // What a fault held back arrives now, perhaps from a process that will not say anything again:
-    // agreement counts after that.
-    cluster.run_until(cluster.engine.now() + LOOK_EVERY)?;
-    while let Some(reason) = cluster.unconverged() {
-        if cluster.engine.now() - scenario.span > within {
-            return Err(unhealed(&reason, &cluster.groups(), within));
-        }
-        cluster.run_until(cluster.engine.now() + LOOK_EVERY)?;
-    }
-    let healed = cluster.engine.now() - scenario.span;
-    cluster.run_until(cluster.engine.now() + STAYS_FOR)?;
-    match cluster.unconverged() {
-        None => Ok(healed),
-        Some(reason) => {
-            let detail =
-                format!("{reason}, although all had agreed {} s before", STAYS_FOR / SECOND);
-            Err(Violation { oracle: "convergence", detail })
         }
     }
 }

@@ -7,13 +7,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::ops::Range;
 
-use super::seeds::ask;
-use super::story::{Ask, Failed, FailureKey, SWARM_FIRST, run_story};
+use super::story::{BoxedStory, Failed, FailureKey, RunInput, SWARM_FIRST, run_story};
 use super::token::{Chance, KeptFault, Token};
-use super::world::World;
 use crate::base::minimise::{Parts, minimise};
 use crate::fault::Scheduled;
 
@@ -24,8 +21,8 @@ const RUNS_MAX: usize = 150;
 const NEIGHBOURS: u64 = 4;
 
 /// What is left of a failing run.
-pub(super) struct Small {
-    pub(super) ask: Ask,
+pub(super) struct Shrunk {
+    pub(super) input: RunInput,
     /// Faults were taken away that the test may expect: no seed passes, so nothing can be
     /// concluded.
     pub(super) may_prove_nothing: bool,
@@ -33,26 +30,23 @@ pub(super) struct Small {
 
 /// Leaves out every fault and every kind of chance that the failure does not need, and takes as
 /// little as it needs of the rest.
-pub(super) fn make_small<F, S>(ask: &Ask, story: &F) -> Small
-where
-    F: Fn(World) -> S + Sync,
-    S: Future<Output = ()>,
-{
-    let outcome = run_story(ask, story);
+pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
+    let outcome = run_story(input, story);
     // Another assertion of the story is another failure.
     let what = outcome.failed.map(Failed::what);
     let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
-    let all = Ask { token: Token { kept: Some(kept), ..ask.token.clone() }, ..ask.clone() };
-    let control = Control::find(ask.token.seed, what.as_ref(), story);
-    let fails = |ask: &Ask| {
-        let outcome = run_story(ask, story);
+    let all =
+        RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
+    let control = Control::find(input.token.seed, what.as_ref(), story);
+    let fails = |input: &RunInput| {
+        let outcome = run_story(input, story);
         let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
-        let proves = || control.as_ref().is_none_or(|control| control.passes(&ask.token));
+        let proves = || control.as_ref().is_none_or(|control| control.passes(&input.token));
         (is_alike && proves()).then_some(outcome.faults)
     };
     let small = minimise(all.clone(), outcome.faults, RUNS_MAX, fails).scenario;
     let may_prove_nothing = control.is_none() && named(&small.token) != named(&all.token);
-    Small { ask: small, may_prove_nothing }
+    Shrunk { input: small, may_prove_nothing }
 }
 
 /// What is kept of the faults that the story asks for by name.
@@ -62,26 +56,22 @@ fn named(token: &Token) -> Vec<KeptFault> {
 }
 
 /// A seed that passes, to see what the test expects.
-struct Control<'a, F> {
+struct Control<'a, 's> {
     token: Token,
-    story: &'a F,
+    story: &'a BoxedStory<'s>,
     /// How the other seed fails.
     what: Option<&'a FailureKey>,
     /// What was tried already, and whether it passed.
     tried: RefCell<Vec<(Token, bool)>>,
 }
 
-impl<'a, F, S> Control<'a, F>
-where
-    F: Fn(World) -> S + Sync,
-    S: Future<Output = ()>,
-{
+impl<'a, 's> Control<'a, 's> {
     /// The nearest one before `seed`, else after it.
-    fn find(seed: u64, what: Option<&'a FailureKey>, story: &'a F) -> Option<Self> {
+    fn find(seed: u64, what: Option<&'a FailureKey>, story: &'a BoxedStory<'s>) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
         before.chain(after).find_map(|seed| {
-            let outcome = run_story(&ask(seed), story);
+            let outcome = run_story(&RunInput::of(seed), story);
             let kept =
                 Some(outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect());
             let token = Token { kept, ..Token::of(seed) };
@@ -100,7 +90,7 @@ where
         }
         let known = self.tried.borrow().iter().find(|(tried, _)| *tried == token).map(|of| of.1);
         known.unwrap_or_else(|| {
-            let outcome = run_story(&Ask { token: token.clone(), ..ask(token.seed) }, self.story);
+            let outcome = run_story(&RunInput { token: token.clone(), traces: false }, self.story);
             let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
             self.tried.borrow_mut().push((token, passes));
             passes
@@ -108,7 +98,7 @@ where
     }
 }
 
-impl Parts for Ask {
+impl Parts for RunInput {
     /// The faults that are left, as they are.
     type Outcome = BTreeMap<usize, Scheduled>;
     const GROUPS: &'static [&'static str] = &["faults", "chance"];

@@ -1,0 +1,75 @@
+//! The threads on which runs are made. A world never leaves the thread that has made it.
+
+use std::ops::ControlFlow;
+use std::panic::resume_unwind;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use tracing::subscriber::NoSubscriber;
+
+/// Hands out `items` in their order to `jobs` new threads. Once `work` breaks, no further item is
+/// begun, and those that were begun are finished.
+pub(crate) fn for_each<I: Iterator + Send>(
+    items: I,
+    jobs: usize,
+    work: impl Fn(I::Item) -> ControlFlow<()> + Sync,
+) {
+    let left = Mutex::new(Some(items));
+    let worker = || {
+        if std::iter::from_fn(|| lock(&left).as_mut()?.next()).try_for_each(&work).is_break() {
+            *lock(&left) = None;
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..jobs.max(1)).for_each(|_| drop(scope.spawn(with_subscriber(worker))));
+    });
+}
+
+/// Runs `work` on a thread of its own, which has entered no runtime.
+pub(crate) fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join())
+        .unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// Returns `work` for another thread, with the log subscriber of this one.
+fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+    // Without one, a story may still install a global subscriber.
+    let is_set = !subscriber.is::<NoSubscriber>();
+    if is_set {
+        // While a process has only one subscriber, `tracing` asks the first thread that reaches a
+        // log line whether it is wanted. A test without a subscriber would silence it for all.
+        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| tracing::Dispatch::new(NoSubscriber::default()));
+    }
+    move || {
+        let _guard = is_set.then(|| tracing::dispatcher::set_default(&subscriber));
+        work()
+    }
+}
+
+/// Locks, also after a panic elsewhere: a run that panicked is over, and only its remains are
+/// dropped.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_item_up_to_a_break_is_worked_on_once() {
+        for (jobs, end) in [(0, 100), (1, u64::MAX), (4, 100), (4, u64::MAX)] {
+            let done = Mutex::new(Vec::new());
+            for_each(0..end, jobs, |item| {
+                lock(&done).push(item);
+                if item >= 200 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+            let mut done = done.into_inner().expect("nothing has panicked");
+            done.sort_unstable();
+            assert!(done.iter().copied().eq(0..done.len() as u64), "{done:?}");
+            let expected = if end == 100 { 100..=100 } else { 201..=200 + jobs };
+            assert!(expected.contains(&done.len()), "{} on {jobs} threads", done.len());
+        }
+    }
+}
