@@ -445,13 +445,7 @@ impl At {
 
     /// Everywhere, this share of datagrams is lost, and segments of streams are late; 0 to 1.
     pub fn loss(self, share: f64) {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a share of a million"
-        )]
-        let loss = (share.clamp(0.0, 1.0) * 1_000_000.0) as u32;
-        self.links(Quality { loss, ..Quality::default() });
+        self.links(Quality::losing(share));
     }
 
     /// Everywhere, payloads take so much longer, and by chance up to `jitter` more.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chinwag_sim::clock::nanos;
 use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{FAMILIES, ODD_FAMILIES, watched_by};
 use chinwag_sim::progress::Progress;
@@ -64,13 +63,7 @@ pub(super) fn command(args: &FamiliesArgs) -> bool {
 }
 
 fn explore(args: &FamiliesArgs, level: Level, faults: Faults, seeds: u64) -> Search {
-    let scenario = Scenario {
-        level,
-        nodes: args.nodes as usize,
-        span: nanos(std::time::Duration::from_secs(60)),
-        faults,
-        ..Scenario::default()
-    };
+    let scenario = Scenario { level, nodes: args.nodes as usize, faults, ..Scenario::default() };
     let progress = Progress::new(seeds);
     let on_progress = |done| progress.done(done);
     let found = search(&scenario, 0..seeds, args.jobs, Twice::Some, usize::MAX, &on_progress);

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use chinwag_sim::args;
 use chinwag_sim::case::{self, Case};
+use chinwag_sim::checker::deaths::seconds;
+use chinwag_sim::clock::nanos;
 use chinwag_sim::explore::{Search, search};
 use chinwag_sim::fault::{Fault, Plan, Quality, Timed};
 use chinwag_sim::progress::Progress;
@@ -67,38 +69,38 @@ enum Detector {
     Lifeguard,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Depth {
-    Protocol,
-    Node,
+// What `run` and `explore` both ask.
+#[derive(Args)]
+struct ClusterArgs {
+    /// What is simulated
+    #[arg(long, value_enum, default_value = "protocol")]
+    level: Level,
+    /// Virtual time with faults; in `explore`, a calm phase follows
+    #[arg(long = "for", default_value = "60s", value_parser = args::span)]
+    span: Duration,
+    /// local, fast, lan or wan
+    #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
+    preset: String,
 }
 
-impl From<Depth> for Level {
-    fn from(depth: Depth) -> Self {
-        match depth {
-            Depth::Protocol => Self::Protocol,
-            Depth::Node => Self::Node,
-        }
+impl ClusterArgs {
+    fn scenario(&self, nodes: usize, seed: u64, faults: Faults) -> Scenario {
+        let config = args::preset(&self.preset).expect("the command line takes no other");
+        let (level, span) = (self.level, nanos(self.span));
+        Scenario { level, nodes, seed, span, config, faults, ..Scenario::default() }
     }
 }
 
 #[derive(Args)]
 struct RunArgs {
-    /// protocol: machines and nothing else; node: the driver that ships, under a workload of calls
-    #[arg(long, value_enum, default_value = "protocol")]
-    level: Depth,
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// Nodes in the cluster
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     nodes: u32,
     /// Decides everything that is left to chance
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Virtual time
-    #[arg(long = "for", default_value = "60s", value_parser = args::span)]
-    span: Duration,
-    /// local, fast, lan or wan
-    #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
-    preset: String,
     /// Share of datagrams lost, 0 to 1
     #[arg(long, default_value_t = 0.0)]
     loss: f64,
@@ -167,9 +169,8 @@ struct ExploreArgs {
     /// Nodes in each cluster
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(2..=1_000))]
     nodes: u32,
-    /// Virtual time with faults; a calm phase follows
-    #[arg(long = "for", default_value = "60s", value_parser = args::span)]
-    span: Duration,
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// swarm or odd (drawn per seed), mild (drawn per seed, and nothing is excused), none, or a
     /// file with a plan as JSON
     #[arg(long, default_value = "swarm")]
@@ -177,12 +178,6 @@ struct ExploreArgs {
     /// Runs every seed twice, and not one in 16 only, to see that both runs are the same
     #[arg(long, env = "SIM_TWICE", value_parser = ["all"], value_name = "all")]
     twice: Option<String>,
-    /// local, fast, lan or wan
-    #[arg(long, default_value = "lan", ignore_case = true, value_parser = presets())]
-    preset: String,
-    /// protocol: machines and nothing else; node: the driver that ships, under a workload of calls
-    #[arg(long, value_enum, default_value = "protocol")]
-    level: Depth,
     /// At node level: the nodes have no secret, so that damaged datagrams are read
     #[arg(long)]
     plain: bool,
@@ -244,22 +239,15 @@ fn main() -> ExitCode {
 
 fn run_command(args: &RunArgs) -> Result<bool, String> {
     let nodes = args.nodes as usize;
-    let config = args::preset(&args.preset).ok_or("no such preset")?;
-    let scenario = Scenario {
-        level: args.level.into(),
-        nodes,
-        seed: args.seed,
-        span: chinwag_sim::clock::nanos(args.span),
-        config: match args.detector {
-            Detector::Swim => config.without_lifeguard(),
-            Detector::Lifeguard => config,
-        },
-        faults: Faults::These(plan_of(args, nodes)?),
+    let mut scenario = Scenario {
         calms: false,
         checks: !args.unchecked,
         traces: args.keep.is_wanted(),
-        ..Scenario::default()
+        ..args.cluster.scenario(nodes, args.seed, Faults::These(plan_of(args, nodes)?))
     };
+    if let Detector::Swim = args.detector {
+        scenario.config = scenario.config.without_lifeguard();
+    }
     let (outcome, wall_s) = timed(|| run(&scenario));
     args.keep.keep(&scenario, &outcome)?;
     show(&scenario, &outcome, wall_s, args.json);
@@ -284,19 +272,10 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
     if !(0.0..=1.0).contains(&args.loss) {
         return Err("--loss is a share, 0 to 1".into());
     }
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a share of a million"
-    )]
-    let loss = (args.loss * 1_000_000.0) as u32;
-    if loss > 0 {
-        let quality = Quality { loss, ..Quality::default() };
-        faults.push(Timed {
-            at: 0,
-            until: u64::MAX,
-            fault: Fault::Link { from: vec![], to: vec![], quality },
-        });
+    let quality = Quality::losing(args.loss);
+    if quality.loss > 0 {
+        let fault = Fault::Link { from: vec![], to: vec![], quality };
+        faults.push(Timed { at: 0, until: u64::MAX, fault });
     }
     Ok(Plan { faults })
 }
@@ -320,8 +299,6 @@ fn read_plan(path: &Path, nodes: usize) -> Result<Plan, String> {
 
 fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     let nodes = args.nodes as usize;
-    let mut config = args::preset(&args.preset).ok_or("no such preset")?;
-    config.quarantine = args.quarantine;
     let faults = match args.faults.as_str() {
         "swarm" => Faults::Swarm(None),
         "odd" => Faults::Odd(None),
@@ -329,16 +306,9 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
         "none" => Faults::Swarm(Some(Vec::new())),
         path => Faults::These(read_plan(Path::new(path), nodes)?),
     };
-    let scenario = Scenario {
-        level: args.level.into(),
-        nodes,
-        seed: args.seeds.start,
-        span: chinwag_sim::clock::nanos(args.span),
-        config,
-        faults,
-        is_encrypted: Level::from(args.level) == Level::Node && !args.plain,
-        ..Scenario::default()
-    };
+    let mut scenario = args.cluster.scenario(nodes, args.seeds.start, faults);
+    scenario.config.quarantine = args.quarantine;
+    scenario.is_encrypted = scenario.level == Level::Node && !args.plain;
     let twice = if args.twice.is_some() { Twice::All } else { Twice::Some };
     let progress = Progress::new(args.seeds.end - args.seeds.start);
     let on_progress = |done| progress.done(done);
@@ -358,7 +328,7 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
 
 /// Makes a failing seed small, leaves its files, and says how to repeat it.
 fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Result<Value, String> {
-    let seed = scenario.seed;
+    let (seed, preset) = (scenario.seed, &args.cluster.preset);
     if run(scenario).hash != outcome.hash {
         eprintln!(
             "seed {seed}: two runs of it are not the same, so what follows may not come again"
@@ -366,19 +336,15 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     }
     let small = case::shrink_failure(scenario, outcome);
     let level = if scenario.level == Level::Node { "node-" } else { "" };
-    let folder = args.out.join(format!("{level}{}-{}-{seed}", args.preset, scenario.nodes));
-    let files = case::leave(&small.scenario, &args.preset, &folder)
+    let folder = args.out.join(format!("{level}{preset}-{}-{seed}", scenario.nodes));
+    let files = case::leave(&small.scenario, preset, &folder)
         .map_err(|error| file_error(&folder, &error))?;
     let of = |outcome: &RunOutcome| outcome.failure.as_ref().map(ToString::to_string);
     let (what, left) = (of(outcome), of(&small.outcome));
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
-    let span_s = Duration::from_nanos(small.scenario.scenario.span).as_secs_f64();
+    let span_s = seconds(small.scenario.scenario.span);
     let choices = small.scenario.tape.as_ref().map(chinwag_sim::choices::Tape::len);
-    let replay = format!(
-        "cargo run --release -p chinwag-sim --features cli -- replay {}",
-        files.tape.display()
-    );
     eprintln!("seed {seed} FAILED: {}", what.as_deref().unwrap_or_default());
     eprintln!("made small in {} runs: {}", small.runs, left.unwrap_or_default());
     eprintln!(
@@ -389,33 +355,32 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
         choices.map_or_else(|| "the seed's".into(), |count| count.to_string()),
     );
     for timed in &plan.faults {
-        let at = Duration::from_nanos(timed.at).as_secs_f64();
+        let at = seconds(timed.at);
         let until = match timed.until {
             u64::MAX => "the end".into(),
-            until => format!("{} s", Duration::from_nanos(until).as_secs_f64()),
+            until => format!("{} s", seconds(until)),
         };
         eprintln!("  {at} s to {until}: {}, {}", timed.fault.family(), timed.fault);
     }
     eprintln!("  trace: {}, timeline: {}", files.trace.display(), files.timeline.display());
-    eprintln!("  replay: {replay}");
+    eprintln!("  replay: {}", files.replay);
     Ok(json!({
         "seed": seed, "what": what, "faults": plan.faults.len(), "nodes": present,
         "virtual_s": span_s, "choices": choices,
-        "token": args::token(scenario, &args.preset), "tape": files.tape, "trace": files.trace,
+        "token": args::token(scenario, preset), "tape": files.tape, "trace": files.trace,
         "timeline": files.timeline,
-        "replay": replay,
+        "replay": files.replay,
     }))
 }
 
 fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Value], as_json: bool) {
     let Search { seeds, events, hash, healed_max, healed_sum, false_deaths, excused, .. } = found;
-    let nanos = |nanos: u64| Duration::from_nanos(nanos).as_secs_f64();
-    let healed_mean = nanos(healed_sum / (*seeds).max(1));
+    let healed_mean = seconds(healed_sum / (*seeds).max(1));
     if as_json {
         let report = json!({
             "seeds": seeds, "events": events, "wall_s": wall_s,
             "trace_hash": format!("{hash:016x}"),
-            "healed_max_s": nanos(*healed_max), "healed_mean_s": healed_mean,
+            "healed_max_s": seconds(*healed_max), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
             "faults": found.applied, "fault_seeds": found.applied_seeds,
             "events_emitted": found.emitted, "events_told": found.emitted,
@@ -427,7 +392,7 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
     println!("{seeds} seeds, {events} events in {wall_s:.1} s; trace {hash:016x}");
     println!(
         "healed in {healed_mean:.1} s, at most {:.1} s; {false_deaths} deaths of the living",
-        nanos(*healed_max)
+        seconds(*healed_max)
     );
     println!("excused by: {excused:?}");
     println!("faults: {:?}", found.applied);

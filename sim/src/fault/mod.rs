@@ -269,24 +269,10 @@ impl Fault {
     pub fn excuses_deaths(&self) -> bool {
         match self {
             Self::Link { quality, .. } => {
-                let Quality {
-                    loss,
-                    burst,
-                    delay,
-                    jitter,
-                    corrupt,
-                    mtu,
-                    no_datagrams,
-                    bandwidth,
-                    ..
-                } = *quality;
+                let Quality { loss, burst, delay, jitter, mtu, bandwidth, .. } = *quality;
                 let is_slow = delay + jitter > Duration::from_millis(50) || bandwidth.is_some();
-                loss > 50_000
-                    || burst.is_some()
-                    || is_slow
-                    || corrupt > 0
-                    || mtu.is_some()
-                    || no_datagrams
+                let is_lossy = loss > 50_000 || burst.is_some() || mtu.is_some();
+                is_slow || is_lossy || quality.corrupt > 0 || quality.no_datagrams
             }
             Self::Cut { .. } | Self::Flap { .. } => true,
             Self::Crash { .. } | Self::RestartBehind { .. } => true,

@@ -84,6 +84,13 @@ pub const QUEUE_MAX: Duration = Duration::from_millis(500);
 pub const HALF_OPEN_FOR: Duration = Duration::from_secs(8);
 
 impl Quality {
+    /// Returns a link that loses this share of datagrams, 0 to 1.
+    #[doc(hidden)]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to a million")]
+    pub fn losing(share: f64) -> Self {
+        Self { loss: (share.clamp(0.0, 1.0) * 1_000_000.0) as u32, ..Self::default() }
+    }
+
     /// Both at once: the worse of each.
     #[must_use]
     #[doc(hidden)]

@@ -6,6 +6,8 @@ mod odd;
 pub use odd::NOT_DRAWN;
 pub use odd::{odd_families, plan as odd};
 
+use std::time::Duration;
+
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;
 use crate::fault::{Fault, MILD_PAUSE_MAX, Nodes, Plan, Quality, Timed};
@@ -20,9 +22,7 @@ const STAYING_MIN: usize = 2;
 /// Draws the faults of a run over `nodes` nodes that end by `span` nanoseconds, apart from those
 /// that never end.
 pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
-    let span = span.max(4 * SECOND);
-    let mut draw =
-        Draw { choices, nodes, span, family: 0, nth: 0, gone: Vec::new(), faults: Vec::new() };
+    let mut draw = Draw::new(choices, nodes, span, 0);
     draw.links();
     draw.cuts();
     draw.stops();
@@ -37,9 +37,7 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
 /// Draws mild faults alone: what a healthy network and healthy hosts do now and then. None of them
 /// excuses a death, and none keeps a view from the truth ([`Plan::is_mild`]).
 pub fn mild(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
-    let span = span.max(4 * SECOND);
-    let mut draw =
-        Draw { choices, nodes, span, family: 0, nth: 0, gone: Vec::new(), faults: Vec::new() };
+    let mut draw = Draw::new(choices, nodes, span, 0);
     draw.mild_links();
     draw.mild_hosts();
     Plan { faults: draw.faults }
@@ -56,7 +54,13 @@ struct Draw<'a> {
     faults: Vec<Timed>,
 }
 
-impl Draw<'_> {
+impl<'a> Draw<'a> {
+    /// `family` is the number before that of the first family.
+    fn new(choices: &'a mut dyn Choices, nodes: usize, span: u64, family: u32) -> Self {
+        let span = span.max(4 * SECOND);
+        Self { choices, nodes, span, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
+    }
+
     /// Whether the next family is in this plan, and how many faults of it: 0 is none.
     fn family(&mut self, per_million: u32, most: u32) -> u32 {
         self.family += 1;
@@ -85,6 +89,16 @@ impl Draw<'_> {
 
     fn parts(&mut self, least: u64, most: u64) -> u32 {
         u32::try_from(self.scale(least, most)).unwrap_or(u32::MAX)
+    }
+
+    fn time(&mut self, least: u64, most: u64) -> Duration {
+        Duration::from_nanos(self.scale(least, most))
+    }
+
+    /// Between 1 and `most`, either way.
+    fn signed(&mut self, most: u64) -> i64 {
+        let size = i64::try_from(self.scale(1, most)).unwrap_or(0);
+        if self.one_in(2) { size } else { -size }
     }
 
     fn one_in(&mut self, count: u64) -> bool {
@@ -129,85 +143,60 @@ impl Draw<'_> {
         self.faults.push(Timed { at, until: u64::MAX, fault });
     }
 
-    fn link(&mut self, quality: Quality) {
-        let is_everywhere = self.one_in(2);
-        let (from, to) =
-            if is_everywhere { (Vec::new(), Vec::new()) } else { (self.some(), self.some()) };
-        self.push(SECOND, self.span, Fault::Link { from, to, quality });
+    /// Half of the time from before the cluster has formed.
+    fn push_maybe_early(&mut self, fault: Fault) {
+        if self.one_in(2) {
+            let until = self.scale(100 * MILLI, self.span);
+            self.faults.push(Timed { at: 0, until, fault });
+        } else {
+            self.push(SECOND, self.span, fault);
+        }
+    }
+
+    /// The next family is of links, each of which `spoil` makes worse than a sound one.
+    fn link(&mut self, per_million: u32, most: u32, spoil: impl Fn(&mut Self, &mut Quality)) {
+        for _ in 0..self.family(per_million, most) {
+            let mut quality = Quality::default();
+            spoil(self, &mut quality);
+            let is_everywhere = self.one_in(2);
+            let (from, to) =
+                if is_everywhere { (Vec::new(), Vec::new()) } else { (self.some(), self.some()) };
+            self.push(SECOND, self.span, Fault::Link { from, to, quality });
+        }
     }
 
     fn links(&mut self) {
-        for _ in 0..self.family(400_000, 2) {
-            let loss = self.parts(1_000, 400_000);
-            self.link(Quality { loss, ..Quality::default() });
-        }
-        for _ in 0..self.family(200_000, 2) {
-            let burst = [
-                self.parts(1_000, 50_000),
-                self.parts(20_000, 300_000),
-                self.parts(500_000, 1_000_000),
-            ];
-            self.link(Quality { burst: Some(burst), ..Quality::default() });
-        }
-        for _ in 0..self.family(300_000, 2) {
-            let delay = std::time::Duration::from_nanos(self.scale(MILLI, 800 * MILLI));
-            let jitter = std::time::Duration::from_nanos(self.scale(MILLI, 800 * MILLI));
-            self.link(Quality { delay, jitter, ..Quality::default() });
-        }
-        for _ in 0..self.family(300_000, 1) {
-            let duplicate = self.parts(1_000, 400_000);
-            self.link(Quality { duplicate, ..Quality::default() });
-        }
-        for _ in 0..self.family(300_000, 1) {
-            let reorder = self.parts(1_000, 400_000);
-            self.link(Quality { reorder, ..Quality::default() });
-        }
+        self.link(400_000, 2, |draw, link| link.loss = draw.parts(1_000, 400_000));
+        self.link(200_000, 2, |draw, link| {
+            let ranges = [(1_000, 50_000), (20_000, 300_000), (500_000, 1_000_000)];
+            link.burst = Some(ranges.map(|(least, most)| draw.parts(least, most)));
+        });
+        self.link(300_000, 2, |draw, link| {
+            link.delay = draw.time(MILLI, 800 * MILLI);
+            link.jitter = draw.time(MILLI, 800 * MILLI);
+        });
+        self.link(300_000, 1, |draw, link| link.duplicate = draw.parts(1_000, 400_000));
+        self.link(300_000, 1, |draw, link| link.reorder = draw.parts(1_000, 400_000));
         // Rare, for it switches the oracles of identity off: without a key a flipped bit is a lie.
-        for _ in 0..self.family(60_000, 1) {
-            let corrupt = self.parts(1_000, 100_000);
-            self.link(Quality { corrupt, ..Quality::default() });
-        }
-        for _ in 0..self.family(200_000, 1) {
-            let truncate = self.parts(1_000, 200_000);
-            self.link(Quality { truncate, ..Quality::default() });
-        }
-        for _ in 0..self.family(150_000, 1) {
-            let mtu = usize::try_from(self.scale(60, 1_400)).ok();
-            self.link(Quality { mtu, ..Quality::default() });
-        }
-        for _ in 0..self.family(150_000, 1) {
-            self.link(Quality { no_datagrams: true, ..Quality::default() });
-        }
+        self.link(60_000, 1, |draw, link| link.corrupt = draw.parts(1_000, 100_000));
+        self.link(200_000, 1, |draw, link| link.truncate = draw.parts(1_000, 200_000));
+        self.link(150_000, 1, |draw, link| link.mtu = Some(draw.parts(60, 1_400) as usize));
+        self.link(150_000, 1, |_, link| link.no_datagrams = true);
     }
 
     fn mild_links(&mut self) {
-        for _ in 0..self.family(700_000, 2) {
-            let loss = self.parts(1_000, 50_000).min(50_000);
-            self.link(Quality { loss, ..Quality::default() });
-        }
-        for _ in 0..self.family(500_000, 1) {
-            let delay = std::time::Duration::from_nanos(self.scale(MILLI, 20 * MILLI));
-            let jitter = std::time::Duration::from_nanos(self.scale(MILLI, 10 * MILLI));
-            self.link(Quality { delay, jitter, ..Quality::default() });
-        }
-        for _ in 0..self.family(500_000, 1) {
-            let duplicate = self.parts(1_000, 200_000);
-            self.link(Quality { duplicate, ..Quality::default() });
-        }
-        for _ in 0..self.family(500_000, 1) {
-            let reorder = self.parts(1_000, 200_000);
-            self.link(Quality { reorder, ..Quality::default() });
-        }
+        self.link(700_000, 2, |draw, link| link.loss = draw.parts(1_000, 50_000).min(50_000));
+        self.link(500_000, 1, |draw, link| {
+            link.delay = draw.time(MILLI, 20 * MILLI);
+            link.jitter = draw.time(MILLI, 10 * MILLI);
+        });
+        self.link(500_000, 1, |draw, link| link.duplicate = draw.parts(1_000, 200_000));
+        self.link(500_000, 1, |draw, link| link.reorder = draw.parts(1_000, 200_000));
     }
 
     fn mild_hosts(&mut self) {
         for _ in 0..self.family(500_000, 2) {
-            let node = self.node();
-            let size = i64::try_from(self.scale(1, 60_000)).unwrap_or(0);
-            let step_ms = if self.one_in(2) { size } else { -size };
-            let drift = i64::try_from(self.scale(1, 500)).unwrap_or(0);
-            let drift_ppm = if self.one_in(2) { drift } else { -drift };
-            self.push(SECOND, self.span, Fault::Clock { node, step_ms, drift_ppm });
+            self.clock(60_000, 500);
         }
         for _ in 0..self.family(700_000, 1) {
             let node = self.node();
@@ -239,20 +228,14 @@ impl Draw<'_> {
     }
 
     fn stops(&mut self) {
-        for _ in 0..self.family(300_000, 3) {
-            let node = self.node();
-            if self.one_in(8) {
-                self.push_for_ever(node, Fault::FullPause(node));
-            } else {
-                self.push(50 * MILLI, self.span / 2, Fault::FullPause(node));
-            }
-        }
-        for _ in 0..self.family(300_000, 3) {
-            let node = self.node();
-            if self.one_in(8) {
-                self.push_for_ever(node, Fault::IoBlock(node));
-            } else {
-                self.push(50 * MILLI, self.span / 2, Fault::IoBlock(node));
+        for stop in [Fault::FullPause, Fault::IoBlock] {
+            for _ in 0..self.family(300_000, 3) {
+                let node = self.node();
+                if self.one_in(8) {
+                    self.push_for_ever(node, stop(node));
+                } else {
+                    self.push(50 * MILLI, self.span / 2, stop(node));
+                }
             }
         }
     }
@@ -272,13 +255,13 @@ impl Draw<'_> {
 
     fn clocks(&mut self) {
         for _ in 0..self.family(400_000, 3) {
-            let node = self.node();
-            let size = i64::try_from(self.scale(1, 3_600_000)).unwrap_or(0);
-            let step_ms = if self.one_in(2) { size } else { -size };
-            let drift = i64::try_from(self.scale(1, 2_000)).unwrap_or(0);
-            let drift_ppm = if self.one_in(2) { drift } else { -drift };
-            self.push(SECOND, self.span, Fault::Clock { node, step_ms, drift_ppm });
+            self.clock(3_600_000, 2_000);
         }
+    }
+
+    fn clock(&mut self, ms_max: u64, ppm_max: u64) {
+        let (node, step_ms, drift_ppm) = (self.node(), self.signed(ms_max), self.signed(ppm_max));
+        self.push(SECOND, self.span, Fault::Clock { node, step_ms, drift_ppm });
     }
 
     fn users(&mut self) {
@@ -300,49 +283,31 @@ impl Draw<'_> {
     /// After the families above, so that the plans of seeds kept from before them keep their
     /// numbers.
     fn streams(&mut self) {
-        for _ in 0..self.family(200_000, 1) {
-            let bandwidth = Some(self.parts(2_000, 200_000));
-            self.link(Quality { bandwidth, ..Quality::default() });
-        }
-        for _ in 0..self.family(200_000, 1) {
-            let half_open = self.parts(10_000, 500_000);
-            self.link(Quality { half_open, ..Quality::default() });
-        }
-        for _ in 0..self.family(200_000, 1) {
-            let reset = self.parts(10_000, 800_000);
-            self.link(Quality { reset, ..Quality::default() });
-        }
+        self.link(200_000, 1, |draw, link| link.bandwidth = Some(draw.parts(2_000, 200_000)));
+        self.link(200_000, 1, |draw, link| link.half_open = draw.parts(10_000, 500_000));
+        self.link(200_000, 1, |draw, link| link.reset = draw.parts(10_000, 800_000));
         for _ in 0..self.family(200_000, 2) {
             let from = self.some();
             let to = self.others(&from);
-            let every = std::time::Duration::from_nanos(self.scale(10 * MILLI, 16 * SECOND));
+            let every = self.time(10 * MILLI, 16 * SECOND);
             let one_way = self.one_in(3);
             self.push(SECOND, self.span, Fault::Flap { from, to, one_way, every });
         }
         for _ in 0..self.family(200_000, 2) {
             let node = self.node();
-            let every = std::time::Duration::from_nanos(self.scale(MILLI, 1_000 * MILLI));
+            let every = self.time(MILLI, 1_000 * MILLI);
             self.push(200 * MILLI, self.span / 2, Fault::SlowReader { node, every });
         }
     }
 
     fn names_and_offsets(&mut self) {
         for _ in 0..self.family(250_000, 3) {
-            let node = self.node();
-            let size = i64::try_from(self.scale(1, 3_600_000)).unwrap_or(0);
-            let ms = if self.one_in(2) { size } else { -size };
+            let (node, ms) = (self.node(), self.signed(3_600_000));
             self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Offset { node, ms } });
         }
         for _ in 0..self.family(250_000, 3) {
             let node = self.node();
-            // Some from before the cluster has formed.
-            let fault = Fault::LookupFails(node);
-            if self.one_in(2) {
-                let until = self.scale(100 * MILLI, self.span);
-                self.faults.push(Timed { at: 0, until, fault });
-            } else {
-                self.push(SECOND, self.span, fault);
-            }
+            self.push_maybe_early(Fault::LookupFails(node));
         }
     }
 }

@@ -17,27 +17,33 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TimedText {
-    #[serde(with = "span")]
-    at: Duration,
-    #[serde(rename = "for", with = "span_or_ever", default, skip_serializing_if = "is_default")]
-    lasts: Option<Duration>,
+    at: Span,
+    #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
+    lasts: Option<Span>,
     fault: Fault,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Span(#[serde(with = "span")] Duration);
+
+#[derive(Serialize, Deserialize)]
+struct Share(#[serde(with = "share")] u32);
+
 impl From<TimedText> for Timed {
-    fn from(text: TimedText) -> Self {
-        let TimedText { at, lasts, fault } = text;
-        let at = nanos(at);
-        let until = lasts.map_or(u64::MAX, |lasts| at.saturating_add(nanos(lasts)));
-        Self { at, until, fault }
+    fn from(TimedText { at: Span(at), lasts, fault }: TimedText) -> Self {
+        let until = lasts.map_or(u64::MAX, |Span(lasts)| nanos(at).saturating_add(nanos(lasts)));
+        Self { at: nanos(at), until, fault }
     }
 }
 
 impl From<Timed> for TimedText {
-    fn from(timed: Timed) -> Self {
-        let Timed { at, until, fault } = timed;
-        let lasts = (until != u64::MAX).then(|| Duration::from_nanos(until.saturating_sub(at)));
-        Self { at: Duration::from_nanos(at), lasts, fault }
+    fn from(Timed { at, until, fault }: Timed) -> Self {
+        let span = |nanos| Span(Duration::from_nanos(nanos));
+        Self {
+            at: span(at),
+            lasts: (until != u64::MAX).then(|| span(until.saturating_sub(at))),
+            fault,
+        }
     }
 }
 
@@ -52,28 +58,6 @@ pub(crate) mod span {
 
     pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Duration, D::Error> {
         crate::base::span::span(&String::deserialize(from)?).map_err(D::Error::custom)
-    }
-}
-
-mod span_or_ever {
-    use std::time::Duration;
-
-    use serde::{Deserializer, Serializer};
-
-    pub(crate) fn serialize<S: Serializer>(
-        span: &Option<Duration>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        match span {
-            Some(span) => super::span::serialize(span, to),
-            None => to.serialize_none(),
-        }
-    }
-
-    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(
-        from: D,
-    ) -> Result<Option<Duration>, D::Error> {
-        super::span::deserialize(from).map(Some)
     }
 }
 
@@ -101,22 +85,18 @@ pub(crate) mod share {
 }
 
 pub(crate) mod shares {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(
         burst: &Option<[u32; 3]>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
-        burst.map(|three| three.map(|one| f64::from(one) / super::MILLION)).serialize(to)
+        burst.map(|three| three.map(super::Share)).serialize(to)
     }
 
     pub(crate) fn deserialize<'a, D: Deserializer<'a>>(
         from: D,
     ) -> Result<Option<[u32; 3]>, D::Error> {
-        let Some([enter, leave, loss]) = Option::<[f64; 3]>::deserialize(from)? else {
-            return Ok(None);
-        };
-        let of = |share| super::millionths(share).map_err(D::Error::custom);
-        Ok(Some([of(enter)?, of(leave)?, of(loss)?]))
+        Ok(Option::<[super::Share; 3]>::deserialize(from)?.map(|three| three.map(|one| one.0)))
     }
 }

@@ -12,30 +12,15 @@ pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
             let with = |quality| Fault::Link { from: from.clone(), to: to.clone(), quality };
             let half = |of: u32| if of > 2_000 { of / 2 } else { of };
             let half_span = |of: Duration| if of > Duration::from_millis(2) { of / 2 } else { of };
-            let Quality {
-                loss,
-                delay,
-                jitter,
-                duplicate,
-                reorder,
-                corrupt,
-                truncate,
-                half_open,
-                reset,
-                ..
-            } = *quality;
-            weaker.push(with(Quality {
-                loss: half(loss),
-                duplicate: half(duplicate),
-                reorder: half(reorder),
-                corrupt: half(corrupt),
-                truncate: half(truncate),
-                half_open: half(half_open),
-                reset: half(reset),
-                ..*quality
-            }));
-            weaker.push(with(Quality { delay: half_span(delay), ..*quality }));
-            weaker.push(with(Quality { jitter: half_span(jitter), ..*quality }));
+            let mut rarer = *quality;
+            let Quality { loss, duplicate, reorder, corrupt, truncate, half_open, reset, .. } =
+                &mut rarer;
+            for chance in [loss, duplicate, reorder, corrupt, truncate, half_open, reset] {
+                *chance = half(*chance);
+            }
+            weaker.push(with(rarer));
+            weaker.push(with(Quality { delay: half_span(quality.delay), ..*quality }));
+            weaker.push(with(Quality { jitter: half_span(quality.jitter), ..*quality }));
         }
         Fault::Clock { node, step_ms, drift_ppm } => {
             let of = |step_ms, drift_ppm| Fault::Clock { node: *node, step_ms, drift_ppm };

@@ -14,9 +14,9 @@ use chinwag_core::rng::Rng;
 use crate::base::choices::{Choices, Key, Odds, Seeded, Site};
 use crate::base::clock::nanos;
 use crate::fault::{Fault, Plan};
-use crate::lab::lifeguard::at;
 use crate::protocol::{Setup, World};
 use crate::search::args::{PRESETS, preset};
+use crate::search::run::percentile;
 
 /// From the start until the first host vanishes: all have joined, and rumours of that are spent.
 const SETTLES_FOR: Duration = Duration::from_secs(60);
@@ -159,7 +159,7 @@ fn world(config: &Config, members: usize, plan: Plan, seed: u64, vanish: bool) -
 /// Median and 99th percentile, as the table has them: in seconds, or in milliseconds if the longest
 /// is less than one second.
 pub fn cell(times: &[u64]) -> String {
-    match (at(times, 50), at(times, 99)) {
+    match (percentile(times, 50), percentile(times, 99)) {
         (Some(p50), Some(p99)) if p99 < 1.0 => {
             format!("{:.0} / {:.0} ms", p50 * 1e3, p99 * 1e3)
         }

@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 
 use crate::base::choices::Seeded;
 use crate::base::pool::{self, lock};
-use crate::checker::deaths::seconds;
 use crate::fault::{Fault, Plan};
 use crate::protocol::{DeclaredDeath, Setup, World};
+pub use crate::search::run::percentile as at;
 
 /// Members, as in the paper.
 pub const MEMBERS: usize = 128;
@@ -196,11 +196,6 @@ impl Row {
             "bytes_percent": share(self.bytes, swim.bytes),
         })
     }
-}
-
-/// A percentile of rising times, in seconds.
-pub fn at(times: &[u64], percent: usize) -> Option<f64> {
-    times.get(times.len().saturating_sub(1) * percent / 100).map(|&at| seconds(at))
 }
 
 /// Makes all runs of `grid` with every configuration, on `jobs` threads with one world each. The

@@ -92,19 +92,12 @@ fn plan(link: Link, bad: Nodes, members: u32, span: Duration) -> Plan {
         every: FLIPS_EVERY,
     };
     let plan = Plan::default();
-    let lossy = |loss| Quality { loss, ..Quality::default() };
+    let lossy =
+        |from, to, loss| Fault::Link { from, to, quality: Quality { loss, ..Quality::default() } };
     match link {
         Link::Loses(loss) => plan
-            .with(
-                SETTLES_FOR,
-                span,
-                Fault::Link { from: bad.clone(), to: Vec::new(), quality: lossy(loss) },
-            )
-            .with(
-                SETTLES_FOR,
-                span,
-                Fault::Link { from: Vec::new(), to: bad, quality: lossy(loss) },
-            ),
+            .with(SETTLES_FOR, span, lossy(bad.clone(), Vec::new(), loss))
+            .with(SETTLES_FOR, span, lossy(Vec::new(), bad, loss)),
         Link::Deaf => plan.with(SETTLES_FOR, span, flap(&all, &bad, true)),
         Link::Mute => plan.with(SETTLES_FOR, span, flap(&bad, &all, true)),
         Link::Cut => plan.with(SETTLES_FOR, span, flap(&bad, &all, false)),

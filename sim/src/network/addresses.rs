@@ -69,10 +69,7 @@ impl AddressBook {
     /// The host whose advertised address this is, whether it is reached there or not.
     pub fn owner(&self, of: SocketAddr) -> Option<u32> {
         let host = match of.ip().to_canonical() {
-            IpAddr::V4(ip) => {
-                let [ten, high, middle, low] = ip.octets();
-                (ten == 10).then(|| u32::from_be_bytes([0, high, middle, low]))
-            }
+            ip @ IpAddr::V4(_) => node_at(SocketAddr::new(ip, 0)),
             IpAddr::V6(ip) => {
                 let [0xfd00, 0, 0, 0, 0, 0, high, low] = ip.segments() else { return None };
                 Some(u32::from(high) << 16 | u32::from(low))

@@ -201,25 +201,14 @@ impl Network {
     pub fn begin(&mut self, number: usize, fault: &Fault) {
         match fault {
             Fault::Link { from, to, quality } => {
-                self.ills.push(Ill {
-                    fault: number,
-                    from: from.clone(),
-                    to: to.clone(),
-                    quality: *quality,
-                });
+                let (from, to) = (from.clone(), to.clone());
+                self.ills.push(Ill { fault: number, from, to, quality: *quality });
             }
             Fault::Cut { from, to, one_way } | Fault::Flap { from, to, one_way, .. } => {
                 let kind =
                     if matches!(fault, Fault::Flap { .. }) { 2 } else { usize::from(*one_way) };
-                let (from, to) = (from.clone(), to.clone());
-                self.cuts.push(Cut {
-                    fault: number,
-                    from,
-                    to,
-                    one_way: *one_way,
-                    kind,
-                    is_on: true,
-                });
+                let (from, to, one_way) = (from.clone(), to.clone(), *one_way);
+                self.cuts.push(Cut { fault: number, from, to, one_way, kind, is_on: true });
             }
             Fault::NoDescriptors(node) => _ = self.exhausted.insert(number, *node),
             _ => self.addresses.begin(number, fault),
@@ -320,12 +309,8 @@ impl Network {
         let quality = self.quality(from, to);
         let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
         if quality.no_datagrams || quality.mtu.is_some_and(|mtu| len > mtu) {
-            let count = if quality.no_datagrams {
-                &mut self.applied.silenced
-            } else {
-                &mut self.applied.too_long
-            };
-            *count += 1;
+            self.applied.silenced += u64::from(quality.no_datagrams);
+            self.applied.too_long += u64::from(!quality.no_datagrams);
             return [None; 2];
         }
         let Some(waits) = self.waits(now, (from, to), len, quality.bandwidth) else {
@@ -363,17 +348,8 @@ impl Network {
         (from, to): (u32, u32),
         len: usize,
     ) -> StreamFate {
-        let nth = self.count(from, to);
-        let quality = self.quality(from, to);
-        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
-        // The chance that a segment is lost again and again, at most four times.
-        let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
-        let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
-        self.applied.retransmitted += u64::from(times > 0);
-        let again = nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
-        let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
-        let is_reset = ask(Site::Reset, Odds::chance(quality.reset)) > 0;
-        let takes = 2 * latency(&quality, ask(Site::Jitter, Odds::up_to(256))) + again;
+        let ask = |key, odds| ask(choices, key, odds);
+        let (SegmentFate { takes, falls_silent, is_reset }, quality) = self.draw(from, to, 2, ask);
         if falls_silent {
             self.troubles.entry((from, to)).or_default().void_until = now + nanos(HALF_OPEN_FOR);
         }
@@ -415,20 +391,32 @@ impl Network {
         (from, to): (u32, u32),
         len: usize,
     ) -> SegmentFate {
-        let nth = self.count(from, to);
-        let quality = self.quality(from, to);
-        let mut ask = |site, odds| choices.choose(Key { site, who: from, whom: to, nth }, odds);
+        let (fate, quality) = self.draw(from, to, 1, |key, odds| choices.choose(key, odds));
+        self.applied.half_open += u64::from(fate.falls_silent);
+        self.applied.reset += u64::from(fate.is_reset);
+        let waits = self.waits(now, (from, to), len, quality.bandwidth).unwrap_or(nanos(QUEUE_MAX));
+        SegmentFate { takes: waits + fate.takes, ..fate }
+    }
+
+    /// Draws the fate of a segment that takes so many `latencies`, apart from its wait for the link.
+    fn draw(
+        &mut self,
+        from: u32,
+        to: u32,
+        latencies: u64,
+        mut choose: impl FnMut(Key, Odds) -> u32,
+    ) -> (SegmentFate, Quality) {
+        let (nth, quality) = (self.count(from, to), self.quality(from, to));
+        let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
+        // The chance that a segment is lost again and again, at most four times.
         let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
         let is_reset = ask(Site::Reset, Odds::chance(quality.reset)) > 0;
-        let takes = latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
-        self.applied.half_open += u64::from(falls_silent);
-        self.applied.reset += u64::from(is_reset);
-        let waits = self.waits(now, (from, to), len, quality.bandwidth).unwrap_or(nanos(QUEUE_MAX));
-        let again = nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
-        SegmentFate { takes: waits + takes + again, falls_silent, is_reset }
+        let latency = latency(&quality, ask(Site::Jitter, Odds::up_to(256)));
+        let takes = latencies * latency + nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
+        (SegmentFate { takes, falls_silent, is_reset }, quality)
     }
 
     /// The connection between two nodes is broken; the next is a new one.

@@ -47,7 +47,7 @@ impl Engine {
 
     /// Tasks of host `host` that have not ended.
     pub fn tasks_of(&self, host: u32) -> usize {
-        self.with(|state| state.tasks.count(host))
+        self.with(|state| state.tasks.names_of(host).len())
     }
 
     /// Ends of connections that the process of host `host` holds, and ports that it is bound to.

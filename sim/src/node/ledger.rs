@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::base::pool::lock;
 use crate::checker::{Check, Violation, ensure};
@@ -18,7 +18,7 @@ use crate::checker::{Check, Violation, ensure};
 const LATE_MAX: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The numbers of calls, by how they ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Calls {
     /// Begun, one-way messages included.
     pub begun: u64,
@@ -35,36 +35,12 @@ pub struct Calls {
     /// Failed because membership said that the peer is gone.
     pub peer_gone: u64,
     /// Failed because there is no such service now.
+    #[serde(rename = "unknown_service")]
     pub unknown: u64,
     /// Chunks that were taken, at either end.
     pub chunks: u64,
     /// Directions of streams that were taken to their end.
     pub streams: u64,
-}
-
-impl Calls {
-    /// Returns the counts as JSON.
-    pub fn report(&self) -> Value {
-        let Self {
-            begun,
-            answered,
-            never_ran,
-            may_have_run,
-            had_run,
-            abandoned,
-            peer_gone,
-            unknown,
-            chunks,
-            streams,
-        } = *self;
-        json!({
-            "begun": begun, "answered": answered, "never_ran": never_ran,
-            "may_have_run": may_have_run,
-            "had_run": had_run, "abandoned": abandoned, "peer_gone": peer_gone,
-            "unknown_service": unknown,
-            "chunks": chunks, "streams": streams,
-        })
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +63,7 @@ struct Entry {
 
 #[derive(Default)]
 struct Books {
-    entries: Vec<Entry>,
+    entries: BTreeMap<u64, Entry>,
     open: BTreeMap<u64, u32>,
     /// Handlers that have begun and neither ended nor been dropped, by host.
     running: BTreeMap<u32, i64>,
@@ -104,7 +80,7 @@ pub(crate) struct Ledger {
     books: Arc<Mutex<Books>>,
 }
 
-/// A call that is under way. Dropped, it was given up.
+/// A call that is under way. Dropped, it was given up, or was a one-way message.
 pub(crate) struct Ticket {
     ledger: Ledger,
     pub(super) id: u64,
@@ -116,7 +92,7 @@ impl Ledger {
     pub(super) fn begin(&self, from: u32, to: u32) -> Ticket {
         let mut books = lock(&self.books);
         let id = books.entries.len() as u64;
-        books.entries.push(Entry { from, to, runs: 0, ended: None, status: None });
+        books.entries.insert(id, Entry { from, to, runs: 0, ended: None, status: None });
         books.open.insert(id, from);
         books.watched.begins(id);
         books.calls.begun += 1;
@@ -152,8 +128,7 @@ impl Ledger {
     /// Whether a call of another host to `host` is open, and a handler answers it.
     pub(super) fn is_called(&self, host: u32) -> bool {
         let books = lock(&self.books);
-        let entries =
-            books.open.keys().filter_map(|&id| books.entries.get(usize::try_from(id).ok()?));
+        let entries = books.open.keys().filter_map(|id| books.entries.get(id));
         let mut calls = entries.filter(|entry| entry.runs > 0);
         calls.any(|entry| entry.to == host && entry.from != host)
     }
@@ -185,8 +160,7 @@ impl Books {
     }
 
     fn runs(&mut self, id: u64, host: u32, is_offered: bool) -> Check {
-        let entry = usize::try_from(id).ok().and_then(|at| self.entries.get_mut(at));
-        let Some(entry) = entry else {
+        let Some(entry) = self.entries.get_mut(&id) else {
             return ensure(false, "rpc_once", || {
                 format!("node {host} answers call {id}, which nobody made")
             });
@@ -205,7 +179,7 @@ impl Books {
     }
 
     fn end(&mut self, id: u64, ending: Ending) -> Check {
-        let Some(entry) = usize::try_from(id).ok().and_then(|at| self.entries.get_mut(at)) else {
+        let Some(entry) = self.entries.get_mut(&id) else {
             return Ok(());
         };
         let was_ended = entry.ended.replace(ending);
@@ -246,8 +220,7 @@ impl Ticket {
             Err(_) => Ending::NeverRan,
         };
         let mut books = lock(&self.ledger.books);
-        if let Some(entry) = usize::try_from(self.id).ok().and_then(|at| books.entries.get_mut(at))
-        {
+        if let Some(entry) = books.entries.get_mut(&self.id) {
             entry.status = result.err().cloned();
         }
         match result.map_err(|status| status.code) {
@@ -257,14 +230,6 @@ impl Ticket {
             _ => {}
         }
         let checked = books.end(self.id, ending);
-        books.note(checked);
-    }
-
-    /// A one-way message was queued: nobody will hear of it.
-    pub(super) fn leaves(mut self) {
-        self.is_over = true;
-        let mut books = lock(&self.ledger.books);
-        let checked = books.end(self.id, Ending::Abandoned);
         books.note(checked);
     }
 

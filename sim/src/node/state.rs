@@ -2,6 +2,7 @@
 //! decides what happens next.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::Waker;
@@ -389,19 +390,18 @@ impl State {
 
     // ---- addresses ----
 
-    /// The port that a socket of `host` gets at `wanted`, if that is an address of the host;
-    /// `None` is not.
-    pub(crate) fn port_for(
+    /// Where a socket of `host` is bound that asks for `wanted`.
+    pub(crate) fn bind(
         &mut self,
         host: u32,
         wanted: SocketAddr,
         is_taken: impl Fn(&Self, Port) -> bool,
-    ) -> Option<u16> {
+    ) -> io::Result<SocketAddr> {
         let is_ours = wanted.ip().is_unspecified()
             || wanted.ip().is_loopback()
             || self.network.addresses.owner(wanted) == Some(host);
         if !is_ours {
-            return None;
+            return Err(ErrorKind::AddrNotAvailable.into());
         }
         let mut port = wanted.port();
         while port == 0 {
@@ -412,7 +412,10 @@ impl State {
                 port = next;
             }
         }
-        Some(port)
+        if is_taken(self, (host, port)) {
+            return Err(ErrorKind::AddrInUse.into());
+        }
+        Ok(SocketAddr::new(wanted.ip(), port))
     }
 
     /// The host that `to` is an address of, seen from `host`.

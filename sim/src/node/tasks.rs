@@ -109,10 +109,6 @@ struct StoryBell(Arc<Bells>);
 
 impl Wake for StoryBell {
     fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
         self.0.check_thread(|| "the test itself".into());
         self.0.ring_story();
     }
@@ -137,10 +133,6 @@ impl TaskBell {
 
 impl Wake for TaskBell {
     fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
         self.bells.check_thread(|| self.name());
         if !self.is_rung.swap(true, Ordering::SeqCst) {
             lock(&self.bells.woken).tasks.push(self.task);
@@ -196,7 +188,6 @@ pub(crate) struct Tasks {
     free: Vec<usize>,
     /// Per host.
     queues: Vec<VecDeque<TaskId>>,
-    counts: Vec<usize>,
     /// Hosts with somebody in their queue, whose turn is next first.
     turns: VecDeque<u32>,
     bells: Arc<Bells>,
@@ -208,7 +199,6 @@ impl Tasks {
             slots: Vec::new(),
             free: Vec::new(),
             queues: vec![VecDeque::new(); hosts],
-            counts: vec![0; hosts],
             turns: VecDeque::new(),
             bells,
         }
@@ -236,7 +226,6 @@ impl Tasks {
             bells: self.bells.clone(),
         });
         self.slots[slot].task = Some(Task { host, future: Some(future), bell });
-        self.counts[host as usize] += 1;
         self.enqueue(id);
     }
 
@@ -291,12 +280,9 @@ impl Tasks {
     /// A task has ended.
     pub(crate) fn end(&mut self, id: TaskId) {
         let slot = &mut self.slots[id.slot];
-        if slot.turn == id.turn
-            && let Some(task) = slot.task.take()
-        {
+        if slot.turn == id.turn && slot.task.take().is_some() {
             slot.turn += 1;
             self.free.push(id.slot);
-            self.counts[task.host as usize] -= 1;
         }
     }
 
@@ -310,7 +296,6 @@ impl Tasks {
                 self.free.push(slot);
             }
         }
-        self.counts[host as usize] = 0;
         self.queues[host as usize].clear();
         self.turns.retain(|&other| other != host);
         killed
@@ -327,10 +312,5 @@ impl Tasks {
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
         let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
         tasks.filter(|task| task.host == host).map(|task| task.bell.name()).collect()
-    }
-
-    /// Tasks of a host that have not ended.
-    pub(crate) fn count(&self, host: u32) -> usize {
-        self.counts[host as usize]
     }
 }

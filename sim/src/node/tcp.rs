@@ -107,15 +107,9 @@ impl State {
         host: u32,
         wanted: SocketAddr,
     ) -> io::Result<SocketAddr> {
-        let port = self
-            .port_for(host, wanted, |state, port| state.listeners.contains_key(&port))
-            .ok_or_else(|| io::Error::from(ErrorKind::AddrNotAvailable))?;
-        if self.listeners.contains_key(&(host, port)) {
-            return Err(ErrorKind::AddrInUse.into());
-        }
-        let bound = SocketAddr::new(wanted.ip(), port);
-        self.listeners
-            .insert((host, port), Listening { bound, backlog: VecDeque::new(), waker: None });
+        let bound = self.bind(host, wanted, |state, port| state.listeners.contains_key(&port))?;
+        let listening = Listening { bound, backlog: VecDeque::new(), waker: None };
+        self.listeners.insert((host, bound.port()), listening);
         Ok(bound)
     }
 

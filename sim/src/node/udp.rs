@@ -52,13 +52,7 @@ pub(crate) struct Udp {
 
 impl State {
     pub(super) fn bind_udp(&mut self, host: u32, wanted: SocketAddr) -> io::Result<SocketAddr> {
-        let port = self
-            .port_for(host, wanted, |state, port| state.udp.contains_key(&port))
-            .ok_or_else(|| io::Error::from(ErrorKind::AddrNotAvailable))?;
-        if self.udp.contains_key(&(host, port)) {
-            return Err(ErrorKind::AddrInUse.into());
-        }
-        let bound = SocketAddr::new(wanted.ip(), port);
+        let bound = self.bind(host, wanted, |state, port| state.udp.contains_key(&port))?;
         let udp = Udp {
             bound,
             inbox: VecDeque::new(),
@@ -67,7 +61,7 @@ impl State {
             writer: None,
             is_resting: false,
         };
-        self.udp.insert((host, port), udp);
+        self.udp.insert((host, bound.port()), udp);
         Ok(bound)
     }
 

@@ -4,11 +4,9 @@
 mod oddities;
 mod streams;
 
-use std::future::{Future as _, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
@@ -16,6 +14,7 @@ use chinwag::{
     Client, Context, Handler, Message, Methods, Node, Runtime as _, Service, Status, Timestamp,
     View,
 };
+use futures_util::future::poll_immediate;
 
 use self::oddities::WorkloadState;
 use self::streams::{Chat, Download, Upload, unless_after};
@@ -286,6 +285,11 @@ impl User {
         self.world.state().choose(Site::Call, self.host, what, odds)
     }
 
+    /// Returns between none and `most` milliseconds.
+    fn millis(&self, what: u32, most: u32) -> Duration {
+        Duration::from_millis(self.choose(what, Odds::up_to(most)).into())
+    }
+
     /// How long ago what its tasks see now may have come to its process.
     fn stalled_for(&self) -> Duration {
         Duration::from_nanos(self.world.state().stalled_for(self.host))
@@ -298,10 +302,8 @@ impl User {
     async fn calls(self, node: Node) {
         let open = Arc::new(());
         while !self.shared.is_over() {
-            node.sleep(Duration::from_millis(u64::from(
-                GAP_MAX_MS - self.choose(0, Odds::up_to(GAP_MAX_MS - 1)),
-            )))
-            .await;
+            let gap_max = Duration::from_millis(GAP_MAX_MS.into());
+            node.sleep(gap_max - self.millis(0, GAP_MAX_MS - 1)).await;
             if Arc::strong_count(&open) > OPEN_MAX {
                 continue;
             }
@@ -369,7 +371,7 @@ impl User {
         let ticket = self.ledger.begin(self.host, to);
         let ask = self.question(node, &ticket, CallPlan::new(Manner::Later, len, PATIENCE));
         match node.client::<Work>(id(to)).one_way(&ask) {
-            Ok(()) => ticket.leaves(),
+            Ok(()) => drop(ticket),
             Err(status) => ticket.ends(Err(&status)),
         }
     }
@@ -402,16 +404,13 @@ impl User {
             None => client.clone().without_timeout(),
         };
         let mut call = pin!(client.call(&ask));
-        let mut result = poll_fn(|cx| Poll::Ready(call.as_mut().poll(cx))).await;
-        if let (Poll::Pending, Some(time)) = (&result, how.unpolled) {
+        let at_once = poll_immediate(&mut call).await;
+        if let (None, Some(time)) = (&at_once, how.unpolled) {
             ticket.is_polled(false);
             node.sleep(time).await;
             ticket.is_polled(true);
         }
-        if result.is_pending() {
-            result = Poll::Ready(call.await);
-        }
-        let Poll::Ready(result) = result else { unreachable!("it was waited for") };
+        let result = if let Some(result) = at_once { result } else { call.await };
         if let (Some(patience), None) = (how.patience, how.unpolled) {
             let was_paused = self.pauses_so_far() != pauses;
             ticket.is_in_time(node.now().mono, begun + patience, was_paused);
@@ -424,12 +423,8 @@ impl User {
             self.ledger.note(is_after(node, heard, "an answer", ago));
             let is_ours = answer.id.to_native() == ticket.id && answer.pad.as_slice() == ask.pad;
             self.ledger.note(ensure(is_ours, "rpc_answer", || {
-                format!(
-                    "call {} is answered with {} and {} bytes",
-                    ticket.id,
-                    answer.id,
-                    answer.pad.len()
-                )
+                let (call, len) = (ticket.id, answer.pad.len());
+                format!("call {call} is answered with {} and {len} bytes", answer.id)
             }));
         }
         ticket.ends(result.as_ref().map(drop));
@@ -446,13 +441,9 @@ impl User {
                     .note(ensure(false, "services", || format!("node {}: {error}", self.host)));
                 return;
             }
-            node.sleep(
-                Duration::from_secs(3)
-                    + Duration::from_millis(u64::from(self.choose(7, Odds::up_to(5_000)))),
-            )
-            .await;
+            node.sleep(Duration::from_secs(3) + self.millis(7, 5_000)).await;
             self.shared.rush(self.host);
-            node.sleep(Duration::from_millis(u64::from(self.choose(22, Odds::up_to(600))))).await;
+            node.sleep(self.millis(22, 600)).await;
             // From here on no call may reach it: the two are one step of this task.
             is_offered.store(false, Ordering::SeqCst);
             if self.has(Defect::LosesGuests) {
@@ -466,8 +457,7 @@ impl User {
             self.ledger.note(ensure(was_there, "services", || {
                 format!("node {}: it was not there", self.host)
             }));
-            node.sleep(Duration::from_millis(500 + u64::from(self.choose(8, Odds::up_to(2_000)))))
-                .await;
+            node.sleep(Duration::from_millis(500) + self.millis(8, 2_000)).await;
         }
     }
 

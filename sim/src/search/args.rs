@@ -130,36 +130,32 @@ pub fn is_token(text: &str) -> bool {
 /// What is wrong with it.
 pub fn parse_token(text: &str) -> Result<(Scenario, &'static str), String> {
     let wrong = || format!("`{text}` is not a replay token such as v1.lan.5.42.60000.all");
-    let parts: Vec<&str> = text.split('.').collect();
-    let &[version, name, nodes, seed, millis, kept] = &parts[..] else { return Err(wrong()) };
-    let known = VERSIONS.into_iter().find(|(known, ..)| *known == version);
-    let (_, level, is_odd, is_encrypted) = known.ok_or_else(wrong)?;
-    let name = PRESETS.into_iter().find(|known| *known == name).ok_or_else(wrong)?;
+    scenario_of(text).ok_or_else(wrong)
+}
+
+fn scenario_of(token: &str) -> Option<(Scenario, &'static str)> {
+    let parts: Vec<&str> = token.split('.').collect();
+    let &[version, name, nodes, seed, millis, kept] = &parts[..] else { return None };
+    let (_, level, is_odd, is_encrypted) = VERSIONS.into_iter().find(|known| known.0 == version)?;
+    let name = PRESETS.into_iter().find(|known| *known == name)?;
     let kept = match kept {
         "all" => None,
         "none" => Some(Vec::new()),
-        list => Some(
-            list.split('-')
-                .map(|number| number.parse().map_err(|_| wrong()))
-                .collect::<Result<_, _>>()?,
-        ),
+        list => Some(list.split('-').map(|number| number.parse().ok()).collect::<Option<_>>()?),
     };
-    let millis: u64 = millis.parse().map_err(|_| wrong())?;
-    let nodes: usize = nodes.parse().map_err(|_| wrong())?;
-    if !(1..=65_536).contains(&nodes) || millis > 365 * 24 * 3_600_000 {
-        return Err(wrong());
-    }
+    let millis: u64 = millis.parse().ok().filter(|&millis| millis <= 365 * 24 * 3_600_000)?;
+    let nodes = nodes.parse().ok().filter(|nodes| (1..=65_536).contains(nodes))?;
     let scenario = Scenario {
         level,
         nodes,
-        seed: seed.parse().map_err(|_| wrong())?,
+        seed: seed.parse().ok()?,
         span: millis * 1_000_000,
-        config: preset(name).ok_or_else(wrong)?,
+        config: preset(name)?,
         faults: if is_odd { Faults::Odd(kept) } else { Faults::Swarm(kept) },
         is_encrypted,
         ..Scenario::default()
     };
-    Ok((scenario, name))
+    Some((scenario, name))
 }
 
 #[cfg(test)]

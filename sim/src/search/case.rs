@@ -13,7 +13,7 @@ use crate::base::minimise::{Minimised, Parts, minimise};
 use crate::base::span::span_text;
 use crate::base::trace::timeline::Heading;
 pub use crate::base::trace::{write_timeline, write_trace};
-use crate::fault::{Plan, text, weaker};
+use crate::fault::{Plan, Timed, text, weaker};
 use crate::search::args::{PRESETS, preset};
 use crate::search::run::{Faults, Level, RunOutcome, Scenario, plan_of, run_with};
 
@@ -24,6 +24,7 @@ const RUNS_MAX: usize = 600;
 const NODES_MIN: usize = 2;
 /// The release of this build, as a tape records it.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
+const REPLAY: &str = "cargo run --release -p chinwag-sim --features cli -- replay";
 const SECOND: u64 = 1_000_000_000;
 
 /// A scenario whose faults are written out, with its choices if they are, too.
@@ -97,27 +98,16 @@ impl Case {
 
     fn without_nodes(&self, gone: &[u32]) -> Self {
         let mut case = self.clone();
-        case.scenario.absent.extend(gone);
-        case.scenario.absent.sort_unstable();
+        let Scenario { nodes, absent, .. } = &mut case.scenario;
+        absent.extend(gone);
+        absent.sort_unstable();
         // The last ones need not even be absent.
-        while case
-            .scenario
-            .absent
-            .last()
-            .is_some_and(|&last| last as usize + 1 == case.scenario.nodes)
-        {
-            case.scenario.absent.pop();
-            case.scenario.nodes -= 1;
+        while absent.pop_if(|last| *last as usize + 1 == *nodes).is_some() {
+            *nodes -= 1;
         }
-        let stays = |node: u32| {
-            (node as usize) < case.scenario.nodes && !case.scenario.absent.contains(&node)
-        };
-        let mut plan = self.plan().clone();
-        plan.faults.retain_mut(|timed| {
-            let Some(fault) = timed.fault.among(stays) else { return false };
-            timed.fault = fault;
-            true
-        });
+        let stays = |node: u32| (node as usize) < *nodes && !absent.contains(&node);
+        let left = |timed: &Timed| Some(Timed { fault: timed.fault.among(stays)?, ..*timed });
+        let plan = Plan { faults: self.plan().faults.iter().filter_map(left).collect() };
         case.with(plan)
     }
 
@@ -155,11 +145,8 @@ impl Parts for Case {
             FAULTS | OPERATIONS => {
                 let gone = &self.faults(group == OPERATIONS)[parts];
                 let mut plan = self.plan().clone();
-                let mut number = 0;
-                plan.faults.retain(|_| {
-                    number += 1;
-                    !gone.contains(&(number - 1))
-                });
+                let mut numbers = 0..;
+                plan.faults.retain(|_| numbers.next().is_some_and(|at| !gone.contains(&at)));
                 Some(self.with(plan))
             }
             NODES => {
@@ -169,11 +156,10 @@ impl Parts for Case {
             }
             _ => {
                 let mut case = self.clone();
-                let mut number = 0;
-                case.tape.as_mut()?.retain(|_| {
-                    number += 1;
-                    !parts.contains(&(number - 1))
-                });
+                let mut numbers = 0..;
+                case.tape
+                    .as_mut()?
+                    .retain(|_| numbers.next().is_some_and(|at| !parts.contains(&at)));
                 Some(case)
             }
         }
@@ -182,7 +168,7 @@ impl Parts for Case {
     fn simpler(&self, outcome: &RunOutcome) -> Vec<Self> {
         let mut simpler = self.shorter(outcome);
         for number in 0..self.plan().faults.len() {
-            let mut push = |change: &dyn Fn(&mut crate::fault::Timed)| {
+            let mut push = |change: &dyn Fn(&mut Timed)| {
                 let mut plan = self.plan().clone();
                 change(&mut plan.faults[number]);
                 if plan != *self.plan() {
@@ -371,6 +357,8 @@ pub struct Files {
     pub trace: PathBuf,
     /// The path of the picture of the run.
     pub timeline: PathBuf,
+    /// The command that replays the tape.
+    pub replay: String,
 }
 
 /// Writes the tape, the trace and the timeline of a case into `folder`, which is made if it is not
@@ -380,18 +368,14 @@ pub struct Files {
 /// Those of the file system.
 pub fn leave(case: &Case, preset: &str, folder: &Path) -> io::Result<Files> {
     fs::create_dir_all(folder)?;
-    let of = |name: &str| folder.join(name);
-    let files =
-        Files { tape: of("tape.json"), trace: of("trace.jsonl"), timeline: of("timeline.html") };
-    fs::write(&files.tape, case.to_json(preset))?;
+    let [tape, trace, timeline] =
+        ["tape.json", "trace.jsonl", "timeline.html"].map(|name| folder.join(name));
+    let replay = format!("{REPLAY} {}", tape.display());
+    fs::write(&tape, case.to_json(preset))?;
     let outcome = case.traced();
-    write_trace(&outcome.trace, &files.trace)?;
-    let replay = format!(
-        "cargo run --release -p chinwag-sim --features cli -- replay {}",
-        files.tape.display()
-    );
-    write_timeline(&heading(&case.scenario, Some(replay)), &outcome.trace, &files.timeline)?;
-    Ok(files)
+    write_trace(&outcome.trace, &trace)?;
+    write_timeline(&heading(&case.scenario, Some(replay.clone())), &outcome.trace, &timeline)?;
+    Ok(Files { tape, trace, timeline, replay })
 }
 
 /// What stands over the timeline of a scenario.

@@ -40,10 +40,10 @@ pub enum Faults {
 
 /// The level of the stack that a run simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// [`Membership`](chinwag_core::membership::Membership) machines and nothing else, for large
-    /// clusters and many seeds.
+    /// Membership machines and nothing else, for large clusters and many seeds.
     #[default]
     Protocol,
     /// The driver that ships, under a workload of calls.
@@ -175,11 +175,8 @@ pub fn plan_of(scenario: &Scenario, choices: &mut dyn Choices) -> Plan {
             let draw = if is_odd { swarm::odd } else { swarm::plan };
             let mut plan = draw(choices, scenario.nodes, scenario.span);
             if let Some(kept) = kept {
-                let mut number = 0;
-                plan.faults.retain(|_| {
-                    number += 1;
-                    kept.contains(&(number - 1))
-                });
+                let mut numbers = 0..;
+                plan.faults.retain(|_| numbers.next().is_some_and(|at| kept.contains(&at)));
             }
             plan
         }
@@ -269,11 +266,7 @@ impl RunOutcome {
         let of = |pick: fn(&Detection) -> Option<u64>| {
             let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
             values.sort_unstable();
-            let at = |percent: usize| {
-                values
-                    .get(values.len().saturating_sub(1) * percent / 100)
-                    .map(|&at| round(seconds(at)))
-            };
+            let at = |percent| percentile(&values, percent).map(round);
             json!({ "p50": at(50), "p99": at(99) })
         };
         json!({
@@ -298,7 +291,7 @@ impl RunOutcome {
                 per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
             "events_emitted": emitted,
             "events_told": emitted,
-            "calls": self.calls.as_ref().map(Calls::report),
+            "calls": self.calls,
             "faults": self.applied,
             "failure": self.failure.as_ref().map(|failure| json!({
                 "oracle": failure.violation.oracle,
@@ -308,6 +301,11 @@ impl RunOutcome {
             })),
         })
     }
+}
+
+/// A percentile of rising times, in seconds.
+pub fn percentile(times: &[u64], percent: usize) -> Option<f64> {
+    times.get(times.len().saturating_sub(1) * percent / 100).map(|&at| seconds(at))
 }
 
 fn round(value: f64) -> f64 {

@@ -82,25 +82,12 @@ pub struct Frame {
 
 impl fmt::Display for Frame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = match self.frame {
-            Kind::Hello => "hello",
-            Kind::Request => "request",
-            Kind::OneWay => "one-way message",
-            Kind::Answer => "answer",
-            Kind::Cancel => "cancel",
-            Kind::Name => "name",
-            Kind::Gossip => "gossip",
-            Kind::Ping => "ping",
-            Kind::Pong => "pong",
-            Kind::GoAway => "go-away",
-            Kind::Chunk => "chunk",
-            Kind::Fragment => "fragment",
-            Kind::Credit => "credit",
-            Kind::Room => "room",
-            Kind::Unknown => "unknown frame",
-            Kind::Rest => "rest",
-        };
-        f.write_str(what)?;
+        match self.frame {
+            Kind::OneWay => f.write_str("one-way message")?,
+            Kind::GoAway => f.write_str("go-away")?,
+            Kind::Unknown => f.write_str("unknown frame")?,
+            word => f.write_str(&format!("{word:?}").to_lowercase())?,
+        }
         self.method.iter().try_for_each(|method| write!(f, " {method}"))?;
         if let (Some(call), Some(caller)) = (self.call, self.caller) {
             write!(f, " call {call} of node {caller}")?;

@@ -46,7 +46,7 @@ struct Tables {
     /// `[sent, from, to, arrived or null, fate, way, length, words, frames]`; fate: 0 arrived, 1
     /// lost, 2 a copy, 3 under way at the end. A frame is `[kind, place in methods or -1, call,
     /// caller, connection, error or null]`, without those at the end that it does not have.
-    sends: Vec<[Value; 9]>,
+    sends: Vec<Value>,
     /// `SERVICE.METHOD`.
     methods: Vec<String>,
     /// Where in `sends` a payload stands, and whether a copy of it has arrived.
@@ -54,12 +54,12 @@ struct Tables {
     /// `[at, observer, subject, state, epoch, incarnation, why or null]`.
     views: Vec<Value>,
     /// `[from, until or null, node, why it ended]`.
-    lives: Vec<[Value; 4]>,
+    lives: Vec<Value>,
     running: BTreeMap<u32, usize>,
     /// `[at, node, microseconds ahead, parts per million]`.
     clocks: Vec<Value>,
     /// `[from, until or null, family, senders, receivers, words]`.
-    faults: Vec<[Value; 6]>,
+    faults: Vec<Value>,
     by_fault: BTreeMap<u32, usize>,
     /// `[at, node or null, words]`.
     notes: Vec<Value>,
@@ -84,7 +84,7 @@ impl Tables {
         match &record.what {
             RecordKind::Start { .. } => {
                 self.running.insert(record.node.unwrap_or(0), self.lives.len());
-                self.lives.push([at, Value::Null, node, Value::Null]);
+                self.lives.push(json!([at, null, node, null]));
             }
             RecordKind::Stop { why } => {
                 if let Some(life) = self.running.remove(&record.node.unwrap_or(0)) {
@@ -95,18 +95,8 @@ impl Tables {
             RecordKind::Send { peer, id, way, len, says, frames, .. } => {
                 self.by_id.insert(*id, (self.sends.len(), false));
                 let way = u8::from(*way == Way::Stream);
-                let frames = frames.iter().map(|frame| self.frame(frame)).collect();
-                self.sends.push([
-                    at,
-                    node,
-                    json!(peer),
-                    Value::Null,
-                    json!(3),
-                    json!(way),
-                    json!(len),
-                    json!(says),
-                    frames,
-                ]);
+                let frames: Value = frames.iter().map(|frame| self.frame(frame)).collect();
+                self.sends.push(json!([at, node, peer, null, 3, way, len, says, frames]));
             }
             RecordKind::Arrive { id, .. } => self.arrived(*id, at),
             RecordKind::Drop { id, why, .. } => self.lost(*id, at, why),
@@ -124,14 +114,7 @@ impl Tables {
             }
             RecordKind::Begin { fault, family, from, to, text } => {
                 self.by_fault.insert(*fault, self.faults.len());
-                self.faults.push([
-                    at,
-                    Value::Null,
-                    json!(family),
-                    json!(from),
-                    json!(to),
-                    json!(text),
-                ]);
+                self.faults.push(json!([at, null, family, from, to, text]));
             }
             RecordKind::End { fault } => {
                 if let Some(place) = self.by_fault.remove(fault) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::Choices;
-use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Quality, Timed};
+use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Timed};
 
 /// The number of the first family that only this swarm has.
 const FAMILY_FIRST: u32 = 100;
@@ -16,16 +16,7 @@ pub const NOT_DRAWN: [&str; 0] = [];
 /// Draws the faults of a run over `nodes` nodes that end by `span` nanoseconds, apart from those
 /// that never end.
 pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
-    let span = span.max(4 * SECOND);
-    let mut draw = Draw {
-        choices,
-        nodes,
-        span,
-        family: FAMILY_FIRST,
-        nth: 0,
-        gone: Vec::new(),
-        faults: Vec::new(),
-    };
+    let mut draw = Draw::new(choices, nodes, span, FAMILY_FIRST);
     draw.planes();
     draw.names();
     draw.addresses();
@@ -45,22 +36,12 @@ pub fn odd_families() -> Vec<&'static str> {
 
 impl Draw<'_> {
     fn planes(&mut self) {
-        let qualities = [
-            Quality { no_streams: true, ..Quality::default() },
-            Quality { no_datagrams: true, ..Quality::default() },
-            Quality { opens_lost: true, ..Quality::default() },
-            Quality { opens_refused: true, ..Quality::default() },
-            Quality { proxy: true, ..Quality::default() },
-        ];
-        for quality in qualities {
-            for _ in 0..self.family(250_000, 2) {
-                self.link(quality);
-            }
-        }
-        for _ in 0..self.family(250_000, 1) {
-            let reset = self.parts(10_000, 300_000);
-            self.link(Quality { reset, ..Quality::default() });
-        }
+        self.link(250_000, 2, |_, link| link.no_streams = true);
+        self.link(250_000, 2, |_, link| link.no_datagrams = true);
+        self.link(250_000, 2, |_, link| link.opens_lost = true);
+        self.link(250_000, 2, |_, link| link.opens_refused = true);
+        self.link(250_000, 2, |_, link| link.proxy = true);
+        self.link(250_000, 1, |draw, link| link.reset = draw.parts(10_000, 300_000));
     }
 
     fn names(&mut self) {
@@ -71,17 +52,10 @@ impl Draw<'_> {
                     0 => Answers::Partial,
                     1 => Answers::Changing,
                     2 => Answers::Foreign,
-                    3 => Answers::Slow(Duration::from_nanos(self.scale(MILLI, 20 * SECOND))),
+                    3 => Answers::Slow(self.time(MILLI, 20 * SECOND)),
                     _ => Answers::Never,
                 };
-                // Some from before the cluster has formed.
-                let fault = Fault::Names { node, answers };
-                if self.one_in(2) {
-                    let until = self.scale(100 * MILLI, self.span);
-                    self.faults.push(Timed { at: 0, until, fault });
-                } else {
-                    self.push(SECOND, self.span, fault);
-                }
+                self.push_maybe_early(Fault::Names { node, answers });
             }
         }
     }
@@ -95,7 +69,7 @@ impl Draw<'_> {
             for _ in 0..self.family(250_000, 2) {
                 let node = self.node();
                 let odd = match kind {
-                    0 => Addresses::Nat(Duration::from_nanos(self.scale(SECOND, 60 * SECOND))),
+                    0 => Addresses::Nat(self.time(SECOND, 60 * SECOND)),
                     1 => Addresses::Other,
                     2 => Addresses::Mapped,
                     _ => Addresses::Moves,

@@ -32,7 +32,7 @@ fn sound_calls_pass() {
         let id = dropped.id;
         drop(dropped);
         drop(ledger.runs(id, 0, true));
-        ledger.begin(2, 0).leaves();
+        drop(ledger.begin(2, 0));
         let mut pieces = Pieces::new(ledger, 5, 2);
         (0..2).for_each(|number| pieces.takes(5, number, true));
         pieces.are_all();

@@ -157,7 +157,7 @@ impl Books {
             late.map(|&(_, id)| id).find(|id| self.open.get(id).is_some_and(|&from| is_well(from)));
         ensure(stuck.is_none(), "progress", || {
             let id = stuck.unwrap_or_default();
-            let entry = usize::try_from(id).ok().and_then(|at| self.entries.get(at));
+            let entry = self.entries.get(&id);
             format!(
                 "call {id} has not moved for {} s, and no fault was there: {entry:?}",
                 MOVES_WITHIN / 1_000_000_000
@@ -173,7 +173,7 @@ impl Books {
         id: u64,
         is_well: &impl Fn(u32) -> bool,
     ) -> Check {
-        let Some(entry) = usize::try_from(id).ok().and_then(|at| self.entries.get(at)) else {
+        let Some(entry) = self.entries.get(&id) else {
             return Ok(());
         };
         let Some(&since) = self.watched.leaving.get(&entry.to) else { return Ok(()) };
@@ -188,7 +188,7 @@ impl Books {
     }
 
     fn reaches(&self, id: u64, epoch: u64) -> Check {
-        let Some(entry) = usize::try_from(id).ok().and_then(|at| self.entries.get(at)) else {
+        let Some(entry) = self.entries.get(&id) else {
             return Ok(());
         };
         let is_held = self.watched.has_held(id, entry.from, entry.to, epoch);

@@ -212,7 +212,7 @@ impl User {
                 self.ask::<Work>(node, to, CallPlan { depth, ..nested(len) }, open);
             }
             2 => {
-                let time = Duration::from_millis(u64::from(self.choose(19, Odds::up_to(3_000))));
+                let time = self.millis(19, 3_000);
                 let how = CallPlan::new(Manner::Later, 1_000, PATIENCE);
                 self.ask::<Work>(node, to, CallPlan { unpolled: Some(time), ..how }, open);
             }

@@ -4,13 +4,13 @@
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use chinwag::{
     Body, CallReader, Client, Context, Incoming, Method, Node, Outgoing, Received, Status,
     StreamHandler, Streaming, Timestamp, View,
 };
+use futures_util::future::{join, select};
 
 use super::{HURRY, Here, PATIENCE, User, Work, is_after};
 use crate::base::choices::Odds;
@@ -30,7 +30,7 @@ const CHUNK_LEN_MAX: u32 = (1 << LEN_LOG_MAX) + 64;
 const SLOW: Duration = Duration::from_millis(20);
 
 /// What a call with chunks is to be.
-#[derive(Clone, Copy, rkyv::Archive, rkyv::Serialize)]
+#[derive(Clone, Copy, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 pub(super) struct Talk {
     id: u64,
     /// The caller's clock before it called.
@@ -194,26 +194,6 @@ async fn take_all<S: Source>(
     Ok(())
 }
 
-/// Both at once.
-async fn both<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> (A, B) {
-    let (mut a, mut b) = (pin!(a), pin!(b));
-    let (mut from_a, mut from_b) = (Poll::Pending, Poll::Pending);
-    std::future::poll_fn(|cx| {
-        if from_a.is_pending() {
-            from_a = a.as_mut().poll(cx);
-        }
-        if from_b.is_pending() {
-            from_b = b.as_mut().poll(cx);
-        }
-        if from_a.is_pending() || from_b.is_pending() { Poll::Pending } else { Poll::Ready(()) }
-    })
-    .await;
-    match (from_a, from_b) {
-        (Poll::Ready(a), Poll::Ready(b)) => (a, b),
-        _ => unreachable!("both are ready"),
-    }
-}
-
 impl Here {
     async fn talk<I: Piece, O: Piece>(
         &self,
@@ -222,15 +202,8 @@ impl Here {
         mut incoming: Incoming<I>,
         mut outgoing: Outgoing<O>,
     ) -> Result<StreamReply, Status> {
-        let talk = Talk {
-            id: asked.id.to_native(),
-            stamp: asked.stamp.to_native(),
-            into: asked.into.to_native(),
-            out: asked.out.to_native(),
-            len: asked.len.to_native(),
-            enough: asked.enough.to_native(),
-            is_slow: asked.is_slow,
-        };
+        let talk =
+            rkyv::deserialize::<Talk, rkyv::rancor::Failure>(&**asked).expect("it has numbers");
         let ledger = &self.user.ledger;
         let _running = ledger.runs(talk.id, self.user.host, self.is_offered());
         let Some(node) = cx.node() else {
@@ -246,7 +219,7 @@ impl Here {
         }
         let mut pieces = Pieces::new(ledger, talk.id, talk.into);
         let takes = take_all(&node, &mut incoming, &talk, talk.enough, &mut pieces);
-        let ((), taken) = both(send_all(&mut outgoing, &talk, talk.out), takes).await;
+        let ((), taken) = join(send_all(&mut outgoing, &talk, talk.out), takes).await;
         taken?;
         let stamp = node.clock().now().get();
         Ok(StreamReply { id: talk.id, stamp, taken: pieces.taken() })
@@ -279,24 +252,11 @@ impl User {
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
         node.spawn(async move {
             let _held = held;
-            let client = on.client::<Work>(id(to));
             let call = async {
                 match shape {
-                    1 => {
-                        user.stream::<Upload>(&on, &client, to, Talk { out: 0, ..talk }, patience)
-                            .await;
-                    }
-                    2 => {
-                        user.stream::<Download>(
-                            &on,
-                            &client,
-                            to,
-                            Talk { into: 0, ..talk },
-                            patience,
-                        )
-                        .await;
-                    }
-                    _ => user.stream::<Chat>(&on, &client, to, talk, patience).await,
+                    1 => user.stream::<Upload>(&on, to, Talk { out: 0, ..talk }, patience).await,
+                    2 => user.stream::<Download>(&on, to, Talk { into: 0, ..talk }, patience).await,
+                    _ => user.stream::<Chat>(&on, to, talk, patience).await,
                 }
             };
             match gives_up {
@@ -307,14 +267,8 @@ impl User {
     }
 
     /// One call with chunks, in the books.
-    async fn stream<M>(
-        &self,
-        node: &Node,
-        client: &Client<Work>,
-        to: u32,
-        talk: Talk,
-        patience: Option<Duration>,
-    ) where
+    async fn stream<M>(&self, node: &Node, to: u32, talk: Talk, patience: Option<Duration>)
+    where
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
@@ -322,18 +276,16 @@ impl User {
         let talk = Talk { id: ticket.id, stamp: node.clock().now().get(), ..talk };
         let deadline = patience.map(|patience| node.now().mono + patience);
         let pauses = self.pauses_so_far();
+        let client = node.client::<Work>(id(to));
         let client = match deadline {
-            Some(deadline) => client.clone().until(deadline),
-            None => client.clone().without_timeout(),
+            Some(deadline) => client.until(deadline),
+            None => client.without_timeout(),
         };
         let result = self.talk_to::<M>(node, &client, &talk).await;
         if let Some(deadline) = deadline {
             // What came before the end is taken after it, at the taker's pace.
-            ticket.is_in_time(
-                node.now().mono,
-                deadline + talk.own_pace(),
-                self.pauses_so_far() != pauses,
-            );
+            let was_paused = self.pauses_so_far() != pauses;
+            ticket.is_in_time(node.now().mono, deadline + talk.own_pace(), was_paused);
         }
         ticket.ends(result.as_ref().map(drop));
     }
@@ -352,7 +304,7 @@ impl User {
         let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();
         let mut pieces = Pieces::new(&self.ledger, talk.id, talk.out);
         let takes = take_all(node, &mut reader, talk, u32::MAX, &mut pieces);
-        let ((), taken) = both(send_all(&mut outgoing, talk, talk.into), takes).await;
+        let ((), taken) = join(send_all(&mut outgoing, talk, talk.into), takes).await;
         taken?;
         let answer = reader.reply().await?.body;
         let heard = Timestamp::from_raw(answer.stamp.to_native());
@@ -362,28 +314,15 @@ impl User {
         let ago = unread + self.stalled_for();
         self.ledger.note(is_after(node, heard, "the answer of a stream", ago));
         let (of, took) = (answer.id.to_native(), answer.taken.to_native());
-        self.ledger.note(ensure(
-            of == talk.id && took == talk.into.min(talk.enough),
-            "rpc_answer",
-            || {
-                format!(
-                    "call {} of {} chunks is answered with {of} and {took} chunks",
-                    talk.id, talk.into
-                )
-            },
-        ));
+        let Talk { id, into, enough, .. } = *talk;
+        self.ledger.note(ensure(of == id && took == into.min(enough), "rpc_answer", || {
+            format!("call {id} of {into} chunks is answered with {of} and {took} chunks")
+        }));
         Ok(())
     }
 }
 
 /// `work`, dropped where it takes longer than `after`.
 pub(super) async fn unless_after(node: &Node, after: Duration, work: impl Future<Output = ()>) {
-    let (mut timer, mut work) = (pin!(node.sleep(after)), pin!(work));
-    std::future::poll_fn(|cx| {
-        if timer.as_mut().poll(cx).is_ready() || work.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(());
-        }
-        Poll::Pending
-    })
-    .await;
+    select(pin!(node.sleep(after)), pin!(work)).await;
 }
