@@ -7,7 +7,8 @@
 /// # The layers
 ///
 /// A layer imports only those below it. Users need `check`, `disk`, `fault` and `history`; the
-/// others are hidden from the documentation.
+/// others are hidden from the documentation. `protocol`, `search`, `lab` and the workload of `node`
+/// are built only with the feature `lab`, which `cli` turns on.
 ///
 /// ```text
 ///   cli             the program
@@ -30,7 +31,9 @@ pub mod fault;
 pub mod history;
 
 mod base;
+#[cfg(feature = "lab")]
 mod lab;
+#[cfg(feature = "lab")]
 mod search;
 
 // Public for the program, and for the tests and benchmarks of chinwag itself. They are hidden
@@ -41,14 +44,16 @@ pub mod checker;
 pub mod network;
 #[doc(hidden)]
 pub mod node;
+#[cfg(feature = "lab")]
 #[doc(hidden)]
 pub mod protocol;
 #[doc(hidden)]
 pub use {
-    base::{choices, clock, minimise, progress, queue, repeat, trace},
+    base::{choices, clock, minimise, progress, queue, repeat, span, trace},
     checker::mutant,
     fault::swarm,
 };
+#[cfg(feature = "lab")]
 #[doc(hidden)]
 pub use {
     lab::{detection, exhaustive, lifeguard, quarantine},

@@ -71,7 +71,7 @@ pub enum Site {
     PowerCut,
     /// The next action of a user.
     Call,
-    /// What happens next, where there is no common time: [`crate::lab::exhaustive`].
+    /// What happens next, where there is no common time: the exhaustive search.
     Order,
     /// What a power cut does to a file, or how much a full disk still takes.
     Disk,

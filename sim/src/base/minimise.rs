@@ -2,7 +2,7 @@
 //! what is left is made simpler.
 //!
 //! Nothing here knows what a scenario is. The protocol level drops faults, nodes, operations and
-//! choices ([`crate::search::case::Case`]); any other kind of scenario that can name its parts is made
+//! choices (`Case`); any other kind of scenario that can name its parts is made
 //! small in the same way.
 
 use std::ops::Range;

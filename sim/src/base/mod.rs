@@ -7,5 +7,5 @@ pub(crate) mod pool;
 pub mod progress;
 pub mod queue;
 pub mod repeat;
-pub(crate) mod span;
+pub mod span;
 pub mod trace;

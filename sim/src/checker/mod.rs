@@ -25,13 +25,18 @@
 //! so a test can give it a stream with a defect and see that the oracle reports it.
 
 pub(crate) mod agreement;
+#[cfg(feature = "lab")]
 pub(crate) mod calm;
+#[cfg(feature = "lab")]
 pub mod clocks;
 pub mod deaths;
+#[cfg(feature = "lab")]
 pub mod groups;
+#[cfg(feature = "lab")]
 pub mod machine;
 pub mod mutant;
 pub(crate) mod oracles;
+#[cfg(feature = "lab")]
 pub mod suspicions;
 pub mod tally;
 pub mod views;

@@ -2,16 +2,14 @@
 //! what goes into a machine and what comes out of it is altered on the way, as a defect inside
 //! would.
 //!
-//! `sim/tests/mutants` runs each and names the oracle that catches it.
+//! `sim/tests/stories/mutants` runs each and names the oracle that catches it.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chinwag_core::clock::Timestamp;
-use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::membership::{Cause, Death, Event, Member, State, Transmit};
-use chinwag_core::wire::datagram::STAMP_AT;
+use chinwag_core::id::Epoch;
+use chinwag_core::membership::{Cause, Death, Event, Member, State};
 
 use crate::checker::views::id;
 
@@ -106,31 +104,22 @@ pub struct Mutant {
     pub since: u64,
 }
 
-impl Mutant {
-    /// Whether `node` has `defect` now.
-    pub(crate) fn has(&self, node: u32, now: u64, defect: Defect) -> bool {
-        self.of(node, now) == Some(defect)
-    }
-
-    fn of(&self, node: u32, now: u64) -> Option<Defect> {
-        (now >= self.since && self.node.is_none_or(|mutant| mutant == node)).then_some(self.defect)
-    }
-}
-
 /// A mutant at work. Without one, it alters nothing.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Mutation {
-    pub(crate) mutant: Option<Mutant>,
+    mutant: Option<Mutant>,
     /// Senders that it takes nothing from any more.
-    shunned: BTreeSet<u64>,
-    stamp: Option<Vec<u8>>,
+    pub(crate) shunned: BTreeSet<u64>,
+    /// The one stamp of a mutant that repeats it.
+    #[cfg(feature = "lab")]
+    pub(crate) stamp: Option<Vec<u8>>,
     /// The last event of each member.
     known: BTreeMap<u64, Member>,
 }
 
 impl Mutation {
-    pub(crate) const fn new(mutant: Option<Mutant>) -> Self {
-        Self { mutant, shunned: BTreeSet::new(), stamp: None, known: BTreeMap::new() }
+    pub(crate) fn new(mutant: Option<Mutant>) -> Self {
+        Self { mutant, ..Self::default() }
     }
 
     /// Whether `node` has `defect` now.
@@ -138,63 +127,9 @@ impl Mutation {
         self.defect(node, now) == Some(defect)
     }
 
-    fn defect(&self, node: u32, now: u64) -> Option<Defect> {
-        self.mutant?.of(node, now)
-    }
-
-    /// What the machine takes for a payload of the node with the id `from`, if it takes it.
-    pub(crate) fn input<'a>(
-        &self,
-        node: u32,
-        now: u64,
-        from: NodeId,
-        bytes: &'a [u8],
-    ) -> Option<Cow<'a, [u8]>> {
-        let mut bytes = Cow::Borrowed(bytes);
-        match self.defect(node, now) {
-            Some(Defect::Deaf) => return None,
-            Some(Defect::NeverForgives) if self.shunned.contains(&from.get()) => return None,
-            Some(Defect::IgnoresStamps) if bytes.len() >= STAMP_AT.end => {
-                bytes.to_mut()[STAMP_AT].fill(0);
-            }
-            _ => {}
-        }
-        Some(bytes)
-    }
-
-    /// What it sends instead of a payload, if it does.
-    pub(crate) fn output(
-        &mut self,
-        node: u32,
-        now: u64,
-        transmit: Transmit,
-        bytes: &[u8],
-    ) -> Option<Vec<Vec<u8>>> {
-        let is_datagram = transmit.plane == chinwag_core::membership::Plane::Datagram;
-        let (defect, mut bytes) = (self.defect(node, now)?, bytes.to_vec());
-        match defect {
-            Defect::RepeatsStamp => {
-                let stamp = self.stamp.get_or_insert_with(|| bytes[STAMP_AT].to_vec());
-                bytes[STAMP_AT].copy_from_slice(stamp);
-            }
-            Defect::StampsAhead => {
-                let raw = bytes[STAMP_AT].try_into().map_or(0, u64::from_le_bytes);
-                bytes[STAMP_AT].copy_from_slice(&(raw + (10_000_000 << 12)).to_le_bytes());
-            }
-            Defect::TalksTooLong if is_datagram => bytes.resize(bytes.len() + 1_400, 0),
-            // Stamps rise from copy to copy, or another oracle would be the first to see it.
-            Defect::Chatters => {
-                let raw = bytes[STAMP_AT].try_into().map_or(0, u64::from_le_bytes);
-                let copy = |more: u64| {
-                    let mut copy = bytes.clone();
-                    copy[STAMP_AT].copy_from_slice(&(raw + more).to_le_bytes());
-                    copy
-                };
-                return Some((0..1_000).map(copy).collect());
-            }
-            _ => return None,
-        }
-        Some(vec![bytes])
+    pub(crate) fn defect(&self, node: u32, now: u64) -> Option<Defect> {
+        let Mutant { defect, node: mutant, since } = self.mutant?;
+        (now >= since && mutant.is_none_or(|mutant| mutant == node)).then_some(defect)
     }
 
     /// What it emits instead of an event, if it does.
@@ -246,11 +181,6 @@ impl Mutation {
             _ => return None,
         };
         Some(events)
-    }
-
-    /// How well it thinks it is.
-    pub(crate) fn awareness(&self, node: u32, now: u64, score: u8) -> u8 {
-        if self.has(node, now, Defect::Despairs) { u8::MAX } else { score }
     }
 
     /// Where its clock stands.

@@ -9,7 +9,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::FIRST_PORT;
 use crate::base::clock::nanos;
 use crate::fault::{Addresses, Fault};
 
@@ -170,11 +169,6 @@ impl AddressBook {
 pub(crate) fn addr(node: u32, port: u16) -> SocketAddr {
     let [_, high, middle, low] = node.to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), port)
-}
-
-/// Where a node starts.
-pub(crate) fn first_addr(node: u32) -> SocketAddr {
-    addr(node, FIRST_PORT)
 }
 
 /// Which node has this address, if one could.

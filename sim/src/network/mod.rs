@@ -13,7 +13,9 @@ use crate::base::clock::{HostClock, nanos};
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, QUEUE_MAX, Quality};
 
 pub use addresses::AddressBook;
-pub(crate) use addresses::{addr, first_addr, node_at};
+pub(crate) use addresses::addr;
+#[cfg(feature = "lab")]
+pub(crate) use addresses::node_at;
 pub use fault_counts::FaultCounts;
 pub(crate) use names::SEEDS;
 

@@ -1,6 +1,7 @@
 //! [`Cluster`]: processes on hosts, what the plan does to them, and the oracles that watch.
 
-mod agreement;
+#[cfg(feature = "lab")]
+mod calm;
 mod hosts;
 mod impostors;
 mod observe;
@@ -12,8 +13,10 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::{Builder, Config, Node, NodeId, OnRuntime, StartError, Timestamp, Watch};
 
+#[cfg(feature = "lab")]
 use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
+#[cfg(feature = "lab")]
 use super::ledger::Ledger;
 use super::state::{HostEvent, Step};
 use crate::base::choices::{Choices, Odds, Site};
@@ -33,6 +36,7 @@ use crate::network::{FIRST_PORT, SEEDS};
 const POWER_CUT_ODDS: u32 = 300_000;
 
 /// Nanoseconds until a mutant looks again whether it can break something.
+#[cfg(feature = "lab")]
 const PUTS_OFF_FOR: u64 = 100_000;
 
 /// What runs on a node once it has started, at every start of its process.
@@ -109,11 +113,13 @@ struct Post {
 pub(crate) struct Cluster {
     pub(crate) engine: Engine,
     pub(crate) setup: Setup,
+    #[cfg(feature = "lab")]
     pub(crate) ledger: Ledger,
     pub(crate) plan: Plan,
     sites: Vec<Operated>,
     post: Arc<Mutex<Post>>,
     pub(crate) oracles: Oracles,
+    #[cfg(feature = "lab")]
     pub(super) clear: Clear,
     /// Faults that have begun, and that are over or are never to begin.
     has_begun: Vec<bool>,
@@ -138,10 +144,12 @@ impl Cluster {
         (0..hosts).for_each(|host| engine.set_name(&name(host), host));
         let mut cluster = Self {
             engine,
+            #[cfg(feature = "lab")]
             ledger: Ledger::default(),
             sites: (0..nodes).map(|_| Operated::default()).collect(),
             post: Arc::default(),
             oracles: Oracles::new(nodes, true, setup.mutant, setup.story_lines),
+            #[cfg(feature = "lab")]
             clear: Clear::default(),
             has_begun: Vec::new(),
             is_over: Vec::new(),
@@ -182,6 +190,7 @@ impl Cluster {
         });
         self.plan.faults.push(timed);
         self.oracles.views.set_forges(self.plan.forges());
+        #[cfg(feature = "lab")]
         self.ledger.set_forges(self.plan.forges());
         self.has_begun.push(false);
         self.is_over.push(false);
@@ -277,6 +286,7 @@ impl Cluster {
         }
         site.is_starting = true;
         self.engine.start(host);
+        #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
         let (runtime, process) = (self.engine.runtime(host), self.process_number(host));
@@ -333,13 +343,6 @@ impl Cluster {
         }
     }
 
-    /// Ends every node in good order as far as its process goes: no goodbye, no task, no socket.
-    pub(crate) fn shutdown(&mut self) {
-        for site in &mut self.sites {
-            drop((site.process.take(), site.impostor.take()));
-        }
-    }
-
     /// The node on `host`, if one runs there.
     pub(crate) fn node(&self, host: u32) -> Option<&Node> {
         self.sites[host as usize].process.as_ref().map(|process| &process.node)
@@ -351,12 +354,14 @@ impl Cluster {
         if self.is_over[number] || self.has_begun[number] {
             return Ok(());
         }
+        #[cfg(feature = "lab")]
         if self.puts_off(number) {
             let step = HostEvent::Step(Step::Begin(number));
             self.engine.with(|state| state.queue.push(state.now + PUTS_OFF_FOR, step));
             return Ok(());
         }
         self.has_begun[number] = true;
+        #[cfg(feature = "lab")]
         self.clear.begin(self.engine.now(), &self.plan.faults[number]);
         let fault = self.plan.faults[number].fault.clone();
         if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
@@ -425,6 +430,7 @@ impl Cluster {
             self.record(|| format!("ends: {fault:?}"));
             self.engine.end_fault(number, &fault);
         }
+        #[cfg(feature = "lab")]
         self.clear.end(self.engine.now(), &self.plan.faults[number]);
         self.trace(fault.node(), || RecordKind::end(number));
         if let (Some(host), Some(how)) = (fault.node(), fault.comes_back()) {

@@ -158,6 +158,7 @@ impl State {
 
     /// So many nanoseconds the thread of the process on `host` was blocked just before now: what
     /// its tasks see now may have come so long ago.
+    #[cfg(feature = "lab")]
     pub(super) fn stalled_for(&mut self, host: u32) -> u64 {
         let now = self.now;
         let host_state = self.host_state(host);

@@ -21,6 +21,7 @@
 //! No runtime of the outside is entered, so what asks for one (a stray `tokio::time::sleep`) panics
 //! instead of letting real time in.
 
+#[cfg(feature = "lab")]
 mod clear;
 mod cluster;
 mod crypto;
@@ -28,6 +29,7 @@ mod disks;
 mod engine;
 mod faults;
 pub(crate) mod files;
+#[cfg(feature = "lab")]
 pub(crate) mod ledger;
 mod moment;
 mod names;
@@ -36,12 +38,14 @@ mod state;
 mod tasks;
 mod tcp;
 mod udp;
+#[cfg(feature = "lab")]
 pub(crate) mod workload;
 
 pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
 pub(crate) use disks::Access;
 pub use engine::Engine;
 pub(crate) use engine::{Inner, message};
+#[cfg(feature = "lab")]
 pub use ledger::Calls;
 pub use moment::Moment;
 pub(crate) use runtime::{Virtual, VirtualTimer};

@@ -23,7 +23,7 @@ use super::engine::Inner;
 use super::ledger::{Ledger, Ticket};
 use super::runtime::Virtual;
 use crate::base::choices::{Odds, Site};
-use crate::checker::mutant::{Defect, Mutant};
+use crate::checker::mutant::{Defect, Mutant, Mutation};
 use crate::checker::views::id;
 use crate::checker::{Check, ensure};
 
@@ -260,7 +260,8 @@ impl User {
 
     /// Whether its node has this defect, put in on purpose, now.
     fn has(&self, defect: Defect) -> bool {
-        self.mutant.is_some_and(|mutant| mutant.has(self.host, self.world.state().now, defect))
+        self.mutant.is_some()
+            && Mutation::new(self.mutant).has(self.host, self.world.state().now, defect)
     }
 
     /// What a defective node does as it starts.

@@ -1,6 +1,7 @@
 //! One virtual host with one process on it: what a driver would do around [`Membership`].
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chinwag_core::clock::{SharedHlc, Timestamp};
@@ -11,7 +12,7 @@ use chinwag_core::time::Now;
 use crate::base::clock::HostClock;
 use crate::fault::Impostor;
 use crate::fault::conditions::Conditions;
-use crate::network::{FIRST_PORT, INBOX_LEN_MAX, first_addr};
+use crate::network::{FIRST_PORT, INBOX_LEN_MAX, addr};
 
 /// Payloads kept to be used again at most, and the room of each: a quiet thousand of nodes has
 /// fewer under way, and tables are rare.
@@ -189,4 +190,9 @@ impl Host {
         self.inbox_len = 0;
         std::mem::take(&mut self.inbox)
     }
+}
+
+/// Where a node starts.
+pub(crate) fn first_addr(node: u32) -> SocketAddr {
+    addr(node, FIRST_PORT)
 }

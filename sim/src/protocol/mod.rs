@@ -5,6 +5,7 @@ mod faults;
 pub(crate) mod host;
 mod impostors;
 mod kernel;
+mod mutation;
 mod names;
 mod node;
 

@@ -23,8 +23,8 @@ use crate::checker::suspicions::Suspicions;
 use crate::checker::tally::{EVENT_NAMES, event_index};
 use crate::checker::views::{Views, Word, id, index, rank};
 use crate::checker::{Check, Violation, ensure};
-use crate::network::{first_addr, node_at};
-use crate::protocol::host::Payload;
+use crate::network::node_at;
+use crate::protocol::host::{Payload, first_addr};
 
 /// A process that starts again does so this much later by its own clock: its epoch is another.
 const RESTART_TAKES: u64 = 1_000_000_000;

@@ -8,7 +8,7 @@ use crate::base::pool::lock;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
 use crate::checker::mutant::Defect;
-use crate::checker::views::{Word, id};
+use crate::checker::views::Word;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Fault, Return};
 
@@ -18,8 +18,9 @@ const SLACK_MICROS: u64 = 1_000;
 impl Cluster {
     /// Looks at what a task of `host` may have changed.
     pub(super) fn observe(&mut self, host: u32) -> Check {
-        let (now, clear_since) = (self.engine.now(), self.clear.since());
-        self.ledger.watch(now, clear_since, |host| self.is_well(host))?;
+        let now = self.engine.now();
+        #[cfg(feature = "lab")]
+        self.ledger.watch(now, self.clear.since(), |host| self.is_well(host))?;
         if let Some((host, words)) = self.engine.with(|state| state.panics.pop()) {
             return Err(Violation {
                 oracle: "panic",
@@ -74,9 +75,8 @@ impl Cluster {
             })?;
             self.oracles.started(host);
             let epoch = node.epoch().get();
-            (0..self.hosts()).for_each(|subject| {
-                self.ledger.holds(host, subject, (subject == host).then_some(epoch));
-            });
+            #[cfg(feature = "lab")]
+            self.ledger.sees(host, self.hosts(), &node.members());
             self.engine.with(|state| {
                 state.record_clock(host);
                 state.record(host, || RecordKind::Start { epoch });
@@ -125,20 +125,15 @@ impl Cluster {
         // A user may have the node leave, as the fault `Leave` does.
         if !process.has_left && process.node.is_leaving() {
             process.has_left = true;
+            #[cfg(feature = "lab")]
             self.ledger.leaves(host, Some(self.engine.now()));
         }
         let view = process.node.members();
         let has_changed = view.version() != process.version;
         if has_changed {
             process.version = view.version();
-            for subject in 0..self.hosts() {
-                // A node that moves past a run of its own is in another epoch from then on.
-                let held = match view.get(id(subject)) {
-                    _ if subject == host => Some(view.local().epoch.get()),
-                    member => member.map(|member| member.epoch.get()),
-                };
-                self.ledger.holds(host, subject, held);
-            }
+            #[cfg(feature = "lab")]
+            self.ledger.sees(host, self.hosts(), &view);
             let has_left = process.has_left && view.local().state == State::Left;
             let word = Word::new(has_left, &process.node.stats().membership);
             self.oracles.own(self.engine.now(), host, view.local().clone(), word)?;

@@ -19,6 +19,7 @@ impl Cluster {
         match fault {
             Fault::Leave(_) => {
                 process.has_left = true;
+                #[cfg(feature = "lab")]
                 self.ledger.leaves(host, Some(self.engine.now()));
                 if self.has(host, Defect::HangsUp) {
                     (0..self.hosts()).for_each(|to| _ = self.engine.break_streams(host, to, true));
@@ -48,6 +49,7 @@ impl Cluster {
     }
 
     /// Whether a mutant puts off its leave, because no call to it is open that it could break.
+    #[cfg(feature = "lab")]
     pub(super) fn puts_off(&self, number: usize) -> bool {
         let Fault::Leave(host) = self.plan.faults[number].fault else { return false };
         self.has(host, Defect::HangsUp) && !self.ledger.is_called(host)

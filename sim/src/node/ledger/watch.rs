@@ -3,8 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chinwag::Members;
+
 use super::{Books, Ledger, Ticket};
 use crate::base::pool::lock;
+use crate::checker::views::id;
 use crate::checker::{Check, ensure};
 
 /// While nothing disturbs calls, each of them moves at least this often, in nanoseconds: longer
@@ -89,6 +92,15 @@ impl Ledger {
         }
         if let (true, Some(epoch)) = (observer == subject, epoch) {
             watched.own.entry(subject).or_default().insert(epoch);
+        }
+    }
+
+    /// The view of `observer`, in a cluster of so many `hosts`, is this one from now on.
+    pub(crate) fn sees(&self, observer: u32, hosts: u32, view: &Members) {
+        for subject in 0..hosts {
+            // A node that moves past a run of its own is in another epoch from then on.
+            let held = if subject == observer { Some(view.local()) } else { view.get(id(subject)) };
+            self.holds(observer, subject, held.map(|member| member.epoch.get()));
         }
     }
 

@@ -89,7 +89,7 @@ fn request(body: Bytes) -> Request<'static> {
 impl End {
     fn new(at: usize, story: &Story, search: &Search, now: Now) -> Self {
         let (side, id) = [(Side::Dialer, 1), (Side::Acceptor, 2)][at];
-        let addr = crate::network::first_addr(id);
+        let addr = crate::protocol::host::first_addr(id);
         let id = NodeId::new(id.into());
         let hello = Hello { cluster: "c".into(), id, epoch: Epoch::new(7), addr, is_guest: false };
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));

@@ -1,4 +1,4 @@
-//! The cluster as the oracles of the calm see it.
+//! The cluster as a run of the standard workload sees it: its calm, and its end.
 
 use chinwag::Node;
 
@@ -15,6 +15,13 @@ impl Cluster {
         let known = |a: u32, b| self.sites[a as usize].process.as_ref()?.known.get(&b).copied();
         let port = |host: u32| FIRST_PORT + self.sites[host as usize].port_offset;
         can_meet(&addresses, (&self.well(), SEEDS as usize), port, known)
+    }
+
+    /// Ends every node in good order as far as its process goes: no goodbye, no task, no socket.
+    pub(crate) fn shutdown(&mut self) {
+        for site in &mut self.sites {
+            drop((site.process.take(), site.impostor.take()));
+        }
     }
 
     /// Nodes that are up, stay, and can be reached as far as their own host goes.

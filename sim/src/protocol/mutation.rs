@@ -1,0 +1,71 @@
+//! The defects that only the protocol level can put in: it has the machine's bytes in hand.
+
+use std::borrow::Cow;
+
+use chinwag_core::id::NodeId;
+use chinwag_core::membership::{Plane, Transmit};
+use chinwag_core::wire::datagram::STAMP_AT;
+
+use crate::checker::mutant::{Defect, Mutation};
+
+impl Mutation {
+    /// What the machine takes for a payload of the node with the id `from`, if it takes it.
+    pub(crate) fn input<'a>(
+        &self,
+        node: u32,
+        now: u64,
+        from: NodeId,
+        bytes: &'a [u8],
+    ) -> Option<Cow<'a, [u8]>> {
+        let mut bytes = Cow::Borrowed(bytes);
+        match self.defect(node, now) {
+            Some(Defect::Deaf) => return None,
+            Some(Defect::NeverForgives) if self.shunned.contains(&from.get()) => return None,
+            Some(Defect::IgnoresStamps) if bytes.len() >= STAMP_AT.end => {
+                bytes.to_mut()[STAMP_AT].fill(0);
+            }
+            _ => {}
+        }
+        Some(bytes)
+    }
+
+    /// What it sends instead of a payload, if it does.
+    pub(crate) fn output(
+        &mut self,
+        node: u32,
+        now: u64,
+        transmit: Transmit,
+        bytes: &[u8],
+    ) -> Option<Vec<Vec<u8>>> {
+        let is_datagram = transmit.plane == Plane::Datagram;
+        let (defect, mut bytes) = (self.defect(node, now)?, bytes.to_vec());
+        match defect {
+            Defect::RepeatsStamp => {
+                let stamp = self.stamp.get_or_insert_with(|| bytes[STAMP_AT].to_vec());
+                bytes[STAMP_AT].copy_from_slice(stamp);
+            }
+            Defect::StampsAhead => {
+                let raw = bytes[STAMP_AT].try_into().map_or(0, u64::from_le_bytes);
+                bytes[STAMP_AT].copy_from_slice(&(raw + (10_000_000 << 12)).to_le_bytes());
+            }
+            Defect::TalksTooLong if is_datagram => bytes.resize(bytes.len() + 1_400, 0),
+            // Stamps rise from copy to copy, or another oracle would be the first to see it.
+            Defect::Chatters => {
+                let raw = bytes[STAMP_AT].try_into().map_or(0, u64::from_le_bytes);
+                let copy = |more: u64| {
+                    let mut copy = bytes.clone();
+                    copy[STAMP_AT].copy_from_slice(&(raw + more).to_le_bytes());
+                    copy
+                };
+                return Some((0..1_000).map(copy).collect());
+            }
+            _ => return None,
+        }
+        Some(vec![bytes])
+    }
+
+    /// How well it thinks it is.
+    pub(crate) fn awareness(&self, node: u32, now: u64, score: u8) -> u8 {
+        if self.has(node, now, Defect::Despairs) { u8::MAX } else { score }
+    }
+}
