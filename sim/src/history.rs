@@ -168,27 +168,18 @@ impl<M: Model> Pending<M> {
 }
 
 /// No order of these operations explains their answers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "no order explains these operations, at best {explained} of {}:\n  {}\n",
+    operations.len(),
+    operations.join("\n  ")
+)]
 pub struct NotLinearizable {
     /// The operations, one a line, in the order in which they were asked.
     pub operations: Vec<String>,
     /// The most of them that could be put in an order.
     pub explained: usize,
 }
-
-impl fmt::Display for NotLinearizable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { operations, explained } = self;
-        writeln!(
-            f,
-            "no order explains these operations, at best {explained} of {}:",
-            operations.len()
-        )?;
-        operations.iter().try_for_each(|line| writeln!(f, "  {line}"))
-    }
-}
-
-impl std::error::Error for NotLinearizable {}
 
 #[cfg(test)]
 mod tests;

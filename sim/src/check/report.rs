@@ -185,18 +185,11 @@ impl Test {
     /// The command that runs this test with these variables, and with `option` for the harness. The
     /// features that the test was built with are its author's to add: a program cannot know them.
     fn command(&self, variables: &str, option: &str) -> String {
-        let mut command = format!("{variables} cargo test{}", self.target);
-        let name = match self.name.as_str() {
-            "story" => "",
-            name => name,
-        };
-        let exact = if name.is_empty() { "" } else { "--exact" };
-        let given = [exact, name, option].into_iter().filter(|word| !word.is_empty());
-        for (at, word) in given.enumerate() {
-            command.push_str(if at == 0 { " -- " } else { " " });
-            command.push_str(word);
-        }
-        command
+        let name =
+            if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
+        let harness = format!("{name} {option}");
+        let dashes = if harness.trim().is_empty() { "" } else { " --" };
+        format!("{variables} cargo test{}{dashes}{}", self.target, harness.trim_end())
     }
 }
 

@@ -114,7 +114,7 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
 }
 
 /// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
-/// ([`choices::Bytes`](crate::base::choices::Bytes)); past their end all is calm. It is the body of a
+/// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
 /// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an
 /// input has reached finds the schedules that seeds meet by luck.
 ///

@@ -265,7 +265,7 @@ impl<'a> StoryRun<'a> {
         if self.cluster.engine.poll_story(story).is_some() {
             return self.cluster.engine.check_outside().map(|()| true);
         }
-        self.cluster.take_steps()?;
+        self.cluster.take_steps();
         self.obey()?;
         if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
             let detail = "the test waits for something that does not happen".into();
@@ -300,7 +300,7 @@ impl<'a> StoryRun<'a> {
             self.add(fault, false);
         }
         for (host, restarts) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
-            self.cluster.start_now(host, restarts)?;
+            self.cluster.start_now(host, restarts);
             self.cluster.has_new_nodes = true;
             self.show_nodes();
         }
@@ -320,7 +320,7 @@ impl<'a> StoryRun<'a> {
             }
         }
         if is_calm {
-            self.cluster.end_faults()?;
+            self.cluster.end_faults();
         }
         if looks {
             let reason = self.cluster.unconverged();

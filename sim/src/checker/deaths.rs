@@ -37,7 +37,7 @@ pub struct Detection {
 }
 
 /// The oracle that checks declared deaths.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Deaths {
     truth: Vec<Truth>,
     epochs: Vec<u64>,
@@ -70,16 +70,9 @@ impl Deaths {
             truth: vec![Truth::Absent; nodes],
             epochs: vec![0; nodes],
             touched: vec![None; nodes],
-            touched_count: 0,
             rejected: vec![Vec::new(); nodes],
             silenced: vec![Vec::new(); nodes],
-            links: Vec::new(),
-            has_faulted: false,
-            detections: Vec::new(),
-            false_suspicions: 0,
-            false_deaths: 0,
-            excused: BTreeMap::new(),
-            flaps: 0,
+            ..Self::default()
         }
     }
 

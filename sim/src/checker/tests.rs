@@ -17,7 +17,7 @@ use super::{Check, Violation};
 use crate::fault::{Fault, Quality, Timed};
 
 fn member(node: u32, epoch: u64, incarnation: u32, state: State) -> Member {
-    let addr = crate::network::first_addr(node);
+    let addr = crate::protocol::host::first_addr(node);
     let mut member = Member::new(id(node), Epoch::new(epoch), addr);
     (member.incarnation, member.state) = (Incarnation::new(incarnation), state);
     member
@@ -101,7 +101,7 @@ fn views_that_go_back_are_caught() {
             "owners_word",
             vec![Event::Joined({
                 let mut moved = member(1, 5, 0, State::Alive);
-                moved.addr = crate::network::first_addr(2);
+                moved.addr = crate::protocol::host::first_addr(2);
                 moved
             })],
         ),

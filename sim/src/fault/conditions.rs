@@ -1,8 +1,12 @@
 //! [`Conditions`]: the faults under way on one host. Both levels of the simulator use it, as both
 //! use [`Network`](crate::network::Network) for the faults between hosts.
 
+use crate::base::choices::Odds;
 use crate::base::clock::{HostClock, nanos};
 use crate::fault::{Answers, Fault};
+
+/// The odds that a process that crashes takes its host with it, which then says nothing.
+pub(crate) const POWER_CUT: Odds = Odds::chance(300_000);
 
 /// What is wrong with a host at present. Faults may overlap, so each kind is counted or listed.
 #[derive(Debug, Default, PartialEq, Eq)]

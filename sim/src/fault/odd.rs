@@ -43,7 +43,7 @@ pub enum Addresses {
     Moves,
 }
 
-/// The families that only the odd swarm draws ([`swarm::odd`](crate::fault::swarm::odd)), as reports name
+/// The families that only the odd swarm draws ([`swarm::odd`](crate::swarm::odd)), as reports name
 /// them.
 pub const ODD_FAMILIES: [&str; 21] = [
     "no_streams",

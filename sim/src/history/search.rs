@@ -6,34 +6,12 @@
 //! the state they lead to: two ways to the same pair go on alike.
 
 use std::collections::BTreeMap;
-use std::hash::BuildHasherDefault;
+use std::hash::{BuildHasherDefault, DefaultHasher};
 
 use super::{Completion, Model, NotLinearizable, Operation};
 
 /// A hasher with no seed: whether a pair was tried does not depend on it, and nothing iterates.
-type Tried<S> = hashbrown::HashSet<(Vec<u64>, S), BuildHasherDefault<Fnv>>;
-
-/// FNV-1a.
-#[derive(Clone)]
-struct Fnv(u64);
-
-impl Default for Fnv {
-    fn default() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-}
-
-impl std::hash::Hasher for Fnv {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for &byte in bytes {
-            self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
-}
+type Tried<S> = hashbrown::HashSet<(Vec<u64>, S), BuildHasherDefault<DefaultHasher>>;
 
 pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLinearizable> {
     let mut parts: BTreeMap<u64, Vec<&Operation<M>>> = BTreeMap::new();

@@ -198,13 +198,8 @@ impl Row {
     }
 }
 
-/// Makes all runs of `grid` with every configuration, on `jobs` threads with one world each. The
-/// result does not depend on `jobs`.
-pub fn experiment(grid: &Grid, jobs: usize) -> Vec<(&'static str, Row)> {
-    compare(&configurations(), grid, jobs)
-}
-
-/// The same with these configurations alone.
+/// Makes all runs of `grid` with each of `configurations`, on `jobs` threads with one world each.
+/// The result does not depend on `jobs`.
 pub fn compare(
     configurations: &[(&'static str, Config)],
     grid: &Grid,

@@ -400,7 +400,7 @@ impl Network {
         SegmentFate { takes: waits + fate.takes, ..fate }
     }
 
-    /// Draws the fate of a segment that takes so many `latencies`, apart from its wait for the link.
+    /// Draws the fate of a segment that takes so many `latencies`, but for its wait for the link.
     fn draw(
         &mut self,
         from: u32,

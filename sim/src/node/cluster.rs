@@ -18,22 +18,19 @@ use super::clear::Clear;
 use super::engine::{Engine, EngineStep};
 #[cfg(feature = "lab")]
 use super::ledger::Ledger;
-use super::state::{HostEvent, Step};
-use crate::base::choices::{Choices, Odds, Site};
+use super::state::Step;
+use crate::base::choices::{Choices, Site};
 use crate::base::clock::nanos;
 use crate::base::pool::lock;
 use crate::base::trace::record::{RecordKind, Trace};
+use crate::checker::Violation;
 use crate::checker::deaths::Truth;
 use crate::checker::mutant::Mutant;
 use crate::checker::oracles::Oracles;
 use crate::checker::views::id;
-use crate::checker::{Check, Violation};
+use crate::fault::conditions::POWER_CUT;
 use crate::fault::{Fault, HostFault, Plan, Return, Timed};
 use crate::network::{FIRST_PORT, SEEDS};
-
-/// A process that crashes takes its host's word with it (a power cut) about so often, in
-/// millionths.
-const POWER_CUT_ODDS: u32 = 300_000;
 
 /// Nanoseconds until a mutant looks again whether it can break something.
 #[cfg(feature = "lab")]
@@ -96,17 +93,14 @@ struct Operated {
     commands: Vec<usize>,
 }
 
-/// A host, the number of the process on it, and the result of its start.
-type Started = (u32, u32, Result<(Node, Watch), StartError>);
-
-/// What tasks of the world have for the cluster.
-#[derive(Default)]
-struct Post {
-    started: Vec<Started>,
-    /// And the fault by which it left.
-    left: Vec<(u32, u32, usize)>,
-    impostors: Vec<(u32, u32, Result<Node, StartError>)>,
-    shut_down: Vec<(u32, u32)>,
+/// What a task of the world has for the cluster.
+enum Post {
+    Started(Result<(Node, Watch), StartError>),
+    /// A node has started in the place of the host's own.
+    Impostor(Result<Node, StartError>),
+    /// The node has left, by the fault with this number.
+    Left(usize),
+    ShutDown,
 }
 
 /// A cluster of nodes in a world.
@@ -117,7 +111,8 @@ pub(crate) struct Cluster {
     pub(crate) ledger: Ledger,
     pub(crate) plan: Plan,
     sites: Vec<Operated>,
-    post: Arc<Mutex<Post>>,
+    /// Each with its host, and the number of the process that has sent it.
+    post: Arc<Mutex<Vec<(u32, u32, Post)>>>,
     pub(crate) oracles: Oracles,
     #[cfg(feature = "lab")]
     pub(super) clear: Clear,
@@ -172,7 +167,7 @@ impl Cluster {
 
     /// Has the process of `host` start at true nanosecond `at`.
     pub(crate) fn start_at(&self, at: u64, host: u32) {
-        self.engine.with(|state| state.queue.push(at, HostEvent::Step(Step::Start(host))));
+        self.engine.with(|state| state.schedule(at, Step::Start(host)));
     }
 
     /// One more fault, or one more thing that an operator does.
@@ -183,9 +178,9 @@ impl Cluster {
                 state.network.install(&timed.fault, &mut state.host_states[node as usize].clock);
                 state.set_name(&name(node), node);
             }
-            state.queue.push(timed.at.max(state.now), HostEvent::Step(Step::Begin(number)));
+            state.schedule(timed.at, Step::Begin(number));
             if timed.until != u64::MAX {
-                state.queue.push(timed.until.max(state.now), HostEvent::Step(Step::End(number)));
+                state.schedule(timed.until, Step::End(number));
             }
         });
         self.plan.faults.push(timed);
@@ -201,7 +196,7 @@ impl Cluster {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
         // Also after a task: its write may have been the one that a power cut waited for.
-        self.take_steps()?;
+        self.take_steps();
         if let EngineStep::Ran(host) = turn {
             self.observe(host)?;
         }
@@ -209,15 +204,15 @@ impl Cluster {
     }
 
     /// Does what the world is to do now.
-    pub(crate) fn take_steps(&mut self) -> Check {
+    pub(crate) fn take_steps(&mut self) {
         loop {
             let step = self.engine.inner().state().steps.pop_front();
-            let Some(step) = step else { return Ok(()) };
-            self.take(step)?;
+            let Some(step) = step else { return };
+            self.take(step);
         }
     }
 
-    fn take(&mut self, step: Step) -> Check {
+    fn take(&mut self, step: Step) {
         let (what, number) = match step {
             Step::Start(host) => (1, u64::from(host)),
             Step::Begin(number) => (2, number as u64),
@@ -228,12 +223,11 @@ impl Cluster {
         self.engine.with(|state| state.hash.add(state.now, what << 32, number));
         match step {
             Step::Start(host) => self.start(host),
-            Step::Begin(number) => self.begin(number)?,
-            Step::End(number) => self.end(number)?,
+            Step::Begin(number) => self.begin(number),
+            Step::End(number) => self.end(number),
             Step::Flap(number) => self.flap(number),
             Step::Crash(number) => self.crash_if_due(number),
         }
-        Ok(())
     }
 
     /// A cut that comes and goes turns, until its fault has ended.
@@ -241,15 +235,10 @@ impl Cluster {
         let Timed { until, fault: Fault::Flap { every, .. }, .. } = self.plan.faults[number] else {
             return;
         };
-        if self.is_over[number] {
-            return;
-        }
         self.engine.with(|state| {
-            if state.now < until {
+            if state.now < until && !self.is_over[number] {
                 state.network.flap(number);
-                state
-                    .queue
-                    .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
+                state.schedule(state.now + nanos(every).max(1), Step::Flap(number));
             }
         });
     }
@@ -289,14 +278,19 @@ impl Cluster {
         #[cfg(feature = "lab")]
         self.ledger.leaves(host, None);
         let floor = if site.keeps_clock { site.persisted } else { Timestamp::default() };
-        let (runtime, process) = (self.engine.runtime(host), self.process_number(host));
-        let builder = self.builder(host, id(host)).clock_floor(floor);
-        let (post, on) = (self.post.clone(), runtime.clone());
-        runtime.spawn(Box::pin(async move {
-            let started = builder.start_watched_on(on).await;
-            lock(&post).started.push((host, process, started));
-        }));
+        let (builder, on) = (self.builder(host, id(host)), self.engine.runtime(host));
+        let builder = builder.clock_floor(floor);
+        self.spawn(host, async move { Post::Started(builder.start_watched_on(on).await) });
         self.record(|| format!("node {host} starts"));
+    }
+
+    /// Runs `work` on the runtime of `host`, because a task of a node would end with the node.
+    fn spawn(&self, host: u32, work: impl Future<Output = Post> + Send + 'static) {
+        let (post, process) = (self.post.clone(), self.process_number(host));
+        self.engine.runtime(host).spawn(Box::pin(async move {
+            let done = work.await;
+            lock(&post).push((host, process, done));
+        }));
     }
 
     /// The builder of a node with this id on `host`.
@@ -323,8 +317,7 @@ impl Cluster {
             return;
         }
         let sends_reset = chosen.unwrap_or_else(|| {
-            let odds = Odds::chance(POWER_CUT_ODDS);
-            self.engine.with(|state| state.choose(Site::PowerCut, host, 0, odds) == 0)
+            self.engine.with(|state| state.choose(Site::PowerCut, host, 0, POWER_CUT) == 0)
         });
         self.on_crash.iter().for_each(|hook| self.engine.enter(Some(host), || hook(host)));
         self.kill(host, sends_reset);
@@ -350,15 +343,14 @@ impl Cluster {
 
     // ---- the plan ----
 
-    fn begin(&mut self, number: usize) -> Check {
+    fn begin(&mut self, number: usize) {
         if self.is_over[number] || self.has_begun[number] {
-            return Ok(());
+            return;
         }
         #[cfg(feature = "lab")]
         if self.puts_off(number) {
-            let step = HostEvent::Step(Step::Begin(number));
-            self.engine.with(|state| state.queue.push(state.now + PUTS_OFF_FOR, step));
-            return Ok(());
+            self.engine.with(|state| state.schedule(state.now + PUTS_OFF_FOR, Step::Begin(number)));
+            return;
         }
         self.has_begun[number] = true;
         #[cfg(feature = "lab")]
@@ -366,7 +358,7 @@ impl Cluster {
         let fault = self.plan.faults[number].fault.clone();
         if let (Some(host), Some(&of_host)) = (fault.node(), self.host_faults.get(&number)) {
             self.begin_host_fault(number, host, of_host);
-            return Ok(());
+            return;
         }
         self.record(|| format!("begins: {fault:?}"));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
@@ -375,9 +367,7 @@ impl Cluster {
             state.record(fault.node(), || fault.record(number));
             state.begin_fault(number, &fault);
             if let Fault::Flap { every, .. } = fault {
-                state
-                    .queue
-                    .push(state.now + nanos(every).max(1), HostEvent::Step(Step::Flap(number)));
+                state.schedule(state.now + nanos(every).max(1), Step::Flap(number));
             }
             if (is_up && fault.applies_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
                 state.network.count_fault(fault.family());
@@ -400,7 +390,6 @@ impl Cluster {
             }
             _ => {}
         }
-        Ok(())
     }
 
     /// The process on `host` starts again, if it was this fault that ended it.
@@ -417,9 +406,9 @@ impl Cluster {
         self.start(host);
     }
 
-    fn end(&mut self, number: usize) -> Check {
+    fn end(&mut self, number: usize) {
         if std::mem::replace(&mut self.is_over[number], true) {
-            return Ok(());
+            return;
         }
         let fault = self.plan.faults[number].fault.clone();
         self.crash_if_due(number);
@@ -449,12 +438,11 @@ impl Cluster {
             }
             _ => {}
         }
-        Ok(())
     }
 
     /// Every fault is over, and those that have not begun never do: but those that are for ever, of
     /// nodes that do not come back, stay.
-    pub(crate) fn end_faults(&mut self) -> Check {
+    pub(crate) fn end_faults(&mut self) {
         for number in 0..self.plan.faults.len() {
             let Timed { until, ref fault, .. } = self.plan.faults[number];
             let crashes = fault.comes_back().is_some() && fault.puts_in().is_none();
@@ -463,10 +451,9 @@ impl Cluster {
             if !self.has_begun[number] {
                 self.is_over[number] = true;
             } else if !is_for_ever && !fault.is_operation() {
-                self.end(number)?;
+                self.end(number);
             }
         }
-        Ok(())
     }
 
     // ---- what is true ----

@@ -2,8 +2,8 @@
 //! and a virtual network.
 //!
 //! ```text
-//!   workload, streams, oddities, ledger   what users do, calls with chunks, users that are no
-//!               help, and the books of all calls
+//!   workload    what users do: calls, streams, and habits that are no help
+//!   ledger      the books of all calls
 //!   cluster     processes, the plan, the oracles that watch
 //!   engine      runs tasks and events, one at a time, on one thread
 //!   tasks       who was woken, and who runs next
@@ -13,6 +13,7 @@
 //!   udp, tcp    sockets
 //!   names       what look-ups find
 //!   crypto      algorithms for encrypted streams that repeat
+//!   files       what a disk holds, and what a power cut leaves of it
 //!   disks       who may use a disk, and how long that takes
 //!   moment      seed, host and time for log lines
 //!   faults      what goes wrong with hosts

@@ -133,7 +133,7 @@ impl Runtime for Virtual {
         Box::pin(async move {
             let id = dials.await?;
             let stream = VirtualStream { world, host, id, end: 0 };
-            poll_fn(|cx| ready(stream.world.state().dialled(id, cx.waker()))).await?;
+            poll_fn(|cx| stream.world.state().dialled(id, cx.waker())).await?;
             Ok(Box::new(stream) as _)
         })
     }
@@ -161,10 +161,6 @@ impl Runtime for Virtual {
             world.state().resolve(host, &name, answers).ok_or_else(|| ErrorKind::NotFound.into())
         })
     }
-}
-
-fn ready<T>(done: Option<T>) -> Poll<T> {
-    done.map_or(Poll::Pending, Poll::Ready)
 }
 
 /// A timer on a host's clock, or on true time.
@@ -220,7 +216,7 @@ impl UdpSocket for VirtualUdp {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        ready(self.world.state().receive_udp(self.host, self.bound.port(), cx.waker(), buf))
+        self.world.state().receive_udp(self.host, self.bound.port(), cx.waker(), buf)
     }
 
     fn poll_send_to(
@@ -229,7 +225,7 @@ impl UdpSocket for VirtualUdp {
         datagram: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<()>> {
-        ready(self.world.state().send_udp(self.host, self.bound.port(), cx.waker(), datagram, to))
+        self.world.state().send_udp(self.host, self.bound.port(), cx.waker(), datagram, to)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -251,7 +247,7 @@ struct VirtualListener {
 
 impl Listener for VirtualListener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        let accepted = ready(self.world.state().accept(self.host, self.bound.port(), cx.waker()));
+        let accepted = self.world.state().accept(self.host, self.bound.port(), cx.waker());
         let (world, host) = (&self.world, self.host);
         accepted
             .map_ok(|id| Box::new(VirtualStream { world: world.clone(), host, id, end: 1 }) as _)
@@ -278,7 +274,7 @@ struct VirtualStream {
 
 impl Stream for VirtualStream {
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        ready(self.world.state().read(self.id, self.end, cx.waker(), buf))
+        self.world.state().read(self.id, self.end, cx.waker(), buf)
     }
 
     fn poll_write_vectored(
@@ -289,10 +285,10 @@ impl Stream for VirtualStream {
         let mut state = self.world.state();
         if state.is_in_disk(self.host) {
             // The task runs again when its process does.
-            state.wake(Some(cx.waker().clone()));
+            state.wakers.push(cx.waker().clone());
             return Poll::Pending;
         }
-        ready(state.write(self.id, self.end, cx.waker(), bufs))
+        state.write(self.id, self.end, cx.waker(), bufs)
     }
 
     fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -261,9 +261,9 @@ impl State {
         self.record(host, || RecordKind::clock(&clock, now));
     }
 
-    /// Has everybody woken in `wakers` run once the lock is free.
-    pub(crate) fn wake(&mut self, waker: Option<Waker>) {
-        self.wakers.extend(waker);
+    /// Has the world take `step` at the true nanosecond `at`, or now if that is past.
+    pub(crate) fn schedule(&mut self, at: u64, step: Step) {
+        self.queue.push(at.max(self.now), HostEvent::Step(step));
     }
 
     // ---- tasks ----
@@ -371,8 +371,7 @@ impl State {
         if deadline == Instant::FAR_FUTURE || self.now_of(host).mono < deadline {
             self.queue_timer(id);
         } else {
-            let waker = self.timers.get_mut(&id).and_then(|timing| timing.waker.take());
-            self.wake(waker);
+            self.wakers.extend(self.timers.get_mut(&id).and_then(|timing| timing.waker.take()));
         }
     }
 

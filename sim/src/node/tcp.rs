@@ -9,9 +9,10 @@ mod breaks;
 mod way;
 
 use std::collections::VecDeque;
+use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 use super::state::{HostEvent, State};
 use crate::base::choices::{Odds, Site};
@@ -113,30 +114,23 @@ impl State {
         Ok(bound)
     }
 
-    /// Takes a connection that was opened; `None` is to wait.
-    pub(super) fn accept(
-        &mut self,
-        host: u32,
-        port: u16,
-        waker: &Waker,
-    ) -> Option<io::Result<u64>> {
+    /// Takes a connection that was opened.
+    pub(super) fn accept(&mut self, host: u32, port: u16, waker: &Waker) -> Poll<io::Result<u64>> {
         let is_blocked = self.host_state(host).conditions.is_blocked();
-        let Some(listening) = self.listeners.get_mut(&(host, port)) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
+        let listening = self.listeners.get_mut(&(host, port)).ok_or(NotConnected)?;
         if let Err(error) = self.network.descriptor(host)
             && !listening.backlog.is_empty()
         {
-            return Some(Err(error));
+            return Poll::Ready(Err(error));
         }
         let waiting = if is_blocked { None } else { listening.backlog.pop_front() };
         let Some(id) = waiting else {
             listening.waker = Some(waker.clone());
-            return None;
+            return Poll::Pending;
         };
-        let conn = self.conns.get_mut(&id)?;
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         conn.ends[1].phase = Phase::Held;
-        Some(Ok(id))
+        Poll::Ready(Ok(id))
     }
 
     pub(super) fn drop_listener(&mut self, host: u32, port: u16) {
@@ -187,20 +181,18 @@ impl State {
         id
     }
 
-    /// How a dial stands; `None` is to wait.
-    pub(super) fn dialled(&mut self, id: u64, waker: &Waker) -> Option<io::Result<()>> {
-        let Some(conn) = self.conns.get_mut(&id) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
+    /// How a dial stands.
+    pub(super) fn dialled(&mut self, id: u64, waker: &Waker) -> Poll<io::Result<()>> {
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let end = &mut conn.ends[0];
         if let Some(error) = end.error {
-            return Some(Err(error.into()));
+            return Poll::Ready(Err(error.into()));
         }
         if end.phase == Phase::Held {
-            return Some(Ok(()));
+            return Poll::Ready(Ok(()));
         }
         end.reader = Some(waker.clone());
-        None
+        Poll::Pending
     }
 
     // ---- reading and writing ----
@@ -211,10 +203,8 @@ impl State {
         end: usize,
         waker: &Waker,
         buf: &mut [u8],
-    ) -> Option<io::Result<usize>> {
-        let Some(conn) = self.conns.get_mut(&id) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
+    ) -> Poll<io::Result<usize>> {
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let pipe = &mut conn.pipes[1 - end];
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
         let host_state = &self.host_states[host as usize];
@@ -222,19 +212,19 @@ impl State {
         {
             if pipe.unread.is_empty() && !host_state.conditions.is_blocked() {
                 if let Some(error) = conn.ends[end].error {
-                    return Some(Err(error.into()));
+                    return Poll::Ready(Err(error.into()));
                 }
                 if pipe.has_end_arrived {
-                    return Some(Ok(0));
+                    return Poll::Ready(Ok(0));
                 }
             }
             conn.ends[end].reader = Some(waker.clone());
-            return None;
+            return Poll::Pending;
         }
         let slow = host_state.conditions.read_interval();
         let most = pipe.unread.len().min(buf.len()).min(slow.map_or(usize::MAX, |_| SLOW_LEN));
         let len = most - self.split(host, peer, most);
-        let conn = self.conns.get_mut(&id)?;
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let pipe = &mut conn.pipes[1 - end];
         let (front, back) = pipe.unread.as_slices();
         let (first, second) = buf[..len].split_at_mut(len.min(front.len()));
@@ -254,7 +244,7 @@ impl State {
         if room > 0 {
             self.send_packet(id, end, Packet::Room(room));
         }
-        Some(Ok(len))
+        Poll::Ready(Ok(len))
     }
 
     pub(super) fn write(
@@ -263,30 +253,28 @@ impl State {
         end: usize,
         waker: &Waker,
         bufs: &[IoSlice<'_>],
-    ) -> Option<io::Result<usize>> {
-        let Some(conn) = self.conns.get_mut(&id) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
+    ) -> Poll<io::Result<usize>> {
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let wanted: usize = bufs.iter().map(|buf| buf.len()).sum();
         if conn.ends[end].error.is_some() || conn.pipes[end].has_ended {
-            return Some(Err(ErrorKind::BrokenPipe.into()));
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
         let room = WINDOW - conn.pipes[end].taken;
         if wanted > 0 && room == 0 {
             conn.ends[end].writer = Some(waker.clone());
-            return None;
+            return Poll::Pending;
         }
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].host);
         let most = wanted.min(room).min(SEGMENT_LEN_MAX);
         let len = most - self.split(host, peer, most);
         if len == 0 {
-            return Some(Ok(0));
+            return Poll::Ready(Ok(0));
         }
         let mut bytes = Vec::with_capacity(len);
         for buf in bufs {
             bytes.extend_from_slice(&buf[..buf.len().min(len - bytes.len())]);
         }
-        let conn = self.conns.get_mut(&id)?;
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         conn.pipes[end].taken += len;
         self.tally.stream_bytes += len as u64;
         self.hash.add(self.now, 0x19 << 32 | u64::from(host), digest(&bytes) ^ u64::from(peer));
@@ -295,14 +283,12 @@ impl State {
         let record = || RecordKind::write(peer, number, &bytes, conn.frames.read(end, &bytes));
         self.trace.record(self.now, host, record);
         self.send_packet(id, end, Packet::Data(number, bytes));
-        Some(Ok(len))
+        Poll::Ready(Ok(len))
     }
 
     /// Ends the sending direction.
     pub(super) fn close_end(&mut self, id: u64, end: usize) -> io::Result<()> {
-        let Some(conn) = self.conns.get_mut(&id) else {
-            return Err(ErrorKind::NotConnected.into());
-        };
+        let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         if let Some(error) = conn.ends[end].error {
             return Err(error.into());
         }
@@ -343,7 +329,7 @@ impl State {
 
     /// The other end's address.
     pub(super) fn peer_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
-        let conn = self.conns.get(&id).ok_or_else(|| io::Error::from(ErrorKind::NotConnected))?;
+        let conn = self.conns.get(&id).ok_or(NotConnected)?;
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].own);
         Ok(self.network.addresses.seen_by(host, peer).0)
     }

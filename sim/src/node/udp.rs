@@ -1,9 +1,10 @@
 //! Virtual UDP.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 use super::state::{HostEvent, Port, State};
 use crate::base::trace::digest;
@@ -65,26 +66,22 @@ impl State {
         Ok(bound)
     }
 
-    /// Takes a datagram out of a socket; `None` is to wait.
+    /// Takes a datagram out of a socket.
     pub(super) fn receive_udp(
         &mut self,
         host: u32,
         port: u16,
         waker: &Waker,
         buf: &mut [u8],
-    ) -> Option<io::Result<(usize, SocketAddr)>> {
-        let (is_blocked, slow) = (
-            self.host_state(host).conditions.is_blocked(),
-            self.host_state(host).conditions.read_interval(),
-        );
-        let Some(udp) = self.udp.get_mut(&(host, port)) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
-        if is_blocked || udp.is_resting || udp.inbox.is_empty() {
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        let conditions = &self.host_states[host as usize].conditions;
+        let (is_blocked, slow) = (conditions.is_blocked(), conditions.read_interval());
+        let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;
+        let next = if is_blocked || udp.is_resting { None } else { udp.inbox.pop_front() };
+        let Some((from, bytes)) = next else {
             udp.reader = Some(waker.clone());
-            return None;
-        }
-        let (from, bytes) = udp.inbox.pop_front()?;
+            return Poll::Pending;
+        };
         udp.inbox_len -= bytes.len();
         if let Some(every) = slow {
             udp.is_resting = true;
@@ -94,10 +91,10 @@ impl State {
         let len = bytes.len().min(buf.len());
         buf[..len].copy_from_slice(&bytes[..len]);
         self.hash.add(self.now, 0x15 << 32 | u64::from(host), digest(&bytes));
-        Some(Ok((len, from)))
+        Poll::Ready(Ok((len, from)))
     }
 
-    /// Sends a datagram, or says that there is no room (`None`).
+    /// Sends a datagram, or waits for room.
     pub(super) fn send_udp(
         &mut self,
         host: u32,
@@ -105,18 +102,16 @@ impl State {
         waker: &Waker,
         bytes: &[u8],
         to: SocketAddr,
-    ) -> Option<io::Result<()>> {
+    ) -> Poll<io::Result<()>> {
         let is_blocked = self.host_state(host).conditions.is_blocked();
         let is_full = self.host_state(host).unsent_len + bytes.len() > INBOX_LEN_MAX;
-        let Some(udp) = self.udp.get_mut(&(host, port)) else {
-            return Some(Err(ErrorKind::NotConnected.into()));
-        };
+        let udp = self.udp.get_mut(&(host, port)).ok_or(NotConnected)?;
         if bytes.len() > DATAGRAM_LEN_MAX {
-            return Some(Err(ErrorKind::InvalidInput.into()));
+            return Poll::Ready(Err(ErrorKind::InvalidInput.into()));
         }
         if is_blocked && is_full {
             udp.writer = Some(waker.clone());
-            return None;
+            return Poll::Pending;
         }
         let bound = udp.bound;
         let from = self.source(host, bound, to);
@@ -133,7 +128,7 @@ impl State {
         } else {
             self.carry_datagram(host, from, to, bytes);
         }
-        Some(Ok(()))
+        Poll::Ready(Ok(()))
     }
 
     /// What waited in a host that was blocked goes out, and whoever waits for its sockets looks
@@ -144,13 +139,9 @@ impl State {
         for (from, to, bytes) in std::mem::take(&mut host_state.unsent) {
             self.carry_datagram(host, from, to, &bytes);
         }
-        let wakers: Vec<Waker> = self
-            .udp
-            .range_mut((host, 0)..=(host, u16::MAX))
-            .flat_map(|(_, udp)| [udp.reader.clone(), udp.writer.clone()])
-            .flatten()
-            .collect();
-        self.wakers.extend(wakers);
+        for (_, udp) in self.udp.range((host, 0)..=(host, u16::MAX)) {
+            self.wakers.extend(udp.reader.iter().chain(&udp.writer).cloned());
+        }
     }
 
     fn carry_datagram(&mut self, host: u32, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
@@ -189,8 +180,7 @@ impl State {
     pub(super) fn udp_reads_again(&mut self, port: Port) {
         let Some(udp) = self.udp.get_mut(&port) else { return };
         udp.is_resting = false;
-        let waker = udp.reader.clone();
-        self.wake(waker);
+        self.wakers.extend(udp.reader.clone());
     }
 
     pub(super) fn datagram_arrives(&mut self, datagram: Datagram) {
@@ -216,6 +206,6 @@ impl State {
             digest(&bytes) ^ u64::from(from_host),
         );
         udp.inbox.push_back((from, bytes));
-        self.wake(waker);
+        self.wakers.extend(waker);
     }
 }

@@ -3,13 +3,15 @@
 
 use std::net::SocketAddr;
 
-use chinwag_core::membership::{Dialed, StreamPeer};
+use chinwag_core::membership::{Dialed, Membership, StreamPeer};
+use chinwag_core::time::Now;
 
 use super::{World, WorldEvent};
-use crate::base::choices::{Odds, Site};
+use crate::base::choices::Site;
 use crate::base::clock::nanos;
 use crate::checker::Check;
 use crate::checker::views::id;
+use crate::fault::conditions::POWER_CUT;
 use crate::network::LATENCY_MIN;
 
 /// A dial that nobody answers is given up after this long, as the driver does.
@@ -19,19 +21,20 @@ const LATER: u64 = 20_000_000;
 
 /// What a node learns of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Notice {
-    node: u32,
-    /// Of which run of it.
-    generation: u32,
-    said: KernelNotice,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum KernelNotice {
+pub(crate) enum Notice {
     /// The connection with this peer has ended without a goodbye.
-    Broken(StreamPeer),
+    Lost(StreamPeer),
     /// What came of dialling this address.
     Dialed(SocketAddr, Dialed),
+}
+
+impl Notice {
+    pub(crate) fn deliver(self, machine: &mut Membership, now: Now) {
+        match self {
+            Self::Lost(peer) => machine.handle_lost(now, peer),
+            Self::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
+        }
+    }
 }
 
 impl World {
@@ -43,7 +46,7 @@ impl World {
             let dialed = self.dial(node, addr);
             let takes =
                 if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * nanos(LATENCY_MIN) };
-            self.notify(node, takes, KernelNotice::Dialed(addr, dialed));
+            self.notify(node, takes, Notice::Dialed(addr, dialed));
         }
     }
 
@@ -100,38 +103,31 @@ impl World {
         let addr = self.network.addresses.home(node, host.port);
         let local = machine.local();
         let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
-        self.notify(other, nanos(LATENCY_MIN), KernelNotice::Broken(peer));
+        self.notify(other, nanos(LATENCY_MIN), Notice::Lost(peer));
     }
 
-    fn notify(&mut self, node: u32, takes: u64, said: KernelNotice) {
+    fn notify(&mut self, node: u32, takes: u64, said: Notice) {
         let generation = self.hosts[node as usize].generation;
-        let notice = Notice { node, generation, said };
-        self.queue.push(self.now + takes, WorldEvent::Notice(Box::new(notice)));
+        self.queue.push(self.now + takes, WorldEvent::Notice(node, generation, Box::new(said)));
     }
 
-    pub(super) fn take_notice(&mut self, notice: Box<Notice>) -> Check {
-        let Notice { node, generation, said } = *notice;
+    /// A notice comes to the run `generation` of `node`.
+    pub(super) fn take_notice(&mut self, node: u32, generation: u32, said: Box<Notice>) -> Check {
         let host = &self.hosts[node as usize];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
         if !host.conditions.can_read() {
-            self.queue.push(self.now + LATER, WorldEvent::Notice(notice));
+            self.queue.push(self.now + LATER, WorldEvent::Notice(node, generation, said));
             return Ok(());
         }
         self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
-        self.feed(node, |machine, now| match said {
-            KernelNotice::Broken(peer) => machine.handle_lost(now, peer),
-            KernelNotice::Dialed(addr, dialed) => machine.handle_dialed(now, addr, dialed),
-        })
+        self.feed(node, |machine, now| said.deliver(machine, now))
     }
 
     /// Whether the host of a process that dies is gone as well, so that nobody refuses there.
     pub(super) fn loses_power(&mut self, node: u32) -> bool {
         let nth = self.hosts[node as usize].generation;
-        self.choose(Site::PowerCut, node, nth, Odds::chance(POWER_CUT_ODDS)) > 0
+        self.choose(Site::PowerCut, node, nth, POWER_CUT) > 0
     }
 }
-
-/// One process in so many millionths dies with its host.
-const POWER_CUT_ODDS: u32 = 300_000;

@@ -1,10 +1,10 @@
-//! The world of one run: nodes, network, clocks, and one queue of what happens next.
+//! The protocol level: bare machines, their network and clocks, and one queue of what happens next.
 
 mod agreement;
 mod faults;
 pub(crate) mod host;
 mod impostors;
-mod kernel;
+pub(crate) mod kernel;
 mod mutation;
 mod names;
 mod node;
@@ -98,7 +98,8 @@ enum WorldEvent {
     Read(u32),
     StreamFailed(Box<StreamFailed>),
     ProxyGivesUp(Box<Payload>),
-    Notice(Box<kernel::Notice>),
+    /// A kernel has something to say to this node, in this run of it.
+    Notice(u32, u32, Box<kernel::Notice>),
     /// A slow look-up of this node, in this run of it, is answered.
     Seeds(u32, u32),
 }
@@ -249,7 +250,7 @@ impl World {
             }
             WorldEvent::Read(node) => self.read_one(node),
             WorldEvent::ProxyGivesUp(payload) => self.fail_stream(&payload),
-            WorldEvent::Notice(notice) => self.take_notice(notice),
+            WorldEvent::Notice(node, generation, said) => self.take_notice(node, generation, said),
             WorldEvent::Seeds(node, generation) => self.seeds_come(node, generation),
             WorldEvent::StreamFailed(failed) => {
                 let StreamFailed { node, generation, to, is_refused } = *failed;

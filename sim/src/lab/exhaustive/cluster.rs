@@ -14,17 +14,19 @@ use chinwag_core::membership::{
 use chinwag_core::rng::mix;
 use chinwag_core::time::{Instant, Now};
 
-use self::kernel::Notice;
 use super::digest::Digest;
 use crate::base::clock::HostClock;
+use crate::base::trace::record::says;
 use crate::checker::machine::{Machines, POLLS_MAX};
-use crate::checker::mutant::{Mutant, Mutation};
+use crate::checker::mutant::Mutant;
+use crate::checker::oracles::Oracles;
 use crate::checker::suspicions::Suspicions;
 use crate::checker::tally::{EVENT_NAMES, event_index};
-use crate::checker::views::{Views, Word, id, index, rank};
+use crate::checker::views::{Word, id};
 use crate::checker::{Check, Violation, ensure};
 use crate::network::node_at;
 use crate::protocol::host::{Payload, first_addr};
+use crate::protocol::kernel::Notice;
 
 /// A process that starts again does so this much later by its own clock: its epoch is another.
 const RESTART_TAKES: u64 = 1_000_000_000;
@@ -73,10 +75,9 @@ pub(super) struct Cluster {
     restarts_left: u32,
     /// Every life that anybody has suspected, by node, epoch and incarnation.
     suspected: BTreeSet<(u32, u64, u32)>,
-    views: Views,
+    oracles: Oracles,
     suspicions: Suspicions,
     machines: Machines,
-    mutation: Mutation,
     /// Events emitted, by [`EVENT_NAMES`].
     pub(super) emitted: [u64; EVENT_NAMES.len()],
     pub(super) lines: Vec<String>,
@@ -101,10 +102,9 @@ impl Cluster {
             crashes_left: 0,
             restarts_left: 0,
             suspected: BTreeSet::new(),
-            views: Views::new(nodes, false),
+            oracles: Oracles::new(nodes, true, mutant, 0),
             suspicions: Suspicions::new(config, false),
             machines: Machines::new(nodes, config.datagram_len_max),
-            mutation: Mutation::new(mutant),
             emitted: [0; EVENT_NAMES.len()],
             lines: Vec::new(),
             is_tracing: false,
@@ -168,13 +168,8 @@ impl Cluster {
         match act {
             Act::Deliver(at) => {
                 let (payload, to_start) = self.flight.remove(at);
-                self.record(|| {
-                    let (to, says) = (
-                        payload.transmit.to.addr,
-                        crate::base::trace::record::says(&payload.bytes),
-                    );
-                    format!("{} -> {}: {says}", payload.from, node_at(to).unwrap_or(u32::MAX))
-                });
+                let to = node_at(payload.transmit.to.addr).unwrap_or(u32::MAX);
+                self.record(|| format!("{} -> {to}: {}", payload.from, says(&payload.bytes)));
                 self.deliver(&payload, to_start)
             }
             Act::Notify(at) => self.notify(at),
@@ -210,7 +205,7 @@ impl Cluster {
         let mut machine = machine.expect("the configuration is checked, and ports are not 0");
         machine.join(now);
         process.machine = Some(machine);
-        self.views.started(node);
+        self.oracles.views.started(node);
         self.suspicions.started(node);
         self.settle(node).map(|_| ())
     }
@@ -239,7 +234,8 @@ impl Cluster {
         if !is_there {
             return if is_stream { self.fail(payload) } else { Ok(()) };
         }
-        let Some(bytes) = &self.mutation.input(node, 0, payload.peer.id, &payload.bytes) else {
+        let Some(bytes) = &self.oracles.mutation.input(node, 0, payload.peer.id, &payload.bytes)
+        else {
             return Ok(());
         };
         let process = &mut self.processes[node as usize];
@@ -329,21 +325,20 @@ impl Cluster {
         process.own_version = machine.version();
         let (local, has_left) = (machine.local(), machine.has_left());
         let word = Word::new(has_left, &machine.stats());
-        self.views.local(node, &local, has_left)?;
-        self.views.life(node, &local, word)
+        self.oracles.views.local(node, &local, has_left)?;
+        self.oracles.views.life(node, &local, word)
     }
 
     fn hear(&mut self, node: u32, now: Now, event: &Event, touched: &mut Vec<u32>) -> Check {
-        let altered = self.mutation.event(node, 0, event);
+        let altered = self.oracles.mutation.event(node, 0, event);
         for event in altered.as_deref().unwrap_or(std::slice::from_ref(event)) {
             self.record(|| format!("    {node} emits {event:?}"));
-            self.views.event(node, event)?;
+            self.oracles.views.event(node, event)?;
             self.suspicions.event(node, now.mono, event)?;
             if let Some(kind) = event_index(event) {
                 self.emitted[kind] += 1;
             }
-            let Some(member) = event.member() else { continue };
-            let Some(subject) = index(member.id, self.processes.len()) else { continue };
+            let Some((subject, member)) = self.oracles.subject(event) else { continue };
             touched.push(subject);
             self.check_refusal(subject, member)?;
             if member.state == State::Suspect {
@@ -358,10 +353,10 @@ impl Cluster {
         self.show_own(node)?;
         let Some(machine) = &self.processes[node as usize].machine else { return Ok(()) };
         for &subject in touched {
-            self.views.got(node, subject, machine.get(id(subject)).as_ref())?;
+            self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
         }
         self.machines.is_aware(node, machine.awareness(), machine.config().awareness_max)?;
-        self.views.snapshot(node, machine.snapshot().members(), machine.live_count())
+        self.oracles.views.snapshot(node, machine.snapshot().members(), machine.live_count())
     }
 
     /// Whether nothing is under way and every process that runs sees the others that run, alive and
@@ -371,16 +366,7 @@ impl Cluster {
             .zip(&self.processes)
             .filter_map(|(node, process)| Some((node, process.machine.as_ref()?)))
             .collect();
-        self.flight.is_empty()
-            && up.iter().all(|(observer, machine)| {
-                machine.live_count() + 1 == up.len()
-                    && up.iter().filter(|(subject, _)| subject != observer).all(
-                        |(subject, other)| {
-                            machine.get(id(*subject)).as_ref().map(rank)
-                                == Some(rank(&other.local()))
-                        },
-                    )
-            })
+        self.flight.is_empty() && self.oracles.unconverged(0, &up).is_none()
     }
 
     /// The latest that any clock reads.
@@ -426,16 +412,8 @@ impl Cluster {
             flight[0] = flight[0].wrapping_add(one.0[0]);
             flight[1] = flight[1].wrapping_add(one.0[1]);
         }
-        let Self {
-            crashes_left,
-            restarts_left,
-            suspected,
-            views,
-            suspicions,
-            machines,
-            mutation,
-            ..
-        } = self;
+        let Self { crashes_left, restarts_left, suspected, suspicions, machines, .. } = self;
+        let Oracles { views, mutation, .. } = &self.oracles;
         all.add(&format_args!(
             "{flight:?} {crashes_left} {restarts_left} {suspected:?} {mutation:?}"
         ));

@@ -10,7 +10,7 @@ fn row<'a>(rows: &'a [(&'static str, Row)], wanted: &str) -> &'a Row {
 /// % of SWIM, LHA-Probe 9 to 12 %, LHA-Suspicion 1 to 3 %, Lifeguard 0.
 #[test]
 fn false_positives_fall_in_the_published_order() {
-    let rows = experiment(&Grid::quick(Slowness::IoBlock), 2);
+    let rows = compare(&configurations(), &Grid::quick(Slowness::IoBlock), 2);
     let of = |name: &str| row(&rows, name).false_positives;
     let swim = of("SWIM");
     assert!(swim > 5_000, "{swim}");
@@ -49,7 +49,7 @@ fn the_result_does_not_depend_on_the_number_of_threads() {
         gaps: vec![1_024],
         ..Grid::quick(Slowness::FullPause)
     };
-    assert_eq!(experiment(&grid, 1), experiment(&grid, 3));
+    assert_eq!(compare(&configurations(), &grid, 1), compare(&configurations(), &grid, 3));
 }
 
 #[test]

@@ -2,9 +2,8 @@
 
 use super::Cluster;
 use crate::base::trace::record::RecordKind;
-use crate::checker::Check;
 use crate::fault::{DiskFault, HostFault, Scheduled};
-use crate::node::state::{HostEvent, Step};
+use crate::node::state::Step;
 
 /// Nanoseconds for which a power cut waits for a write.
 const WAITS_FOR_WRITE: u64 = 1_000_000_000;
@@ -18,17 +17,16 @@ impl Cluster {
 
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. With
     /// `restarts`, one that runs is killed first.
-    pub(crate) fn start_now(&mut self, host: u32, restarts: bool) -> Check {
+    pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
         if restarts && self.node(host).is_some() {
             let (now, number) = (self.engine.now(), self.plan.faults.len());
             self.schedule(Scheduled::of_host(now, now, host, HostFault::Kill));
-            self.begin(number)?;
+            self.begin(number);
         }
         if let Some(number) = self.sites[host as usize].crashed_by {
-            self.end(number)?;
+            self.end(number);
         }
         self.start(host);
-        Ok(())
     }
 
     /// Begins the fault with this number, which is a fault of the host `host`.
@@ -52,8 +50,7 @@ impl Cluster {
                 self.crashes_due.insert(number);
                 self.engine.with(|state| {
                     state.light_fuse(host, number);
-                    let step = HostEvent::Step(Step::Crash(number));
-                    state.queue.push(state.now + WAITS_FOR_WRITE, step);
+                    state.schedule(state.now + WAITS_FOR_WRITE, Step::Crash(number));
                 });
             }
             _ => self.crash(host, number),

@@ -4,8 +4,7 @@
 
 use chinwag::{Node, StartError};
 
-use super::Cluster;
-use crate::base::pool::lock;
+use super::{Cluster, Post};
 use crate::checker::views::id;
 use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Impostor};
@@ -15,18 +14,13 @@ impl Cluster {
     pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
-        let run = self.process_number(host);
-        let runtime = self.engine.runtime(host);
+        let on = self.engine.runtime(host);
         let builder = self.builder(host, id(impostor.id_of(host)));
         let builder = match impostor {
             Impostor::Twin(_) => builder,
             Impostor::Foreign => builder.cluster(Impostor::CLUSTER),
         };
-        let (post, on) = (self.post.clone(), runtime.clone());
-        runtime.spawn(Box::pin(async move {
-            let started = builder.start_on(on).await;
-            lock(&post).impostors.push((host, run, started));
-        }));
+        self.spawn(host, async move { Post::Impostor(builder.start_on(on).await) });
     }
 
     /// That process ends, if the fault with this number has put one in.
@@ -38,25 +32,17 @@ impl Cluster {
         }
     }
 
-    /// Takes in who has started. A second node of an id runs what the first one does.
-    pub(super) fn take_impostors(
-        &mut self,
-        started: Vec<(u32, u32, Result<Node, StartError>)>,
-    ) -> Check {
-        for (host, run, started) in started {
-            if self.process_number(host) != run {
-                continue;
-            }
-            let failed = |error: String| Violation {
-                oracle: "start",
-                detail: format!("the other process in the place of node {host}: {error}"),
-            };
-            let node = started.map_err(|error| failed(error.to_string()))?;
-            if node.id() != id(host) {
-                self.boot(&node, host).map_err(failed)?;
-            }
-            self.sites[host as usize].impostor = Some(node);
+    /// Takes in the node that has started there. A second node of an id runs what the first does.
+    pub(super) fn take_impostor(&mut self, host: u32, started: Result<Node, StartError>) -> Check {
+        let failed = |error: String| Violation {
+            oracle: "start",
+            detail: format!("the other process in the place of node {host}: {error}"),
+        };
+        let node = started.map_err(|error| failed(error.to_string()))?;
+        if node.id() != id(host) {
+            self.boot(&node, host).map_err(failed)?;
         }
+        self.sites[host as usize].impostor = Some(node);
         Ok(())
     }
 }

@@ -1,7 +1,9 @@
 //! What the oracles see of a node after every poll of one of its host's tasks.
 
+use std::collections::BTreeMap;
+
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
-use chinwag::{Event, Node, State};
+use chinwag::{Event, Node, StartError, State, Timestamp, Watch};
 
 use super::{Cluster, Post, Process};
 use crate::base::pool::lock;
@@ -22,10 +24,8 @@ impl Cluster {
         #[cfg(feature = "lab")]
         self.ledger.watch(now, self.clear.since(), |host| self.is_well(host))?;
         if let Some((host, words)) = self.engine.with(|state| state.panics.pop()) {
-            return Err(Violation {
-                oracle: "panic",
-                detail: format!("a task of node {host}: {words}"),
-            });
+            let detail = format!("a task of node {host}: {words}");
+            return Err(Violation { oracle: "panic", detail });
         }
         self.take_post()?;
         if let Some(node) = &self.sites[host as usize].impostor {
@@ -62,57 +62,47 @@ impl Cluster {
 
     /// Takes in who has started and who has left.
     fn take_post(&mut self) -> Check {
-        let Post { started, left, impostors, shut_down } = std::mem::take(&mut *lock(&self.post));
-        self.take_impostors(impostors)?;
-        for (host, run, started) in started {
-            if self.process_number(host) != run {
-                continue;
-            }
-            self.sites[host as usize].is_starting = false;
-            let (node, watch) = started.map_err(|error| Violation {
-                oracle: "start",
-                detail: format!("node {host} does not start: {error}"),
-            })?;
-            self.oracles.started(host);
-            let epoch = node.epoch().get();
-            #[cfg(feature = "lab")]
-            self.ledger.sees(host, self.hosts(), &node.members());
-            self.engine.with(|state| {
-                state.record_clock(host);
-                state.record(host, || RecordKind::Start { epoch });
-            });
-            self.boot(&node, host).map_err(|error| Violation {
-                oracle: "start",
-                detail: format!("node {host}: {error}"),
-            })?;
-            self.has_new_nodes = true;
-            let last_stamp = self.sites[host as usize].floor;
-            let keeps_clock = std::mem::take(&mut self.sites[host as usize].keeps_clock);
-            self.sites[host as usize].process = Some(Process {
-                node,
-                watch,
-                version: u64::MAX,
-                last_stamp: if keeps_clock { last_stamp } else { chinwag::Timestamp::default() },
-                has_left: false,
-                is_ending: false,
-                known: std::collections::BTreeMap::new(),
-            });
-        }
-        for (host, run, number) in left {
-            if self.process_number(host) == run {
-                self.stopped(host, Truth::Left, "left");
-                self.sites[host as usize].crashed_by = Some(number);
-                if self.is_over[number] {
-                    self.come_back(host, number, Return::default());
+        let post = std::mem::take(&mut *lock(&self.post));
+        for (host, process, post) in post {
+            match post {
+                _ if self.process_number(host) != process => {}
+                Post::Started(started) => self.take_started(host, started)?,
+                Post::Impostor(started) => self.take_impostor(host, started)?,
+                Post::Left(number) => {
+                    self.stopped(host, Truth::Left, "left");
+                    self.sites[host as usize].crashed_by = Some(number);
+                    if self.is_over[number] {
+                        self.come_back(host, number, Return::default());
+                    }
+                }
+                Post::ShutDown => {
+                    self.stopped(host, Truth::Down(self.engine.now()), "shut down");
+                    self.nothing_is_left(host)?;
                 }
             }
         }
-        for (host, run) in shut_down {
-            if self.process_number(host) == run {
-                self.stopped(host, Truth::Down(self.engine.now()), "shut down");
-                self.nothing_is_left(host)?;
-            }
-        }
+        Ok(())
+    }
+
+    fn take_started(&mut self, host: u32, started: Result<(Node, Watch), StartError>) -> Check {
+        let failed = |detail| Violation { oracle: "start", detail };
+        let (node, watch) =
+            started.map_err(|error| failed(format!("node {host} does not start: {error}")))?;
+        self.oracles.started(host);
+        #[cfg(feature = "lab")]
+        self.ledger.sees(host, self.hosts(), &node.members());
+        self.engine.with(|state| state.record_clock(host));
+        let epoch = node.epoch().get();
+        self.trace(host, || RecordKind::Start { epoch });
+        self.boot(&node, host).map_err(|error| failed(format!("node {host}: {error}")))?;
+        self.has_new_nodes = true;
+        let site = &mut self.sites[host as usize];
+        site.is_starting = false;
+        let last_stamp =
+            if std::mem::take(&mut site.keeps_clock) { site.floor } else { Timestamp::default() };
+        let (version, has_left, is_ending, known) = (u64::MAX, false, false, BTreeMap::new());
+        site.process =
+            Some(Process { node, watch, version, last_stamp, has_left, is_ending, known });
         Ok(())
     }
 
@@ -158,7 +148,7 @@ impl Cluster {
         let last = self.oracles.mutation.stands(host, now, last);
         let before = std::mem::replace(&mut process.last_stamp, last);
         // A clock that was kept begins past its last stamp with the first that it gives.
-        ensure(before <= last || last == chinwag::Timestamp::default(), "hlc_rises", || {
+        ensure(before <= last || last == Timestamp::default(), "hlc_rises", || {
             format!("node {host} stood at {before}, then at {last}")
         })?;
         let drift_max = u64::try_from(DRIFT_MAX_DEFAULT.as_micros()).unwrap_or(u64::MAX);

@@ -2,8 +2,7 @@
 
 use chinwag::Metadata;
 
-use super::Cluster;
-use crate::base::pool::lock;
+use super::{Cluster, Post};
 use crate::checker::mutant::Defect;
 use crate::checker::{Check, ensure};
 use crate::fault::Fault;
@@ -24,14 +23,11 @@ impl Cluster {
                 if self.has(host, Defect::HangsUp) {
                     (0..self.hosts()).for_each(|to| _ = self.engine.break_streams(host, to, true));
                 }
-                let run = self.process_number(host);
-                let post = self.post.clone();
-                self.engine.runtime(host).spawn(Box::pin(async move {
-                    // On the runtime, because a task of the node would end with the node.
+                self.spawn(host, async move {
                     let _report = node.leave().await;
                     node.shutdown().await;
-                    lock(&post).left.push((host, run, number));
-                }));
+                    Post::Left(number)
+                });
             }
             Fault::Metadata(_) => {
                 let changed = node.members().local().metadata.with("edit", &number.to_string());
@@ -60,14 +56,10 @@ impl Cluster {
         let Some(process) = &mut self.sites[host as usize].process else { return };
         process.is_ending = true;
         let node = process.node.clone();
-        let run = self.process_number(host);
-        let post = self.post.clone();
-        // On the runtime, because a task of the node would end with the node.
-        self.engine.runtime(host).spawn(Box::pin(async move {
+        self.spawn(host, async move {
             node.shutdown().await;
-            drop(node);
-            lock(&post).shut_down.push((host, run));
-        }));
+            Post::ShutDown
+        });
     }
 
     /// Fails if a task or a socket of the process on `host` is left. Where users run other things

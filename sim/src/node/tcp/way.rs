@@ -115,20 +115,17 @@ impl State {
             }
             Packet::Opened => {
                 conn.ends[end].phase = Phase::Held;
-                let waker = conn.ends[end].reader.take();
-                self.wake(waker);
+                self.wakers.extend(conn.ends[end].reader.take());
             }
             Packet::Data(number, bytes) => {
                 let peer = conn.ends[1 - end].host;
                 self.trace.record(self.now, host, || RecordKind::Arrive { peer, id: number });
                 conn.pipes[1 - end].unread.extend(bytes);
-                let waker = conn.ends[end].reader.take();
-                self.wake(waker);
+                self.wakers.extend(conn.ends[end].reader.take());
             }
             Packet::End => {
                 conn.pipes[1 - end].has_end_arrived = true;
-                let waker = conn.ends[end].reader.take();
-                self.wake(waker);
+                self.wakers.extend(conn.ends[end].reader.take());
             }
             Packet::Reset => {
                 let is_refused = end == 0 && conn.ends[0].phase == Phase::Opening;
@@ -142,8 +139,7 @@ impl State {
             Packet::Room(len) => {
                 let pipe = &mut conn.pipes[end];
                 pipe.taken = pipe.taken.saturating_sub(len);
-                let waker = conn.ends[end].writer.take();
-                self.wake(waker);
+                self.wakers.extend(conn.ends[end].writer.take());
             }
         }
     }
@@ -184,8 +180,7 @@ impl State {
         match listening.filter(|listening| hears(listening.bound)) {
             Some(listening) if listening.backlog.len() < BACKLOG_MAX => {
                 listening.backlog.push_back(id);
-                let waker = listening.waker.take();
-                self.wake(waker);
+                self.wakers.extend(listening.waker.take());
                 self.send_packet(id, 1, Packet::Opened);
             }
             Some(_) => self.send_packet(id, 0, Packet::Open),
@@ -214,7 +209,6 @@ impl State {
     pub(in crate::node) fn reads_again(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.ends[end].is_resting = false;
-        let waker = conn.ends[end].reader.clone();
-        self.wake(waker);
+        self.wakers.extend(conn.ends[end].reader.clone());
     }
 }

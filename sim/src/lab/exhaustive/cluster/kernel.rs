@@ -8,13 +8,7 @@ use chinwag_core::membership::{Cause, Dialed, Member, StreamPeer};
 use super::Cluster;
 use crate::checker::{Check, ensure};
 use crate::network::node_at;
-
-/// What a node learns of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Notice {
-    Lost(StreamPeer),
-    Dialed(SocketAddr, Dialed),
-}
+use crate::protocol::kernel::Notice;
 
 impl Cluster {
     /// Returns what the process of `node` says of itself, if one runs.
@@ -44,11 +38,7 @@ impl Cluster {
         self.record(|| format!("{node}: {notice:?}"));
         let process = &mut self.processes[node as usize];
         let now = process.now();
-        match (&mut process.machine, notice) {
-            (Some(machine), Notice::Lost(peer)) => machine.handle_lost(now, peer),
-            (Some(machine), Notice::Dialed(addr, how)) => machine.handle_dialed(now, addr, how),
-            (None, _) => {}
-        }
+        process.machine.iter_mut().for_each(|machine| notice.deliver(machine, now));
         self.settle(node)
     }
 
