@@ -86,7 +86,8 @@
 //!     // Output: events first, because they change routes and close connections.
 //!     while let Some(event) = nodes[node].poll_event() {
 //!         if let (1, Event::Joined(member)) = (node, event) {
-//!             to_call = nodes[1].connect(now, Destination::new(member.addr, Some(member.id))).ok();
+//!             let to = Destination::new(member.addr, Some(member.id));
+//!             to_call = nodes[1].connect(now, to).ok();
 //!         }
 //!     }
 //!     while let Some(output) = nodes[node].poll_output(now, &mut buf) {

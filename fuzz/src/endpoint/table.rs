@@ -93,7 +93,7 @@ impl Story {
             (2, _) => _ = self.table.keep(self.now, &[Destination::new(at, Some(id))]),
             (3 | 4, _) => self.accept(at, input.bit()),
             (5 | 6, Some(chosen)) => {
-                self.greet(chosen, &Member::new(id, epoch, at), input.u8() > 240)
+                self.greet(chosen, &Member::new(id, epoch, at), input.u8() > 240);
             }
             (7, Some(chosen)) => {
                 self.table.handle_retired(chosen);
@@ -232,13 +232,13 @@ impl Story {
 
     fn take_actions(&mut self, is_published: bool) {
         while let Some(action) = self.table.poll_action() {
-            self.act(action, is_published);
+            self.act(&action, is_published);
         }
     }
 
-    fn act(&mut self, action: Action, is_published: bool) {
+    fn act(&mut self, action: &Action, is_published: bool) {
         log(|| format!("  {action:?}"));
-        match action {
+        match *action {
             Action::Dial { id, to, not_before, .. } => {
                 let failed_at = self.failed_at.get(&(to.addr, to.id));
                 assert!(failed_at.is_none_or(|at| not_before >= *at + BACKOFF_MIN / 2), "too soon");

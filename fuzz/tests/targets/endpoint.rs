@@ -1,6 +1,8 @@
 //! The endpoint and its table (`docs/protocol.md` §4.9.5, §5.7.8), story by story, each from its
 //! seed.
 
+#![allow(clippy::print_stdout, reason = "a story that fails is named")]
+
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::endpoint;
 

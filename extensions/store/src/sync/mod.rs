@@ -10,5 +10,3 @@ pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod spread;
 pub(crate) mod survey;
-
-use futures_util::future as join;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Member, NodeId};
+use futures_util::future::join_all;
 
-use super::join::join_all;
 use super::peers;
 use crate::replica::{Failure, Replica, members};
 
