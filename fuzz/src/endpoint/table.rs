@@ -161,7 +161,7 @@ impl Story {
         let actions: Vec<_> = std::iter::from_fn(|| self.table.poll_action()).collect();
         for action in actions {
             let Action::Close(id, Close::Gone) = action else {
-                self.act(action, false);
+                self.act(&action, false);
                 continue;
             };
             let known = self.open.remove(&id).expect("it is open");

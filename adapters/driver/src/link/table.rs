@@ -4,7 +4,7 @@
 //! the lock, so nobody sees a handle without its link. Spawning and closing run user code, so they
 //! wait until nothing is locked. Calls read the routes without a lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -55,7 +55,7 @@ pub(super) type Retired = Arc<Mutex<Vec<ConnectionId>>>;
 struct Locked {
     table: Table,
     links: BTreeMap<ConnectionId, Arc<Link>>,
-    deferred: Vec<Deferred>,
+    deferred: VecDeque<Deferred>,
 }
 
 /// What is left of an action until nothing is locked.
@@ -89,7 +89,7 @@ impl Links {
             mail: MailOrder::default(),
             warned: Mutex::default(),
             serve,
-            locked: Mutex::new(Locked { table, links: BTreeMap::new(), deferred: Vec::new() }),
+            locked: Mutex::new(Locked { table, links: BTreeMap::new(), deferred: VecDeque::new() }),
             has_deferred: AtomicBool::new(false),
             retired: Retired::default(),
             routes: ArcSwap::default(),
@@ -111,7 +111,11 @@ impl Links {
     fn lock<R>(&self, work: impl FnOnce(&mut Locked) -> R) -> R {
         let locked = &mut *lock(&self.locked);
         let retired = take(&mut *lock(&self.retired));
-        retired.into_iter().for_each(|id| locked.table.handle_retired(id));
+        for id in retired {
+            locked.table.handle_retired(id);
+            // `work` may be the endpoint's poll, which must find no action.
+            self.take_actions(locked);
+        }
         let result = work(locked);
         self.take_actions(locked);
         result
@@ -124,7 +128,7 @@ impl Links {
                 Action::Dial { id, to, not_before, trouble } => {
                     let (link, receiver) = self.add(locked, self.node.runtime.now(), id, Some(to));
                     link.state.lock().trouble = trouble;
-                    locked.deferred.push(Deferred::Dial(link, Box::new(receiver), not_before));
+                    locked.deferred.push_back(Deferred::Dial(link, Box::new(receiver), not_before));
                 }
                 Action::Route(peer, id) => {
                     let routes = routes.get_or_insert_with(|| (**self.routes.load()).clone());
@@ -160,10 +164,10 @@ impl Links {
 
     /// Starts the tasks of new dials, and closes links. Nothing may be locked.
     pub(crate) fn run_deferred(self: &Arc<Self>) {
-        if !self.has_deferred.load(Ordering::SeqCst) {
-            return;
-        }
-        for deferred in self.lock(|locked| take(&mut locked.deferred)) {
+        // One at a time, so that a panic in user code leaves the rest to the next caller.
+        while self.has_deferred.load(Ordering::SeqCst)
+            && let Some(deferred) = self.lock(|locked| locked.deferred.pop_front())
+        {
             match deferred {
                 Deferred::Dial(link, receiver, not_before) => {
                     let (Some(serve), Some(to)) = (self.serve.upgrade(), link.target) else {

@@ -138,3 +138,16 @@ fn s5_13_5_a_connection_without_a_hello_goes_away_after_it() {
     pair.runtime.run();
     assert_eq!((near.len(), far.len()), (0, 0));
 }
+
+/// Another thread may retire a link just before the endpoint polls the table.
+#[test]
+fn the_endpoint_finds_no_action_in_the_table_after_a_link_has_retired() {
+    use chinwag_core::endpoint::{Access, Table};
+
+    let pair = Pair::default();
+    pair.connect().retire();
+    let links = &pair.sides[0].links;
+    let mut table = crate::link::table::SharedTable(links.clone());
+    assert_eq!(table.with(Table::poll_action), None);
+    assert!(links.find(NodeId::new(2)).is_none());
+}
