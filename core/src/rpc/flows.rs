@@ -230,11 +230,15 @@ impl Flows {
             if !self.is_live(key) {
                 continue;
             }
-            // Short turns keep no message from waiting if all are longer than a write.
-            let is_whole_write = self.ring.is_empty()
-                || self.is_very_long(key) && self.ring.iter().all(|&key| self.is_very_long(key));
-            let len_max =
-                if is_whole_write { len_max.max(16) } else { len_max.clamp(16, self.turn_len) };
+            let turn_len = if self.ring.is_empty() {
+                usize::MAX
+            } else if self.ring.iter().chain([&key]).all(|&key| self.is_very_long(key)) {
+                // No message would be complete after a shorter turn.
+                LAST_LANE_LEN_MAX.max(self.turn_len)
+            } else {
+                self.turn_len
+            };
+            let len_max = len_max.clamp(16, turn_len);
             let Some(turn) = self.turn_of(key, now, outbox, len_max) else {
                 continue;
             };

@@ -86,6 +86,7 @@ fn frames_that_come_together_are_read_alike_both_ways() {
             let (mut rng, mut bytes) = (Rng::new(seed), Vec::new());
             let mut extension = extension(0, 1_000);
             extension.resize(extension_len, 0);
+            let mut end = beside_a_hand_written_peer(Config::default());
             for nth in 0..100_u8 {
                 let call = FIRST + u32::from(nth - u8::from(nth > 0 && rng.below(10) == 0));
                 let body = vec![nth; LENS[rng.index(LENS.len()).min(rng.index(LENS.len()))]];
@@ -93,11 +94,27 @@ fn frames_that_come_together_are_read_alike_both_ways() {
                 if rng.below(10) == 0 {
                     bytes.extend(bare(Kind::Cancel, call));
                 }
+                if rng.below(2) == 0 {
+                    let own = end.request(start(), request(b"")).expect("taken");
+                    let header =
+                        FrameHeader::new(Kind::Response, end.number_of(own).expect("sent"));
+                    bytes.extend(frame(header, &extension, &body));
+                }
             }
-            let mut end = beside_a_hand_written_peer(Config::default());
+            drain(&mut end, start());
             deliver(&mut end, start(), &bytes, [usize::MAX, 1_000][rng.index(2)]);
             assert!(end.stats().calls_in > 50, "seed {seed}");
-            (format!("{:?}", events(&mut end)), drain(&mut end, start()))
+            let (events, mut answers) = (events(&mut end), 0);
+            for event in &events {
+                if let Event::Request { body, .. } | Event::Response { result: Ok(body), .. } =
+                    event
+                {
+                    assert!(body.is_empty() || body.as_ptr().addr() % 16 == 0, "seed {seed}");
+                    answers += usize::from(matches!(event, Event::Response { .. }));
+                }
+            }
+            assert!(answers > 25, "seed {seed}");
+            (format!("{events:?}"), drain(&mut end, start()))
         };
         assert!(read(16) == read(18), "seed {seed}");
     }

@@ -398,6 +398,20 @@ fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
 }
 
 #[test]
+fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
+    let config = Config { transmit_len_max: 16 << 20, ..Config::default() };
+    let (mut pair, mut out) = (Pair::with(config.clone(), config), Transmit::new());
+    pair.pump();
+    for len in [2 << 20, 300 << 10] {
+        pair.a.request(pair.now, request(&vec![1; len])).expect("taken");
+    }
+    pair.a.poll_transmit(pair.now, &mut out);
+    let frames = parse(&write(&mut out));
+    let first = frames.iter().map(|(_, _, body)| body.len()).find(|len| *len > 1_024);
+    assert_eq!(first, Some(256 << 10));
+}
+
+#[test]
 fn s5_10_6_small_and_large_share() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
