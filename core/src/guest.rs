@@ -27,7 +27,6 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::fmt;
 use core::mem::take;
 use core::time::Duration;
 
@@ -147,16 +146,9 @@ fn dead(member: &Member, cause: Cause) -> Member {
 }
 
 /// A chunk is not as `docs/protocol.md` §5.15 says. The view has not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("what the member says of the members cannot be read")]
 pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("what the member says of the members cannot be read")
-    }
-}
-
-impl core::error::Error for Malformed {}
 
 /// Who the members are, as a guest knows it from one of them, its *source*.
 #[derive(Debug)]

@@ -69,8 +69,9 @@
 //!
 //! Guides: [the protocol][protocol], rule by rule, which code and tests cite; [how it is
 //! built][architecture]; `custom_driver`, [a driver on std's sockets][driver]. Features: `std`, on
-//! by default, passes `std` on to the crate `bytes`; `serde` reads and writes configurations, and
-//! writes members, events and statistics; `fuzzing` is for chinwag's own fuzz targets.
+//! by default, passes `std` on to `bytes` and `thiserror`; `serde` reads and writes
+//! configurations, and writes members, events and statistics; `fuzzing` is for chinwag's own fuzz
+//! targets.
 //! Status: before 0.1, so the API and the wire format still change.
 //!
 //! [protocol]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md

@@ -42,7 +42,6 @@ pub use hlc::Hlc;
 pub use shared::SharedHlc;
 pub use timestamp::{ParseTimestampError, Stamp, Timestamp, Timestamps};
 
-use core::fmt;
 use core::time::Duration;
 
 use crate::time::WallTime;
@@ -62,19 +61,12 @@ const PERSIST_WINDOW_MIN: Duration = Duration::from_millis(1);
 /// moved.
 ///
 /// Either the peer's wall clock is wrong or the local one is. The caller knows which peer sent it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the stamp is {by:?} ahead of the local wall clock")]
 pub struct TooFarAhead {
     /// How far the stamp is ahead of the local wall clock, to the microsecond.
     pub by: Duration,
 }
-
-impl fmt::Display for TooFarAhead {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the stamp is {:?} ahead of the local wall clock", self.by)
-    }
-}
-
-impl core::error::Error for TooFarAhead {}
 
 /// What a clock may accept and how it is persisted: fixed at its creation.
 #[derive(Clone, Copy, Debug)]

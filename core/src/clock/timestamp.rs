@@ -119,16 +119,9 @@ impl FromStr for Timestamp {
 
 /// The text is not a timestamp as [`Timestamp`] is displayed: microseconds below 2^52, a dot, and
 /// a counter of four digits below 4,096.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a timestamp is microseconds, a dot, and a counter of four digits below 4,096")]
 pub struct ParseTimestampError;
-
-impl fmt::Display for ParseTimestampError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a timestamp is microseconds, a dot, and a counter of four digits below 4,096")
-    }
-}
-
-impl core::error::Error for ParseTimestampError {}
 
 /// When and where: the total order across nodes, time first (docs/protocol.md §3.2).
 ///

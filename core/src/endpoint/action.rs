@@ -92,21 +92,12 @@ impl fmt::Display for WrongPeer {
 impl core::error::Error for WrongPeer {}
 
 /// Why there is no connection. Nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoConnection {
     /// The node has ended.
+    #[error("this node has ended")]
     Closed,
     /// There are too many connections.
+    #[error("this node has as many connections as it may (`connections_max`)")]
     TooMany,
 }
-
-impl fmt::Display for NoConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Closed => "this node has ended",
-            Self::TooMany => "this node has as many connections as it may (`connections_max`)",
-        })
-    }
-}
-
-impl core::error::Error for NoConnection {}

@@ -6,7 +6,6 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::SocketAddr;
 
 use smallvec::SmallVec;
@@ -28,25 +27,16 @@ use crate::wire::Reader;
 use crate::wire::datagram::{self, Message, NACK_LEN, Next, Run};
 
 /// Why a member was not evicted; nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvictError {
     /// No other member with this id is known, alive or dead.
+    #[error("no other member with the id {0} is known")]
     UnknownMember(NodeId),
     /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
-
-impl fmt::Display for EvictError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownMember(id) => write!(f, "no other member with the id {id} is known"),
-            Self::HasLeft => write!(f, "this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl core::error::Error for EvictError {}
 
 /// The farewell that is under way.
 #[derive(Debug, Default)]

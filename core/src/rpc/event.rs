@@ -309,13 +309,15 @@ impl fmt::Display for CloseReason {
 }
 
 /// Why a call or a one-way message was not taken. Nothing changed; nothing was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// Too many calls, or too many bytes of one-way messages, wait for room.
+    #[error("too many calls wait for the peer (`waiting_calls_max`, `waiting_len_max`)")]
     Full,
     /// The message is larger than the peer accepts (or, before its hello, than this side would), or
     /// has more than 16 attachments.
+    #[error("the message has {len} bytes, and the peer accepts {len_max}")]
     TooLarge {
         /// Bytes of the message with its attachments.
         len: usize,
@@ -323,6 +325,7 @@ pub enum RequestError {
         len_max: usize,
     },
     /// The headers are larger than the peer accepts (or, before its hello, than this side would).
+    #[error("the headers have {len} bytes, and the peer accepts {len_max}")]
     HeadersTooLarge {
         /// Bytes of the headers.
         len: usize,
@@ -330,6 +333,7 @@ pub enum RequestError {
         len_max: usize,
     },
     /// The largest chunk that the call declares is larger than a message may be.
+    #[error("chunks may have {len} bytes, and the peer accepts {len_max}")]
     ChunkTooLarge {
         /// Bytes of the chunk.
         len: usize,
@@ -337,96 +341,56 @@ pub enum RequestError {
         len_max: usize,
     },
     /// A name is empty or longer than 255 bytes.
+    #[error("a service or method name has 1 to 255 bytes")]
     Name,
     /// The peer's table of method names is full.
+    #[error("the peer's table of method names is full")]
     TooManyMethods,
     /// One of the sides is going away: use another connection.
+    #[error("the connection is going away")]
     GoingAway,
     /// The connection has ended.
+    #[error("the connection has ended")]
     Closed,
     /// Never returned: a call that finds no free slot waits for one.
     #[doc(hidden)]
     #[deprecated(note = "never returned; see `Full`")]
+    #[error("too many calls are open")]
     Overloaded,
 }
 
-impl fmt::Display for RequestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Full => {
-                "too many calls wait for the peer (`waiting_calls_max`, `waiting_len_max`)"
-            }
-            Self::TooLarge { len, len_max } => {
-                return write!(f, "the message has {len} bytes, and the peer accepts {len_max}");
-            }
-            Self::HeadersTooLarge { len, len_max } => {
-                return write!(f, "the headers have {len} bytes, and the peer accepts {len_max}");
-            }
-            Self::ChunkTooLarge { len, len_max } => {
-                return write!(f, "chunks may have {len} bytes, and the peer accepts {len_max}");
-            }
-            Self::Name => "a service or method name has 1 to 255 bytes",
-            Self::TooManyMethods => "the peer's table of method names is full",
-            Self::GoingAway => "the connection is going away",
-            Self::Closed => "the connection has ended",
-            #[expect(deprecated, reason = "every variant has a text")]
-            Self::Overloaded => "too many calls are open",
-        })
-    }
-}
-
-impl core::error::Error for RequestError {}
-
 /// Why an answer was not sent as given.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RespondError {
     /// The call is over: answered, cancelled, past its deadline, or the connection ended. Nothing
     /// changed.
+    #[error("the call is over")]
     Ended,
     /// The answer or its headers are larger than the peer accepts. The call was answered with
     /// `TooLarge` instead.
+    #[error("the answer is larger than the peer accepts")]
     TooLarge,
     /// The node has no memory left for answers that wait, and this one was not kept. The call was answered with
     /// `Overloaded` instead (`docs/protocol.md` §5.7.4).
+    #[error("too many answers wait to be sent")]
     Full,
 }
 
-impl fmt::Display for RespondError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ended => "the call is over",
-            Self::TooLarge => "the answer is larger than the peer accepts",
-            Self::Full => "too many answers wait to be sent",
-        })
-    }
-}
-
-impl core::error::Error for RespondError {}
-
 /// Why gossip was not taken. Nothing changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GossipError {
     /// Too many bytes wait to be sent.
+    #[error("too many bytes wait to be sent")]
     Full,
     /// The payload is larger than [`GOSSIP_LEN_MAX`](super::config::GOSSIP_LEN_MAX).
+    #[error("the gossip is too large for a frame")]
     TooLarge,
     /// The connection has ended.
+    #[error("the connection has ended")]
     Closed,
 }
-
-impl fmt::Display for GossipError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Full => "too many bytes wait to be sent",
-            Self::TooLarge => "the gossip is too large for a frame",
-            Self::Closed => "the connection has ended",
-        })
-    }
-}
-
-impl core::error::Error for GossipError {}
 
 /// When what is queued should be written: small calls live from being
 /// batched.

@@ -19,25 +19,16 @@ pub struct Headers {
 }
 
 /// Why a pair was not added. Nothing changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HeadersError {
     /// The key is empty or longer than 255 bytes.
+    #[error("a header's key has 1 to 255 bytes")]
     Key,
     /// The headers would pass 32 KiB with this pair.
+    #[error("headers have at most 32 KiB")]
     TooLarge,
 }
-
-impl fmt::Display for HeadersError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Key => "a header's key has 1 to 255 bytes",
-            Self::TooLarge => "headers have at most 32 KiB",
-        })
-    }
-}
-
-impl core::error::Error for HeadersError {}
 
 impl Headers {
     /// Returns an empty set of headers.

@@ -39,16 +39,9 @@ impl fmt::Debug for KeyId {
 }
 
 /// A key id is eight hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a key id is eight hexadecimal digits")]
 pub struct ParseKeyIdError;
-
-impl fmt::Display for ParseKeyIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key id is eight hexadecimal digits")
-    }
-}
-
-impl core::error::Error for ParseKeyIdError {}
 
 impl FromStr for KeyId {
     type Err = ParseKeyIdError;
@@ -62,31 +55,22 @@ impl FromStr for KeyId {
 }
 
 /// Why a keyring was not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
     /// The keyring has no such key.
+    #[error("the keyring has no key {0}: install it first")]
     Unknown(KeyId),
     /// It has [`KEYS_MAX`] keys: remove one first.
+    #[error("the keyring has {KEYS_MAX} keys: remove one first")]
     Full,
     /// The key is the one that is in use: use another one first.
+    #[error("key {0} is in use: use another one first")]
     InUse(KeyId),
     /// The keyring has a file, which could not be written. The node's log has the cause.
+    #[error("the keyring file cannot be written: the log says why")]
     Unsaved,
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown(id) => write!(f, "the keyring has no key {id}: install it first"),
-            Self::Full => write!(f, "the keyring has {KEYS_MAX} keys: remove one first"),
-            Self::InUse(id) => write!(f, "key {id} is in use: use another one first"),
-            Self::Unsaved => f.write_str("the keyring file cannot be written: the log says why"),
-        }
-    }
-}
-
-impl core::error::Error for KeyError {}
 
 /// One key: what follows from one secret in one cluster.
 pub(super) struct Entry<C: Cryptography> {

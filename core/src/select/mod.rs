@@ -107,12 +107,16 @@ impl Consistency {
 }
 
 /// The reason why no members were selected.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SelectError {
     /// There are fewer other members than the level needs. Only `One`, `Two` and `Three` can fail
     /// so: a majority of what is there is always there. Nothing is selected and nothing
     /// rotates.
+    #[error(
+        "not enough live members: {required} needed besides this node, {live} there; \
+         wait for them with `Node::wait_for`, or ask for fewer"
+    )]
     NotEnoughNodes {
         /// How many other members there are.
         live: usize,
@@ -127,22 +131,6 @@ impl fmt::Debug for SelectError {
         fmt::Display::fmt(self, f)
     }
 }
-
-impl fmt::Display for SelectError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotEnoughNodes { live, required } => {
-                write!(
-                    f,
-                    "not enough live members: {required} needed besides this node, {live} there; \
-                     wait for them with `Node::wait_for`, or ask for fewer"
-                )
-            }
-        }
-    }
-}
-
-impl core::error::Error for SelectError {}
 
 /// A rule for choosing members.
 ///

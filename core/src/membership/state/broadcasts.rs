@@ -2,7 +2,6 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::fmt;
 
 use crate::id::{Epoch, NodeId};
 use crate::membership::state::rumors::Broadcast;
@@ -12,62 +11,40 @@ use crate::membership::{
 use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
 
 /// Why a broadcast was not taken; nothing was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
     /// The payload is longer than [`BROADCAST_LEN_MAX`].
+    #[error("a broadcast of {len} bytes is longer than {BROADCAST_LEN_MAX}")]
     TooLong {
         /// The length of the payload, in bytes.
         len: usize,
     },
     /// [`BROADCASTS_MAX`] broadcasts wait already; later ones have room.
+    #[error("{BROADCASTS_MAX} broadcasts wait already")]
     Full,
     /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
 
-impl fmt::Display for BroadcastError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { len } => {
-                write!(f, "a broadcast of {len} bytes is longer than {BROADCAST_LEN_MAX}")
-            }
-            Self::Full => write!(f, "{BROADCASTS_MAX} broadcasts wait already"),
-            Self::HasLeft => write!(f, "this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl core::error::Error for BroadcastError {}
-
 /// Why a message was not sent; nothing was.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
     /// The payload is longer than [`MESSAGE_LEN_MAX`].
+    #[error("a message of {len} bytes is longer than {MESSAGE_LEN_MAX}")]
     TooLong {
         /// The length of the payload, in bytes.
         len: usize,
     },
     /// No live member has this id.
+    #[error("no live member has the id {0}")]
     UnknownMember(NodeId),
     /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
-
-impl fmt::Display for SendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { len } => {
-                write!(f, "a message of {len} bytes is longer than {MESSAGE_LEN_MAX}")
-            }
-            Self::UnknownMember(id) => write!(f, "no live member has the id {id}"),
-            Self::HasLeft => write!(f, "this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl core::error::Error for SendError {}
 
 /// Words of a [`Window`].
 const WORDS: usize = BROADCAST_WINDOW as usize / 64;

@@ -2,7 +2,6 @@
 //! with the reason for its number.
 
 use alloc::string::String;
-use core::fmt;
 use core::time::Duration;
 
 use crate::wire::datagram::HEADER_LEN;
@@ -520,21 +519,14 @@ const _: () = assert!(
 );
 
 /// A configuration that the machine refuses to start with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{field} {rule}")]
 pub struct ConfigError {
     /// The field of [`Config`] that is wrong.
     pub field: &'static str,
     /// The rule that the value must satisfy.
     pub rule: &'static str,
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.field, self.rule)
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 #[cfg(test)]
 mod tests;

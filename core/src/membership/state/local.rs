@@ -1,6 +1,5 @@
 //! The local node, and the peer of a stream, as the driver names them.
 
-use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 
 use crate::id::{Epoch, NodeId};
@@ -38,25 +37,16 @@ impl From<&PeerHello> for StreamPeer {
 }
 
 /// Why a node does not advertise an address; it goes on with the one before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdvertiseError {
     /// Nobody is reached there: it is no address of one host, or its port is 0.
+    #[error("others cannot reach {0}")]
     NoAddress(SocketAddr),
     /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
-
-impl fmt::Display for AdvertiseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoAddress(addr) => write!(f, "others cannot reach {addr}"),
-            Self::HasLeft => write!(f, "this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl core::error::Error for AdvertiseError {}
 
 /// Whether `addr` can be the address of one node.
 pub(crate) fn is_reachable(addr: SocketAddr) -> bool {

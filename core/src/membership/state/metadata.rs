@@ -26,33 +26,22 @@ pub struct Metadata {
 }
 
 /// Why a [`Metadata`] could not be made; the map is unchanged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
     /// The map would encode to more than [`METADATA_LEN_MAX`] bytes.
+    #[error("metadata takes {len} bytes, more than {METADATA_LEN_MAX}")]
     TooLong {
         /// Bytes it would take.
         len: usize,
     },
     /// A key is empty.
+    #[error("a metadata key is empty")]
     EmptyKey,
     /// The node has left the cluster, or has ended, and says nothing more about itself.
+    #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
-
-impl fmt::Display for MetadataError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { len } => {
-                write!(f, "metadata takes {len} bytes, more than {METADATA_LEN_MAX}")
-            }
-            Self::EmptyKey => write!(f, "a metadata key is empty"),
-            Self::HasLeft => write!(f, "this node has left the cluster or has ended"),
-        }
-    }
-}
-
-impl core::error::Error for MetadataError {}
 
 impl Metadata {
     /// The empty map.

@@ -2,7 +2,6 @@
 //! (`docs/protocol.md` §5.11, §5.12).
 
 use alloc::sync::Arc;
-use core::fmt;
 
 use super::halves::WindowCharge;
 use crate::rpc::budget::Charge;
@@ -117,14 +116,16 @@ impl Held {
 }
 
 /// Why a chunk was not taken. Nothing changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
     /// There is no credit for it, too many bytes wait to be sent, or the request has not left yet.
     /// One [`Event::Sendable`](crate::rpc::Event::Sendable) follows when it is worth another try.
+    #[error("the peer has no room for more")]
     Blocked,
     /// Body and attachments are larger than a chunk of this call may be, or more attachments than
     /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX).
+    #[error("the chunk has {len} bytes, and the call declares {len_max}")]
     TooLarge {
         /// Bytes of the chunk with its attachments.
         len: usize,
@@ -132,22 +133,9 @@ pub enum StreamError {
         len_max: usize,
     },
     /// The call is over.
+    #[error("the call is over")]
     Ended,
     /// This side has finished, or its shape lets it send no chunks.
+    #[error("this half of the stream is finished")]
     Finished,
 }
-
-impl fmt::Display for StreamError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Blocked => "the peer has no room for more",
-            Self::TooLarge { len, len_max } => {
-                return write!(f, "the chunk has {len} bytes, and the call declares {len_max}");
-            }
-            Self::Ended => "the call is over",
-            Self::Finished => "this half of the stream is finished",
-        })
-    }
-}
-
-impl core::error::Error for StreamError {}
