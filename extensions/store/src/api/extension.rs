@@ -116,22 +116,9 @@ impl ClusterExtension for StoreExtension {
             return Err(OpenError::Metadata(error));
         }
         let seed = mix(node.id().get() ^ mix(node.epoch().get() ^ now.mono.as_nanos()));
-        node.spawn(clean(Janitor::new(replica, config), shared.clone()));
+        node.spawn(async move { _ = Janitor::new(replica).run().await });
         node.spawn(Exchanger::new(shared.clone(), Rng::new(seed), watch, bell, open).run());
         node.spawn(async move { _ = shared.upkeep().await });
         Ok(store)
-    }
-}
-
-async fn clean(mut janitor: Janitor, shared: Arc<Shared>) {
-    loop {
-        let Ok(sleep) = shared.replica.node().map(|node| node.sleep(shared.config.purge_interval))
-        else {
-            return;
-        };
-        sleep.await;
-        if janitor.round().await.is_err() {
-            return;
-        }
     }
 }

@@ -127,7 +127,7 @@ impl Store {
     pub fn stats(&self) -> Stats {
         let replica = &self.shared.replica;
         let (documents, tombstones) = replica.held();
-        let mut stats = replica.counters.read();
+        let mut stats = *replica.counters();
         (stats.documents, stats.tombstones) = (documents as u64, tombstones as u64);
         stats.is_joining = self.is_joining();
         if let Ok(node) = replica.node() {

@@ -1,7 +1,5 @@
 //! [`Stats`]: what a replica has counted.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 /// What a replica holds, and what it has counted since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -57,71 +55,4 @@ pub struct Stats {
     pub bytes_in: u64,
     /// Bytes of bodies of the store's messages sent by this node.
     pub bytes_out: u64,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self, count: usize) {
-        self.0.fetch_add(count as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set(&self, count: u64) {
-        self.0.store(count, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) written: Counter,
-    pub(crate) replicated: Counter,
-    pub(crate) spread: Counter,
-    pub(crate) shed: Counter,
-    pub(crate) repaired: Counter,
-    pub(crate) exchanges: Counter,
-    pub(crate) exchanges_failed: Counter,
-    pub(crate) fetched: Counter,
-    pub(crate) pushed: Counter,
-    pub(crate) copied: Counter,
-    pub(crate) source_keys: Counter,
-    pub(crate) purged: Counter,
-    pub(crate) purges_failed: Counter,
-    pub(crate) dropped: Counter,
-    pub(crate) refused: Counter,
-    pub(crate) strangers: Counter,
-    pub(crate) stale: Counter,
-    pub(crate) forgotten: Counter,
-    pub(crate) storage_errors: Counter,
-}
-
-impl Counters {
-    pub(crate) fn read(&self) -> Stats {
-        Stats {
-            written: self.written.get(),
-            replicated: self.replicated.get(),
-            spread: self.spread.get(),
-            shed: self.shed.get(),
-            repaired: self.repaired.get(),
-            exchanges: self.exchanges.get(),
-            exchanges_failed: self.exchanges_failed.get(),
-            fetched: self.fetched.get(),
-            pushed: self.pushed.get(),
-            copied: self.copied.get(),
-            source_keys: self.source_keys.get(),
-            purged: self.purged.get(),
-            purges_failed: self.purges_failed.get(),
-            dropped: self.dropped.get(),
-            refused: self.refused.get(),
-            strangers: self.strangers.get(),
-            stale: self.stale.get(),
-            forgotten: self.forgotten.get(),
-            storage_errors: self.storage_errors.get(),
-            ..Stats::default()
-        }
-    }
 }

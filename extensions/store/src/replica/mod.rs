@@ -15,7 +15,7 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_channel::Receiver;
 use chinwag::{Bytes, Clock, Code, Node, NodeId, Status, WeakNode};
@@ -27,7 +27,7 @@ use crate::model::limits::{
     BATCH_LEN_MAX, BATCH_MAX, KEYSPACES_MAX, STAMP_SENT_MAX, TAKEN_LEN_MAX,
 };
 use crate::model::range::{Range, hash_of};
-use crate::model::stats::Counters;
+use crate::model::stats::Stats;
 use crate::model::{Logged, lock};
 use crate::replica::index::{Contents, Index};
 use crate::replica::shelf::Shelf;
@@ -40,12 +40,11 @@ use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 use counting::FedCensus;
 use gate::Gate;
 use joining::Joining;
-pub(crate) use taking::Written;
 
 /// One replica. Tasks and handlers share it; it does not keep its node alive.
 pub(crate) struct Replica {
     pub(crate) me: NodeId,
-    pub(crate) counters: Counters,
+    counters: Mutex<Stats>,
     node: WeakNode,
     clock: Clock,
     /// `None` once the store was closed.
@@ -123,7 +122,7 @@ impl Replica {
         let first = node.now().mono.as_nanos();
         let replica = Self {
             me: node.id(),
-            counters: Counters::default(),
+            counters: Mutex::default(),
             node: node.downgrade(),
             clock: node.clock(),
             storage: Arc::new(Mutex::new(Some(storage))),
@@ -149,6 +148,11 @@ impl Replica {
             lock(&replica.shelves).insert(keyspace, Shelf::of(index));
         }
         Ok(replica)
+    }
+
+    /// Locks what the replica has counted. No other lock is taken while this one is held.
+    pub(crate) fn counters(&self) -> MutexGuard<'_, Stats> {
+        lock(&self.counters)
     }
 
     /// The node, unless it has ended or the store was closed.
@@ -179,7 +183,7 @@ impl Replica {
     /// Counts a message of a peer that is not allowed, and returns the error that names the field
     /// (docs/protocol.md §6.6.1).
     pub(crate) fn refuse(&self, field: &'static str) -> Status {
-        self.counters.refused.add(1);
+        self.counters().refused += 1;
         Invalid(field).into()
     }
 
@@ -415,7 +419,7 @@ impl Replica {
     fn counted<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let local = self.me;
         if let Err(error) = &result {
-            self.counters.storage_errors.add(1);
+            self.counters().storage_errors += 1;
             if !self.has_failed.swap(true, Ordering::Relaxed) {
                 tracing::warn!(target: "chinwag::store", %local, "{error}");
             }

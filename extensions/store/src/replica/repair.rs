@@ -35,35 +35,31 @@ pub struct Repaired {
 /// [`OpenError::Storage`] if the storage failed, and [`OpenError::Mark`] if what it remembers of
 /// the cluster cannot be read.
 pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, OpenError> {
-    let failed = |error| OpenError::Storage(error);
+    let failed = |error| OpenError::Storage(StorageError::new(error));
     let mut repaired = Repaired::default();
-    let mark = storage.load_mark(roster::MARK).await.map_err(StorageError::new).map_err(failed)?;
-    if let Some(mark) = mark {
+    if let Some(mark) = storage.load_mark(roster::MARK).await.map_err(failed)? {
         let mut roster = Roster::from_mark(mark).ok_or(OpenError::Mark)?;
         if roster.put_right(wall) {
-            let saved = storage.save_mark(roster::MARK, roster.to_mark()).await;
-            saved.map_err(StorageError::new).map_err(failed)?;
+            storage.save_mark(roster::MARK, roster.to_mark()).await.map_err(failed)?;
             repaired.roster = true;
         }
     }
-    let keyspaces = storage.keyspaces().await.map_err(StorageError::new).map_err(failed)?;
-    for keyspace in keyspaces {
+    for keyspace in storage.keyspaces().await.map_err(failed)? {
         repaired.restamped += restamp(storage, &keyspace, wall).await.map_err(failed)?;
     }
     Ok(repaired)
 }
 
 /// Gives documents with absurd stamps new ones, in the order of the old ones.
-async fn restamp(
-    storage: &impl Storage,
+async fn restamp<S: Storage>(
+    storage: &S,
     keyspace: &str,
     wall: WallTime,
-) -> Result<usize, StorageError> {
+) -> Result<usize, S::Error> {
     let mut absurd = BTreeSet::<(Version, Key)>::new();
     let mut after = None;
     loop {
-        let entries = storage.scan(keyspace, after.as_ref(), BATCH_MAX).await;
-        let entries: Vec<Entry> = entries.map_err(StorageError::new)?;
+        let entries = storage.scan(keyspace, after.as_ref(), BATCH_MAX).await?;
         let is_last = entries.len() < BATCH_MAX;
         after = entries.last().map(|entry| entry.key.clone());
         let is_absurd = |entry: &Entry| entry.version.stamp > later(wall, STAMP_AHEAD_MAX);
@@ -76,15 +72,15 @@ async fn restamp(
     let count = absurd.len();
     let first = Timestamp::at(wall).get();
     for ((version, key), at) in absurd.into_iter().zip(1_u64..) {
-        let got = storage.get(keyspace, std::slice::from_ref(&key)).await;
-        let Some(document) = got.map_err(StorageError::new)?.into_iter().next().flatten() else {
+        let got = storage.get(keyspace, std::slice::from_ref(&key)).await?;
+        let Some(document) = got.into_iter().next().flatten() else {
             continue;
         };
         let stamp = Timestamp::from_raw(first.saturating_add(at)).min(Timestamp::MAX);
         let new = Version { stamp, ..version };
-        storage.purge(keyspace, &[(key.clone(), version)]).await.map_err(StorageError::new)?;
+        storage.purge(keyspace, &[(key.clone(), version)]).await?;
         let document = Document { version: new, ..document };
-        storage.merge(keyspace, vec![(key, document)]).await.map_err(StorageError::new)?;
+        storage.merge(keyspace, vec![(key, document)]).await?;
     }
     Ok(count)
 }

@@ -7,6 +7,7 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::error::{LimitError, WriteError};
 use super::{Failure, Gate, Replica};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
@@ -17,19 +18,9 @@ use crate::replica::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket
 use crate::roster::claims::later;
 use crate::storage::any::StorageError;
 
-/// What became of a write of this replica.
-pub(crate) enum Written<T> {
-    /// These documents are durable here; what they say of their sender; and what `kept` gave.
-    Kept(OriginClaim, Vec<(Key, Document)>, T),
-    /// One of the keys has no later version: nothing was written.
-    Exhausted,
-    /// There are too many keyspaces: nothing was written.
-    Full,
-    /// The wall clock is wrong: nothing was written.
-    Clock,
-    /// The storage failed: perhaps written, perhaps not.
-    Unsure(StorageError),
-}
+/// A write that is durable here: what its documents say of their sender, the documents, and what
+/// `kept` gave.
+type Kept<T> = (OriginClaim, Vec<(Key, Document)>, T);
 
 /// Returns the bytes of room that documents with these keys and lengths of values need.
 fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
@@ -69,11 +60,11 @@ impl Replica {
         let gate = self.enter(keyspace).await?;
         let epoch = self.node.upgrade().map_or(0, |node| node.epoch().get());
         if !gate.admits(from, &origin, epoch) {
-            self.counters.stale.add(1);
+            self.counters().stale += 1;
             return Ok(ReplicateReply::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
         }
         if origin.cleansed < self.roster().absence(from).generation {
-            self.counters.forgotten.add(1);
+            self.counters().forgotten += 1;
             return Ok(ReplicateReply::Forgotten);
         }
         if !self.make_room(keyspace) {
@@ -96,7 +87,7 @@ impl Replica {
         keyspace: &str,
         values: Vec<(Key, Option<Bytes>)>,
         kept: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
-    ) -> Result<Written<T>, Failure> {
+    ) -> Result<Kept<T>, WriteError> {
         let value_of = |value: &(Key, Option<Bytes>)| value.1.as_ref().map_or(0, Bytes::len);
         let len = room_for(values.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
@@ -132,33 +123,28 @@ impl Replica {
         keyspace: &str,
         values: Vec<(Key, Option<Bytes>)>,
         kept: impl FnOnce(&[(Key, Document)]) -> T,
-    ) -> Result<Written<T>, Failure> {
+    ) -> Result<Kept<T>, WriteError> {
         self.found().await?;
         let _gate = self.enter(keyspace).await?;
         // Under the gate, so that no purge lies between the turn and the look at what is held.
         let origin = self.origin(None)?;
         let wall = self.node()?.now().wall;
         if self.is_clock_wrong()? {
-            return Ok(Written::Clock);
+            return Err(WriteError::Clock);
         }
         if !self.make_room(keyspace) {
-            return Ok(Written::Full);
+            return Err(LimitError::Keyspaces.into());
         }
-        let Some(documents) = self.shelf(keyspace, |shelf| self.choose(shelf, wall, values)) else {
-            return Ok(Written::Exhausted);
-        };
+        let chosen = self.shelf(keyspace, |shelf| self.choose(shelf, wall, values));
+        let documents = chosen.ok_or(WriteError::Exhausted)?;
         let stored = self.store(keyspace, &documents).await;
         self.shelf(keyspace, |shelf| {
             documents.iter().for_each(|(key, document)| shelf.release(key, document.version));
         });
-        Ok(match stored {
-            Ok(()) => {
-                self.counters.written.add(documents.len());
-                let kept = kept(&documents);
-                Written::Kept(origin, documents, kept)
-            }
-            Err(error) => Written::Unsure(error),
-        })
+        stored?;
+        self.counters().written += documents.len() as u64;
+        let kept = kept(&documents);
+        Ok((origin, documents, kept))
     }
 
     fn choose(
@@ -227,7 +213,7 @@ impl Replica {
             };
             let purged = tombstones.into_iter().filter(is_tombstone).collect();
             let count = replica.forget(&keyspace, purged).await?;
-            replica.counters.purged.add(count);
+            replica.counters().purged += count as u64;
             Ok::<_, StorageError>(Some(count))
         };
         Ok(self.to_the_end(purged).await??)
@@ -247,7 +233,7 @@ impl Replica {
             let is_old = |(_, version): &(Key, Version)| version.stamp <= horizon;
             let old = documents.into_iter().filter(is_old).collect();
             let count = replica.forget(&keyspace, old).await?;
-            replica.counters.dropped.add(count);
+            replica.counters().dropped += count as u64;
             Ok::<_, StorageError>(count)
         };
         Ok(self.to_the_end(dropped).await??)
@@ -267,12 +253,8 @@ impl Replica {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }
-        let is_purged = |index: &mut crate::replica::index::Index,
-                         (key, version): &(Key, Version)| {
-            index.purge(key, *version)
-        };
         Ok(self.shelf(keyspace, |shelf| {
-            entries.iter().filter(|entry| is_purged(&mut shelf.index, entry)).count()
+            entries.iter().filter(|(key, version)| shelf.index.purge(key, *version)).count()
         }))
     }
 

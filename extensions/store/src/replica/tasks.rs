@@ -1,10 +1,11 @@
 //! Work that runs in tasks of the node, so that it does not depend on a caller's future.
 
-use std::future::poll_fn;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use chinwag::runtime::BoxFuture;
+use futures_lite::future::or;
+use futures_util::FutureExt as _;
 
 use super::{Failure, Replica};
 use crate::model::lock;
@@ -41,12 +42,9 @@ impl Replica {
     ) -> Result<T, Failure> {
         let (mut sender, receiver) = tokio::sync::oneshot::channel();
         self.node()?.spawn(async move {
-            let mut work = std::pin::pin!(work);
-            let done = poll_fn(|cx| match sender.poll_closed(cx) {
-                Poll::Ready(()) => Poll::Ready(None),
-                Poll::Pending => work.as_mut().poll(cx).map(Some),
-            });
-            if let Some(done) = done.await {
+            let unwanted = sender.closed().map(|()| None);
+            let done = or(unwanted, work.map(Some)).await;
+            if let Some(done) = done {
                 let _wanted_or_not = sender.send(done);
             }
         });

@@ -1,8 +1,7 @@
 //! What replicas say to each other, and the check of what they receive (docs/protocol.md §6.6.1).
 
-use chinwag::{Bytes, Epoch, Layout, Layouts, Message, NodeId};
+use chinwag::{Bytes, Epoch, NodeId, message};
 use rkyv::Archived;
-use rkyv::{Archive, Serialize};
 
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
@@ -17,8 +16,8 @@ pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
 use crate::roster::{self, Absence};
 
 /// What every message with documents says of its sender.
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct OriginClaim {
     pub(crate) turn: TurnClaim,
     /// The generation of its absence that it is cleansed of.
@@ -29,8 +28,8 @@ pub(crate) struct OriginClaim {
 
 /// The number of purges that a run of a replica has taken part in. A message that was composed
 /// after its sender got the ticket is past all of them (docs/protocol.md §6.5.2).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ticket {
     pub(crate) epoch: u64,
     pub(crate) purges: u64,
@@ -44,8 +43,8 @@ pub(crate) struct Origin {
     pub(crate) ticket: Ticket,
 }
 
-#[derive(Clone, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Debug)]
 pub(crate) struct Doc {
     pub(crate) key: Vec<u8>,
     pub(crate) stamp: StampClaim,
@@ -54,8 +53,8 @@ pub(crate) struct Doc {
 }
 
 /// A key and a version of it.
-#[derive(Clone, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Debug)]
 pub(crate) struct Named {
     pub(crate) key: Vec<u8>,
     pub(crate) stamp: StampClaim,
@@ -63,24 +62,16 @@ pub(crate) struct Named {
 }
 
 /// Keep these.
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "replicate", reply = ReplicateReply, idempotent)]
 pub(crate) struct Replicate {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
     pub(crate) documents: Vec<Doc>,
 }
 
-impl Message for Replicate {
-    type Reply = ReplicateReply;
-    const NAME: &'static str = "replicate";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
 /// How a replica took documents.
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum ReplicateReply {
     /// It has them durably, or for so many of the keys something newer.
     Kept { newer: u32 },
@@ -94,22 +85,13 @@ pub(crate) enum ReplicateReply {
 }
 
 /// What do you have of these keys that is newer than what I have?
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "read", reply = ReadReply, idempotent)]
 pub(crate) struct Read {
     pub(crate) keyspace: String,
     pub(crate) keys: Vec<Named>,
 }
 
-impl Message for Read {
-    type Reply = ReadReply;
-    const NAME: &'static str = "read";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
 pub(crate) struct ReadReply {
     pub(crate) origin: OriginClaim,
     /// How many of the keys this is the answer for: at least one, and not all if it would be too
@@ -121,21 +103,12 @@ pub(crate) struct ReadReply {
 }
 
 /// The start of an exchange.
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "roots", reply = RootsReply, idempotent)]
 pub(crate) struct Roots {
     pub(crate) roster: roster::RosterClaim,
 }
 
-impl Message for Roots {
-    type Reply = RootsReply;
-    const NAME: &'static str = "roots";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
 pub(crate) struct RootsReply {
     pub(crate) roster: roster::RosterClaim,
     /// Each keyspace and the sum of it.
@@ -143,22 +116,14 @@ pub(crate) struct RootsReply {
 }
 
 /// What do you have in these ranges?
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "compare", reply = Vec<Compared>, idempotent)]
 pub(crate) struct Compare {
     pub(crate) keyspace: String,
     pub(crate) ranges: Vec<(u8, u64)>,
 }
 
-impl Message for Compare {
-    type Reply = Vec<Compared>;
-    const NAME: &'static str = "compare";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
-#[derive(Clone, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone)]
 pub(crate) enum Compared {
     Children(Vec<u64>),
     /// Hash, stamp, node.
@@ -166,23 +131,14 @@ pub(crate) enum Compared {
 }
 
 /// Give me the documents in these ranges, from the key after `after` of the first range on.
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "fetch", reply = Fetched, idempotent)]
 pub(crate) struct Fetch {
     pub(crate) keyspace: String,
     pub(crate) ranges: Vec<(u8, u64)>,
     pub(crate) after: Option<Vec<u8>>,
 }
 
-impl Message for Fetch {
-    type Reply = Fetched;
-    const NAME: &'static str = "fetch";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
 pub(crate) struct Fetched {
     pub(crate) origin: OriginClaim,
     pub(crate) documents: Vec<Doc>,
@@ -192,8 +148,7 @@ pub(crate) struct Fetched {
 }
 
 /// Give me the documents of a keyspace in the order of their keys (docs/protocol.md §6.4.6).
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "scan", reply = Scanned, idempotent)]
 pub(crate) struct Scan {
     pub(crate) keyspace: String,
     /// The key that the answer before ended with.
@@ -202,15 +157,7 @@ pub(crate) struct Scan {
     pub(crate) held: u64,
 }
 
-impl Message for Scan {
-    type Reply = Scanned;
-    const NAME: &'static str = "scan";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
-}
-
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
 pub(crate) struct Scanned {
     pub(crate) origin: OriginClaim,
     pub(crate) documents: Vec<Doc>,
@@ -221,8 +168,8 @@ pub(crate) struct Scanned {
 }
 
 /// Keep these tombstones, which are about to be purged (docs/protocol.md §6.5.3).
-#[derive(Clone, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "confirm", reply = Confirmed)]
+#[derive(Clone)]
 pub(crate) struct Confirm {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
@@ -231,14 +178,7 @@ pub(crate) struct Confirm {
     pub(crate) without: Vec<(u64, roster::AbsenceClaim)>,
 }
 
-impl Message for Confirm {
-    type Reply = Confirmed;
-    const NAME: &'static str = "confirm";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-}
-
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
 pub(crate) struct Confirmed {
     pub(crate) is_held: bool,
     /// Its ticket, if the question was stale. Ask again, and show it.
@@ -249,20 +189,12 @@ pub(crate) struct Confirmed {
 }
 
 /// All have confirmed: forget them.
-#[derive(Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message(name = "purge", idempotent)]
 pub(crate) struct Purge {
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
     /// Of which turn on messages of each node are taken.
     pub(crate) turns: Vec<(u64, TurnClaim)>,
-}
-
-impl Message for Purge {
-    type Reply = ();
-    const NAME: &'static str = "purge";
-    const LAYOUTS: Layouts = Layouts::of::<Self>();
-    const IDEMPOTENT: bool = true;
 }
 
 impl From<Origin> for OriginClaim {

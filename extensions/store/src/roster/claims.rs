@@ -7,8 +7,7 @@
 use std::time::Duration;
 
 use chinwag::protocol::time::{WallTime, nanos};
-use chinwag::{Epoch, Layout, Status, Timestamp};
-use rkyv::{Archive, Serialize};
+use chinwag::{Epoch, Status, Timestamp, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
@@ -52,8 +51,8 @@ pub(crate) fn later(wall: WallTime, time: Duration) -> Timestamp {
 }
 
 /// A stamp, a horizon, or a floor.
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct StampClaim(u64);
 
 impl From<Timestamp> for StampClaim {
@@ -95,8 +94,8 @@ impl ArchivedStampClaim {
 }
 
 /// The generation of an absence.
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct GenerationClaim(u64);
 
 impl From<u64> for GenerationClaim {
@@ -114,8 +113,8 @@ impl ArchivedGenerationClaim {
 }
 
 /// A turn.
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct TurnClaim {
     epoch: u64,
     count: u64,
@@ -150,8 +149,8 @@ impl ArchivedTurnClaim {
 
 /// The reading of a wall clock, in microseconds. Only a majority of them counts
 /// (docs/protocol.md §6.2.5).
-#[derive(Clone, Copy, Debug, Archive, Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockClaim(u64);
 
 impl From<WallTime> for ClockClaim {

@@ -10,7 +10,7 @@ pub(crate) mod votes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::time::WallTime;
-use chinwag::{Bytes, Layout, NodeId, Timestamp, View};
+use chinwag::{Bytes, NodeId, Timestamp, View, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, GENERATION_STEP_MAX, ROSTER_MAX};
 use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampClaim, later};
@@ -100,8 +100,8 @@ struct Written {
 
 /// What a replica says of itself in an exchange: who has spoken to it, and what it has noted about
 /// them.
-#[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Debug)]
 pub(crate) struct RosterClaim {
     pub(crate) members: Vec<(u64, AbsenceClaim)>,
     /// Those of them that have left, and have not spoken since.
@@ -117,8 +117,8 @@ pub(crate) struct RosterClaim {
 }
 
 /// An absence as a peer says it.
-#[derive(Clone, Copy, Debug, rkyv::Archive, rkyv::Serialize)]
-#[rkyv(derive(Layout))]
+#[message]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct AbsenceClaim {
     pub(crate) generation: GenerationClaim,
     pub(crate) horizon: StampClaim,

@@ -261,7 +261,7 @@ fn create(path: &Path) -> Result<(), RedbError> {
         Err(_) => fs::rename(&new, path)?,
     }
     ignore_missing(fs::remove_file(&new))?;
-    sync_directory_of(path)
+    Ok(sync_directory_of(path)?)
 }
 
 fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
@@ -272,20 +272,10 @@ fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
 }
 
 /// A new file survives the loss of power only once its directory has been synced too.
-#[cfg(unix)]
-fn sync_directory_of(path: &Path) -> Result<(), RedbError> {
-    let directory = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    };
-    Ok(fs::File::open(directory)?.sync_all()?)
-}
-
-/// Elsewhere a directory cannot be opened to be synced.
-#[cfg(not(unix))]
-#[allow(clippy::unnecessary_wraps, reason = "it is what the other one returns")]
-fn sync_directory_of(_: &Path) -> Result<(), RedbError> {
-    Ok(())
+fn sync_directory_of(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    // Elsewhere a directory cannot be opened to be synced.
+    if cfg!(unix) { fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all() } else { Ok(()) }
 }
 
 #[cfg(test)]

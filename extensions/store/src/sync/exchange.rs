@@ -382,7 +382,7 @@ impl<'a> Exchange<'a> {
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
             let count = documents.len();
             match self.take(name, origin, documents).await? {
-                ReplicateReply::Kept { .. } => self.replica.counters.fetched.add(count),
+                ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
                 _ => return Err(not_allowed("to take in what it gave")),
             }
             let Some((at, next)) = more else { return Ok(()) };
@@ -421,7 +421,7 @@ impl<'a> Exchange<'a> {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
                     }
-                    self.replica.counters.pushed.add(count);
+                    self.replica.counters().pushed += count as u64;
                     keys.drain(..got.len());
                     is_again = false;
                 }

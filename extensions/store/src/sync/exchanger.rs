@@ -83,17 +83,16 @@ impl Exchanger {
             UnderWay { peer, running: self.running.clone(), shared: self.shared.clone() };
         node.spawn(async move {
             let shared = &under_way.shared;
-            let counters = &shared.replica.counters;
             match Exchange::run(shared, peer).await {
                 Ok(compared) => {
-                    counters.exchanges.add(1);
+                    shared.replica.counters().exchanges += 1;
                     if let Some(phase) = compared {
                         shared.readiness.compared(peer, phase);
                         shared.readiness.advance().await;
                     }
                 }
                 Err(status) => {
-                    counters.exchanges_failed.add(1);
+                    shared.replica.counters().exchanges_failed += 1;
                     if is_unfinished(&status) {
                         shared.spread.ring(peer);
                     }

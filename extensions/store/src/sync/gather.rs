@@ -54,8 +54,8 @@ struct Gathering<'a, T, F, L> {
     plan: &'a Plan,
     lacking: L,
     ask: F,
-    /// The places in the plan's order of those that were not asked yet.
-    left: VecDeque<usize>,
+    /// Those of the plan's order that were not asked yet.
+    left: Vec<(NodeId, usize)>,
     open: Vec<Open<'a, T>>,
     have: Vec<usize>,
     answers: Vec<(NodeId, T)>,
@@ -71,10 +71,8 @@ where
     /// Asks up to `count` more of a group.
     fn begin(&mut self, group: usize, count: usize) {
         for _ in 0..count {
-            let of_group = |at: &usize| self.plan.order[*at].1 == group;
-            let Some(place) = self.left.iter().position(of_group) else { return };
-            let Some(at) = self.left.remove(place) else { return };
-            let node = self.plan.order[at].0;
+            let Some(at) = self.left.iter().position(|(_, of)| *of == group) else { return };
+            let (node, _) = self.left.remove(at);
             self.open.push(Open { node, group, asking: Box::pin((self.ask)(node)) });
         }
     }
@@ -140,7 +138,7 @@ where
         plan,
         lacking,
         ask,
-        left: (0..plan.order.len()).collect(),
+        left: plan.order.clone(),
         open: Vec::new(),
         have: vec![0; plan.needs.len()],
         answers: Vec::new(),

@@ -47,7 +47,7 @@ impl StoreService {
         // A guest may call itself by a member's id.
         let is_replica = node.members().get(caller.id).is_some_and(members::is_replica);
         if caller.is_guest || !is_replica {
-            self.replica.counters.strangers.add(1);
+            self.replica.counters().strangers += 1;
             return Err(Status::new(Code::AppError, NOT_A_REPLICA));
         }
         Ok(Bounds::at(node.now().wall))

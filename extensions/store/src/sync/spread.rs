@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
-use chinwag::{NodeId, Status};
+use chinwag::{Code, NodeId, Status};
 
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, QUEUE_MAX};
@@ -33,10 +33,7 @@ struct Due {
 
 /// Keys that a replica is to be sent; what is sent is what is stored then. A queue is there while a
 /// task works on it.
-#[derive(Default)]
-struct Queue {
-    keys: BTreeSet<(Arc<str>, Key)>,
-}
+type Queue = BTreeSet<(Arc<str>, Key)>;
 
 impl Spread {
     pub(crate) fn new(timeout: Duration) -> (Self, Receiver<()>) {
@@ -59,13 +56,13 @@ impl Spread {
             let is_new = !queues.contains_key(&peer);
             let queue = queues.entry(peer).or_default();
             for key in keys {
-                if queue.keys.len() < QUEUE_MAX {
-                    queue.keys.insert((keyspace.clone(), key));
+                if queue.len() < QUEUE_MAX {
+                    queue.insert((keyspace.clone(), key));
                 } else {
                     shed += 1;
                 }
             }
-            if is_new && queue.keys.is_empty() {
+            if is_new && queue.is_empty() {
                 queues.remove(&peer);
                 return;
             }
@@ -81,7 +78,7 @@ impl Spread {
     /// What was not sent is left to an exchange.
     fn shed(&self, replica: &Replica, peer: NodeId, count: usize) {
         if count > 0 {
-            replica.counters.shed.add(count);
+            replica.counters().shed += count as u64;
             self.ring(peer);
         }
     }
@@ -117,9 +114,9 @@ impl Spread {
         while let Some((keyspace, keys)) = self.next_batch(peer) {
             let count = keys.len();
             match self.send(replica, peer, &keyspace, keys).await {
-                Ok(()) => replica.counters.spread.add(count),
+                Ok(()) => replica.counters().spread += count as u64,
                 Err(_) => {
-                    let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.keys.len());
+                    let left = lock(&self.queues).remove(&peer).map_or(0, |queue| queue.len());
                     return self.shed(replica, peer, count + left);
                 }
             }
@@ -129,7 +126,7 @@ impl Spread {
     /// Keys of one keyspace; `None` if nothing waits, and the queue is gone then.
     fn next_batch(&self, peer: NodeId) -> Option<(Arc<str>, Vec<Key>)> {
         let mut queues = lock(&self.queues);
-        let keys = &mut queues.get_mut(&peer)?.keys;
+        let keys = queues.get_mut(&peer)?;
         let Some((keyspace, _)) = keys.first().cloned() else {
             queues.remove(&peer);
             return None;
@@ -169,15 +166,11 @@ impl Spread {
                 ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
                     (is_again, ticket) = (true, Some(given.check()));
                 }
-                _ => return Err(refusal()),
+                _ => return Err(Status::new(Code::AppError, "it was not taken")),
             }
         }
         Ok(())
     }
-}
-
-fn refusal() -> Status {
-    Status::new(chinwag::Code::AppError, "it was not taken")
 }
 
 #[cfg(test)]

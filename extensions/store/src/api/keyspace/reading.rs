@@ -29,7 +29,7 @@ impl Keyspace {
         keys: Vec<Key>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let node = self.shared.replica.node().map_err(|_| ReadError::Closed)?;
+        let node = self.shared.replica.node()?;
         loop {
             let plan =
                 self.shared.plan(&node, level, Access::Read).await.map_err(ReadError::Select)?;
@@ -124,7 +124,7 @@ impl Keyspace {
             let older =
                 found.older.iter().filter_map(|older| asked.get(at + older.to_native() as usize));
             let behind: Vec<Key> = older.map(|(key, _)| key.clone()).collect();
-            self.shared.replica.counters.repaired.add(behind.len());
+            self.shared.replica.counters().repaired += behind.len() as u64;
             self.shared.spread.push(&self.shared.replica, peer, &self.name, behind.into_iter());
             at = at.saturating_add(answered);
         }
@@ -143,7 +143,7 @@ impl Keyspace {
             return Ok(());
         }
         let replica = &self.shared.replica;
-        replica.counters.repaired.add(documents.len());
+        replica.counters().repaired += documents.len() as u64;
         match replica.take(peer, origin, &self.name, documents).await? {
             ReplicateReply::Kept { .. } => Ok(()),
             // The answer was under way during a purge, or comes from one that may not give any.
@@ -165,13 +165,9 @@ impl Keyspace {
         };
         let changed: Vec<Key> =
             asked.iter().zip(held).filter(is_changed).map(|((key, _), _)| key.clone()).collect();
+        let (replica, spread) = (&self.shared.replica, &self.shared.spread);
         for peer in answered {
-            self.shared.spread.push(
-                &self.shared.replica,
-                peer,
-                &self.name,
-                changed.iter().cloned(),
-            );
+            spread.push(replica, peer, &self.name, changed.iter().cloned());
         }
     }
 }

@@ -9,9 +9,9 @@ use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
+use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, OriginClaim, Replicate, Ticket};
-use crate::replica::{Failure, Written as WrittenHere};
 use crate::roster::Roster;
 use crate::roster::census::Access;
 use crate::storage::any::StorageError;
@@ -72,7 +72,7 @@ impl Keyspace {
     ) -> Result<Written, WriteError> {
         check(&values)?;
         let replica = &self.shared.replica;
-        let node = replica.node().map_err(|_| WriteError::Closed)?;
+        let node = replica.node()?;
         // Before anything is written: too few replicas is an error that leaves nothing behind.
         let planned = self.shared.plan(&node, level, Access::Write).await;
         let mut plan = planned.map_err(WriteError::Select)?;
@@ -81,18 +81,7 @@ impl Keyspace {
         let roster = replica.roster();
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
-        let written = replica.write(&self.name, values, kept).await;
-        let written = written.map_err(|failure| match failure {
-            Failure::Storage(error) => WriteError::Storage(error),
-            Failure::Closed => WriteError::Closed,
-        })?;
-        let (origin, documents, rest) = match written {
-            WrittenHere::Kept(origin, documents, rest) => (origin, documents, rest),
-            WrittenHere::Exhausted => return Err(WriteError::Exhausted),
-            WrittenHere::Clock => return Err(WriteError::Clock),
-            WrittenHere::Full => return Err(LimitError::Keyspaces.into()),
-            WrittenHere::Unsure(error) => return Err(WriteError::Storage(error)),
-        };
+        let (origin, documents, rest) = replica.write(&self.name, values, kept).await?;
         let Some(version) = documents.last().map(|(_, document)| document.version) else {
             // No keys, so nothing to wait for.
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
@@ -129,7 +118,7 @@ impl Keyspace {
         };
         let patience = shared.patience.wait(shared.config.timeout);
         let gathered = gather(node, plan, patience, |_, _| 0, send).await;
-        shared.replica.counters.replicated.add(rest.keys.len() * gathered.answers.len());
+        shared.replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
         let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
         let mut replicas = vec![shared.replica.me];
         replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));
@@ -205,6 +194,15 @@ impl Sending<'_> {
         let held: Vec<_> = keys.into_iter().zip(got).collect();
         let (keyspace, documents) = (self.keyspace.name.to_string(), Doc::all_of(&held));
         Ok(Replicate { origin, keyspace, documents })
+    }
+}
+
+impl From<Failure> for WriteError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Storage(error) => Self::Storage(error),
+            Failure::Closed => Self::Closed,
+        }
     }
 }
 

@@ -35,11 +35,11 @@ impl Exchange<'_> {
             let documents = replica.checked(documents)?;
             let origin = replica.checked(reply.origin.check_answer(ticket))?;
             let last = replica.checked(last_of(&reply, after.as_ref()))?;
-            replica.counters.source_keys.set(reply.total.to_native());
+            replica.counters().source_keys = reply.total.to_native();
             let mut is_stale = false;
             for part in documents.chunks(BATCH_MAX) {
                 match self.take(name, origin, part.to_vec()).await? {
-                    ReplicateReply::Kept { .. } => replica.counters.copied.add(part.len()),
+                    ReplicateReply::Kept { .. } => replica.counters().copied += part.len() as u64,
                     ReplicateReply::Stale { .. } => is_stale = true,
                     _ => return Err(super::not_allowed("to take in what it gave")),
                 }
