@@ -154,10 +154,7 @@ impl Node {
     /// # Errors
     /// [`SelectError`] when there are not enough.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
-        let shared = self.shared();
-        let mut picks = Picks::new();
-        shared.selector.load().select(&shared.board.topology(), level, &mut picks)?;
-        Ok(picks)
+        self.select_on(&self.shared().board.topology(), level)
     }
 
     /// Chooses members by `selector`: rendezvous hashing of a key, say.

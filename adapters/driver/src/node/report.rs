@@ -30,8 +30,25 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
             %local,
             "this node was put out of the cluster by another member: start it anew to join again"
         ),
-        Event::CutOff | Event::Reconnected => report_contact(local, event),
-        Event::Quarantined { .. } | Event::Readmitted => report_quarantine(local, event),
+        Event::CutOff => tracing::error!(
+            target: "chinwag::node",
+            %local,
+            "this node is cut off: no member answers it, so check its network, and whether the \
+             others run"
+        ),
+        Event::Reconnected => {
+            tracing::info!(target: "chinwag::node", %local, "members answer this node again");
+        }
+        Event::Quarantined { cause } => tracing::error!(
+            target: "chinwag::node",
+            %local,
+            %cause,
+            "this node has taken itself out of the cluster, because packets between it and the \
+             others get lost: check its network; it comes back by itself once that is well"
+        ),
+        Event::Readmitted => {
+            tracing::info!(target: "chinwag::node", %local, "this node is a member again");
+        }
         Event::Unreached { addr } => tracing::warn!(
             target: "chinwag::node",
             %local,
@@ -73,35 +90,6 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
             tracing::trace!(target: "chinwag::node", %local, %from, len, "payload");
         }
         _ => {}
-    }
-}
-
-/// Logs that no member answers the node, or that one does again.
-fn report_contact(local: NodeId, event: &Event) {
-    if matches!(event, Event::CutOff) {
-        tracing::error!(
-            target: "chinwag::node",
-            %local,
-            "this node is cut off: no member answers it, so check its network, and whether the \
-             others run"
-        );
-    } else {
-        tracing::info!(target: "chinwag::node", %local, "members answer this node again");
-    }
-}
-
-/// Logs that the node has taken itself out of the cluster, or that it is back.
-fn report_quarantine(local: NodeId, event: &Event) {
-    if let Event::Quarantined { cause } = event {
-        tracing::error!(
-            target: "chinwag::node",
-            %local,
-            %cause,
-            "this node has taken itself out of the cluster, because packets between it and the \
-             others get lost: check its network; it comes back by itself once that is well"
-        );
-    } else {
-        tracing::info!(target: "chinwag::node", %local, "this node is a member again");
     }
 }
 
