@@ -97,5 +97,6 @@ pub mod seal;
 pub mod select;
 #[cfg(feature = "serde")]
 mod settings;
+mod slots;
 pub mod time;
 pub mod wire;

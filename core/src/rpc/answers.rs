@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use super::budget::{ALL_OF_IT, Budget, Charge};
 use super::config::Config;
 use super::frame::{FrameHeader, Kind};
+use super::outbox::Outbox;
 
 /// The number of the window in a grant.
 pub(super) const ANSWERS: u16 = 3;
@@ -47,11 +48,12 @@ impl Answers {
         self.is_grant_due = !self.has_granted;
     }
 
-    /// The grant that is due: the header of its frame, and the total.
-    pub(super) fn take_grant(&mut self) -> Option<(FrameHeader, u64)> {
-        core::mem::take(&mut self.is_grant_due).then(|| {
+    /// Sends the grant, if it is due.
+    pub(super) fn send_grant(&mut self, outbox: &mut Outbox) {
+        if core::mem::take(&mut self.is_grant_due) {
             self.has_granted = true;
-            (FrameHeader { code: ANSWERS, ..FrameHeader::new(Kind::Credit, 0) }, u64::MAX)
-        })
+            let header = FrameHeader { code: ANSWERS, ..FrameHeader::new(Kind::Credit, 0) };
+            outbox.plain(header, &u64::MAX.to_le_bytes());
+        }
     }
 }

@@ -16,7 +16,6 @@ use super::flows::Owner;
 use super::frame::{Extension, FLAG_FROM_CALLEE, FLAG_NEVER_RAN, FrameHeader, Kind, split};
 use super::headers::Headers;
 use super::inbound::Ends;
-use super::outbound::failed;
 use super::receive::Frame;
 use super::status::{Code, Status};
 use super::stream::{Held, HeldKind, ORDER, Shape, StreamRef};
@@ -62,21 +61,29 @@ impl Connection {
         self.events.len() >= self.config.events_max
     }
 
-    /// Answers a request that no handler will see, before whatever else waits.
-    pub(super) fn refuse(
+    /// Rejects a message that nobody will see. A request is answered before whatever else waits, a
+    /// one-way message is dropped, and an answer ends its call with this status.
+    pub(super) fn reject(
         &mut self,
         now: Now,
-        call: u32,
+        header: FrameHeader,
         code: Code,
         why: &str,
     ) -> Result<(), CloseReason> {
-        self.stats.refused += 1;
-        let status = Status::never_ran(code, why);
-        let (at, stamp, message) =
-            (self.outbox.position(), self.stamps.next(now), status.wire_message());
-        let (header, body) = (failed(call, &status), message.as_bytes().into());
-        self.outbox.message(header, stamp, None, &Headers::new(), body);
-        self.outbox.owe_since(at)
+        match header.kind {
+            Kind::Request => {
+                self.stats.refused += 1;
+                let status = Status::never_ran(code, why);
+                self.outbox.refuse(header.call, self.stamps.next(now), &status)?;
+            }
+            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            _ => {
+                let result = Err(Status::new(code, why));
+                let (held, headers) = (Held::NOTHING, Headers::new());
+                self.on_response(now, header.call, held, headers, Vec::new(), result);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn on_request(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
@@ -85,13 +92,13 @@ impl Connection {
         let Extension { stamp, timeout, headers, parts, chunk_len_max } = extension;
         self.stamps.observe(now, stamp);
         if let Some((code, why)) = self.refusal(header.call) {
-            return self.refuse(now, header.call, code, why);
+            return self.reject(now, header, code, why);
         }
         let deadline = timeout.map(|micros| since + Duration::from_micros(micros));
         // `docs/protocol.md` §5.4.6
         if deadline.is_some_and(|at| at <= now.mono) {
             let why = "the deadline passed on the way";
-            return self.refuse(now, header.call, Code::DeadlineExceeded, why);
+            return self.reject(now, header, Code::DeadlineExceeded, why);
         }
         let shape = Shape::of(header.flags);
         let (body, attachments) = split(charged(body, charge), &parts).ok_or(BAD_PARTS)?;
@@ -99,12 +106,12 @@ impl Connection {
         if chunk_len_max > self.config.message_len_max {
             let len_max = self.config.message_len_max;
             let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
-            return self.refuse(now, header.call, Code::TooLarge, &why);
+            return self.reject(now, header, Code::TooLarge, &why);
         }
         if !self.open_request(now, header, request, headers, body, attachments) {
             let why =
                 "the called node keeps no more for streams (`stream_reserve_max`, `held_max`)";
-            return self.refuse(now, header.call, Code::Overloaded, why);
+            return self.reject(now, header, Code::Overloaded, why);
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use super::config::SLOTS_MAX;
 use super::event::CallId;
 use super::shares::{CallLimits, Class, Shares};
-use super::slots::Slots;
 use super::waiting_call::WaitingCall;
+use crate::slots::Slots;
 
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);

@@ -316,7 +316,14 @@ impl Connection {
     /// closed.
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
         if self.is_grant_due() {
-            self.grant(now);
+            // One grant a window at most (§5.12.8, §5.12.11).
+            self.reports.send(&self.charges.budget, &mut self.outbox);
+            self.answers.send_grant(&mut self.outbox);
+            if self.streams.send_grants(&mut self.outbox)
+                && let Some(number) = self.pings.next_probe(now.mono)
+            {
+                self.outbox.plain(FrameHeader::new(Kind::Ping, number), &[]);
+            }
         }
         if self.flows.is_ready() {
             let len_max = self.config.transmit_len_max;
@@ -334,32 +341,13 @@ impl Connection {
         moved
     }
 
-    /// Whether [`Connection::grant`] has something to send. Not once the connection is closed: half
-    /// a frame may have been given out, whose other half a grant would be taken for.
+    /// Whether a report or a grant is to be sent. Not once the connection is closed: half a frame
+    /// may have been given out, whose other half a grant would be taken for.
     pub(super) fn is_grant_due(&self) -> bool {
         !self.is_closed()
             && (self.streams.is_grant_due()
                 || self.answers.is_grant_due
                 || self.reports.is_due(&self.charges.budget))
-    }
-
-    /// Sends the report and the grants that are due, one a window at most (§5.12.8, §5.12.11).
-    fn grant(&mut self, now: Now) {
-        if let Some(report) = self.reports.take(&self.charges.budget) {
-            self.outbox.plain(FrameHeader::new(Kind::Room, 0), report.encode().as_flattened());
-        }
-        if let Some((header, total)) = self.answers.take_grant() {
-            self.outbox.plain(header, &total.to_le_bytes());
-        }
-        if !self.streams.is_grant_due() {
-            return;
-        }
-        while let Some((header, total)) = self.streams.take_grant() {
-            self.outbox.plain(header, &total.to_le_bytes());
-        }
-        if let Some(number) = self.pings.next_probe(now.mono) {
-            self.outbox.plain(FrameHeader::new(Kind::Ping, number), &[]);
-        }
     }
 
     /// All events, oldest first, into `events` if that is empty; if not, it changes nothing. What

@@ -1,21 +1,16 @@
 //! How what has arrived is read, and what is decided on a frame by its header
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
 
-use alloc::vec::Vec;
-
 use super::charges::{charge_of_message, is_large};
 use super::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
 use super::connection::{Connection, Phase};
 use super::event::{CloseReason, Event};
 use super::frame::{FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, headers_len};
-use super::headers::Headers;
 use super::hello::{Accepted, Offer, PeerHello};
-use super::lanes::BadFragment;
 use super::limits::{Limits, exceeds};
-use super::receive::{BadExtension, Frame, Receiver};
+use super::receive::{Frame, Receiver};
 use super::reports::Report;
-use super::status::{Code, Status};
-use super::stream::Held;
+use super::status::{Code, UNTAKEN};
 use crate::time::Now;
 
 /// What to do with a frame whose header is in.
@@ -49,28 +44,22 @@ impl Connection {
             let frame = match receiver.header() {
                 Some(header) => match self.judge(now, receiver, header)? {
                     Verdict::Take if header.is_fragmented() => {
-                        receiver.begin(header, now.mono).map_err(bad_extension)?;
+                        receiver.begin(header, now.mono)?;
                         continue;
                     }
-                    Verdict::Take => receiver.take(header, now.mono).map_err(bad_extension)?,
-                    Verdict::Piece => match receiver.piece(header).map_err(bad_fragment)? {
+                    Verdict::Take => receiver.take(header, now.mono)?,
+                    Verdict::Piece => match receiver.piece(header)? {
                         Some(frame) => Some(frame),
                         None if receiver.has_more() => continue,
                         None => None,
                     },
                     Verdict::Abort => {
-                        let aborted = receiver.abort(header).map_err(bad_fragment)?;
-                        self.on_abort(aborted)?;
+                        self.on_abort(receiver.abort(header)?)?;
                         continue;
                     }
                     Verdict::Wait => return Ok(()),
-                    // `docs/protocol.md` §5.10.4
-                    Verdict::Skip if header.is_fragmented() => {
-                        receiver.begin_skipping(header);
-                        continue;
-                    }
                     Verdict::Skip => {
-                        pass_over(receiver, header);
+                        receiver.pass_over(header);
                         continue;
                     }
                 },
@@ -183,7 +172,7 @@ impl Connection {
         if header.kind != Kind::Response && !self.methods.has(header.method) {
             return Err(CloseReason::Protocol("a method is defined before it is used"));
         }
-        check_fragmented(receiver, header).map_err(CloseReason::Protocol)?;
+        receiver.check_fragmented(header).map_err(CloseReason::Protocol)?;
         let mut is_too_large = exceeds(header.body_len as usize, self.config.message_len_max);
         if !receiver.is_extension_fitting(header) {
             is_too_large = true;
@@ -207,13 +196,13 @@ impl Connection {
             && (is_too_large || is_apart)
             && let Some((code, why)) = self.refusal(header.call)
         {
-            self.refuse(now, header.call, code, why)?;
+            self.reject(now, header, code, why)?;
             return Ok(Verdict::Skip);
         }
         match header.kind {
             _ if is_too_large => {
                 let why = Limits::of_config(&self.config).exceeded_by(header);
-                self.reject(now, header, Status::new(Code::TooLarge, why))?;
+                self.reject(now, header, Code::TooLarge, &why)?;
             }
             Kind::Response if is_apart && self.calls.find(header.call).is_none() => {
                 self.stats.late_replies += 1;
@@ -225,27 +214,11 @@ impl Connection {
             _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
             Kind::Response => {
                 self.stats.answers_dropped += 1;
-                self.reject(now, header, Status::untaken())?;
+                self.reject(now, header, Code::Overloaded, UNTAKEN)?;
             }
-            _ => {
-                let status = Status::new(Code::Overloaded, self.charges.refusal(header));
-                self.reject(now, header, status)?;
-            }
+            _ => self.reject(now, header, Code::Overloaded, self.charges.refusal(header))?,
         }
         Ok(Verdict::Skip)
-    }
-
-    /// Ends the call of a message that is skipped, or drops a one-way message.
-    fn reject(&mut self, now: Now, header: FrameHeader, status: Status) -> Result<(), CloseReason> {
-        match header.kind {
-            Kind::Request => self.refuse(now, header.call, status.code, &status.message)?,
-            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
-            _ => {
-                let (held, headers) = (Held::NOTHING, Headers::new());
-                self.on_response(now, header.call, held, headers, Vec::new(), Err(status));
-            }
-        }
-        Ok(())
     }
 
     /// Decides on a `Data`, or says which rule it breaks. One whose body comes apart from its
@@ -267,7 +240,7 @@ impl Connection {
             }
             return Ok(Verdict::Skip);
         }
-        check_fragmented(receiver, header)?;
+        receiver.check_fragmented(header)?;
         if exceeds(header.body_len as usize, self.config.message_len_max)
             || !receiver.is_extension_fitting(header)
         {
@@ -318,29 +291,4 @@ impl Connection {
             _ => Ok(()),
         }
     }
-}
-
-fn bad_extension(_: BadExtension) -> CloseReason {
-    CloseReason::Protocol("a header block holds whole pairs, and attachments are few")
-}
-
-fn bad_fragment(BadFragment(rule): BadFragment) -> CloseReason {
-    CloseReason::Protocol(rule)
-}
-
-/// Whether a message may begin that comes in fragments (§5.10.2); any other may.
-fn check_fragmented(receiver: &Receiver, header: FrameHeader) -> Result<(), &'static str> {
-    if !header.is_fragmented() {
-        Ok(())
-    } else if header.body_len == 0 {
-        Err("a message in fragments has a body")
-    } else if receiver.is_lane_busy(header) {
-        Err("a lane carries one message at a time")
-    } else {
-        Ok(())
-    }
-}
-
-fn pass_over(receiver: &mut Receiver, header: FrameHeader) {
-    receiver.skip(FrameHeader::LEN + header.extension_padded() + header.body_padded());
 }

@@ -66,41 +66,32 @@ impl Connection {
     /// against them.
     pub(super) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
         let mut run = Bytes::new();
-        while self.read_one_plain(now, receiver, &mut run) {}
-    }
-
-    #[inline(always)]
-    fn read_one_plain(&mut self, now: Now, receiver: &mut Receiver, run: &mut Bytes) -> bool {
-        let Some(plain) = receiver.plain() else {
-            return false;
-        };
-        let Plain { header, stamp, timeout } = plain;
-        if exceeds(header.body_len as usize, self.config.message_len_max) {
-            return false;
-        }
-        match header.kind {
-            Kind::Request => {
-                let is_known = self.methods.has(header.method);
-                if timeout == 0 || !is_known || self.refusal(header.call).is_some() {
-                    return false;
+        while let Some(plain @ Plain { header, stamp, timeout }) = receiver.plain()
+            && !exceeds(header.body_len as usize, self.config.message_len_max)
+        {
+            match header.kind {
+                Kind::Request => {
+                    let is_known = self.methods.has(header.method);
+                    if timeout == 0 || !is_known || self.refusal(header.call).is_some() {
+                        return;
+                    }
+                    let body = receiver.take_plain(plain, &mut run);
+                    self.stamps.observe(now, stamp);
+                    let deadline =
+                        (timeout != NO_TIMEOUT).then(|| now.mono + Duration::from_micros(timeout));
+                    let (shape, chunk_len_max) = (Shape::UNARY, 0);
+                    let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
+                    self.open_request(now, header, request, Headers::new(), body, Vec::new());
                 }
-                let body = receiver.take_plain(plain, run);
-                self.stamps.observe(now, stamp);
-                let deadline =
-                    (timeout != NO_TIMEOUT).then(|| now.mono + Duration::from_micros(timeout));
-                let (shape, chunk_len_max) = (Shape::UNARY, 0);
-                let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
-                self.open_request(now, header, request, Headers::new(), body, Vec::new());
+                _ => {
+                    let body = receiver.take_plain(plain, &mut run);
+                    self.stamps.observe(now, stamp);
+                    let (held, headers) = (Held::NOTHING, Headers::new());
+                    self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
+                }
             }
-            _ => {
-                let body = receiver.take_plain(plain, run);
-                self.stamps.observe(now, stamp);
-                let (held, headers) = (Held::NOTHING, Headers::new());
-                self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
-            }
+            self.stats.frames_in += 1;
         }
-        self.stats.frames_in += 1;
-        true
     }
 
     /// Sends a unary request whose body is small, if its method is known and it can begin at once.

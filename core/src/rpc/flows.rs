@@ -24,8 +24,8 @@ use super::credit::{Outflow, TakenBack, charge_of};
 use super::event::CallId;
 use super::frame::{FLAG_ABORT, FLAG_MORE, FrameHeader, Kind, LANES, lane_flags, padded};
 use super::outbox::Outbox;
-use super::slots::Slots;
 use super::trash::Trash;
+use crate::slots::Slots;
 use crate::time::Instant;
 use message::{Lens, Queue, hash};
 pub(super) use message::{Message, Owner};
@@ -61,7 +61,7 @@ pub(super) struct FlowStep {
     pub(super) began: Option<(CallId, u64)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Flows {
     flows: Slots<Flow>,
     /// Where the flow of each call is.
@@ -90,24 +90,10 @@ pub(super) struct Flows {
 
 impl Flows {
     pub(super) fn new(config: &Config) -> Self {
-        let &Config { fragment_len, interleaved_max, outbound_len_max, .. } = config;
-        Self {
-            flows: Slots::default(),
-            index: HashTable::new(),
-            ring: VecDeque::new(),
-            laneless: VecDeque::new(),
-            parked: VecDeque::new(),
-            lanes: 0,
-            aborts: 0,
-            lanes_max: interleaved_max,
-            turn_len: fragment_len,
-            outbound_len_max,
-            lens: Lens::default(),
-            serial: 0,
-            turned_at: 0,
-            answers: Outflow::default(),
-            inbound_count: 0,
-        }
+        let &Config {
+            fragment_len: turn_len, interleaved_max: lanes_max, outbound_len_max, ..
+        } = config;
+        Self { lanes_max, turn_len, outbound_len_max, ..Self::default() }
     }
 
     /// Bytes of bodies and headers that wait.
@@ -200,7 +186,7 @@ impl Flows {
     pub(super) fn grant_answers(&mut self, total: u64) -> Result<(), &'static str> {
         self.answers.raise(total).map_err(|TakenBack| TakenBack::RULE)?;
         for key in core::mem::take(&mut self.parked) {
-            if self.is_live(key) {
+            if key.flow(&self.flows).is_some() {
                 self.flow_mut(key.at).is_parked = false;
                 self.ring.push_back(key);
             }
@@ -227,7 +213,7 @@ impl Flows {
     ) -> Option<FlowStep> {
         self.send_aborts(outbox);
         while let Some(key) = self.next() {
-            if !self.is_live(key) {
+            if key.flow(&self.flows).is_none() {
                 continue;
             }
             let turn_len = if self.ring.is_empty() {
@@ -250,10 +236,9 @@ impl Flows {
 
     /// Whether more than [`LAST_LANE_LEN_MAX`] bytes are left of this flow's first message.
     fn is_very_long(&self, key: Key) -> bool {
-        let flow = self.flows.get(key.at as usize).filter(|flow| flow.serial == key.serial);
         let len =
             |flow: &Flow| Some(flow.under_way.map_or(flow.queue.front()?.content.len(), |it| it.1));
-        flow.and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
+        key.flow(&self.flows).and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
     }
 
     /// The turn of one flow; `None` if it sends nothing, because it waits for a lane or for credit.
@@ -415,8 +400,7 @@ impl Flows {
     }
 
     fn fits_lane(&self, key: Key) -> bool {
-        let flow = self.flows.get(key.at as usize).filter(|flow| flow.serial == key.serial);
-        let first = flow.and_then(|flow| flow.queue.front());
+        let first = key.flow(&self.flows).and_then(|flow| flow.queue.front());
         first.is_none_or(|first| self.has_lane(first.content.len()))
     }
 
@@ -426,10 +410,6 @@ impl Flows {
             return self.laneless.remove(at);
         }
         self.ring.pop_front()
-    }
-
-    fn is_live(&self, key: Key) -> bool {
-        self.flows.get(key.at as usize).is_some_and(|flow| flow.serial == key.serial)
     }
 
     fn find(&self, owner: Owner) -> Option<u32> {
@@ -467,12 +447,17 @@ impl Flows {
         if keys <= 2 * live + 64 {
             return;
         }
-        let flows = &self.flows;
-        let is_live =
-            |key: &Key| flows.get(key.at as usize).is_some_and(|flow| flow.serial == key.serial);
+        let is_live = |key: &Key| key.flow(&self.flows).is_some();
         self.ring.retain(is_live);
         self.laneless.retain(is_live);
         self.parked.retain(is_live);
+    }
+}
+
+impl Key {
+    /// Returns its flow, unless that is gone.
+    fn flow(self, flows: &Slots<Flow>) -> Option<&Flow> {
+        flows.get(self.at as usize).filter(|flow| flow.serial == self.serial)
     }
 }
 

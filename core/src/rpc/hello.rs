@@ -165,10 +165,9 @@ impl Hello {
             return Err(CloseReason::NotChinwag);
         }
         let mut rest = Reader::new(bytes);
-        if rest.take(MAGIC.len()).is_none() {
-            return Ok(None);
-        }
-        let (Some(payload_len), Some(_)) = (rest.u32(), rest.u32()) else {
+        let (Some(_), Some(payload_len), Some(_)) =
+            (rest.take(MAGIC.len()), rest.u32(), rest.u32())
+        else {
             return Ok(None);
         };
         let payload_len = usize::try_from(payload_len).unwrap_or(usize::MAX);
@@ -178,11 +177,7 @@ impl Hello {
         let Some(padded_payload) = rest.take(padded(payload_len)) else {
             return Ok(None);
         };
-        self.judge(config, &padded_payload[..payload_len]).map(Some)
-    }
-
-    fn judge(&self, config: &Config, payload: &[u8]) -> Result<Accepted, CloseReason> {
-        let theirs = Payload::decode(payload)
+        let theirs = Payload::decode(&padded_payload[..payload_len])
             .ok_or(CloseReason::Protocol("a hello holds its fixed part"))?;
         if theirs.fence != Fence::of(&self.cluster) {
             return Err(CloseReason::ForeignCluster {
@@ -193,12 +188,10 @@ impl Hello {
         if theirs.is_too_old {
             return Err(CloseReason::TooOld);
         }
-        let version = config.version_max.min(theirs.version_max);
-        if version < config.version_min.max(theirs.version_min) {
-            return Err(CloseReason::Version {
-                ours: (config.version_min, config.version_max),
-                theirs: (theirs.version_min, theirs.version_max),
-            });
+        let ours = (config.version_min, config.version_max);
+        let version = ours.1.min(theirs.versions.1);
+        if version < ours.0.max(theirs.versions.0) {
+            return Err(CloseReason::Version { ours, theirs: theirs.versions });
         }
         if theirs.format != archive_format() {
             return Err(CloseReason::Format { ours: archive_format(), theirs: theirs.format });
@@ -206,16 +199,15 @@ impl Hello {
         if theirs.epoch > Epoch::MAX.get() {
             return Err(CloseReason::Protocol("an epoch has 47 bits"));
         }
-        let (peer, len) =
-            (PeerHello { version, ..theirs.peer }, PREFIX_LEN + padded(payload.len()));
-        Ok(Accepted { peer, offer: theirs.offer, len })
+        let peer = PeerHello { version, ..theirs.peer };
+        Ok(Some(Accepted { peer, offer: theirs.offer, len: PREFIX_LEN + padded_payload.len() }))
     }
 }
 
 /// A hello's payload, read and not yet judged.
 struct Payload {
-    version_min: u8,
-    version_max: u8,
+    /// The lowest and the highest version that the peer speaks.
+    versions: (u8, u8),
     format: u8,
     fence: Fence,
     epoch: u64,
@@ -258,16 +250,7 @@ impl Payload {
         let is_too_old = r.u32()? != 0;
         let offer = Some(Offer { reserve_max: r.u32()? }).filter(|_| flags & REPORTS_ROOM != 0);
         let cluster = String::from_utf8_lossy(r.take(usize::from(name_len))?).into_owned();
-        Some(Self {
-            version_min,
-            version_max,
-            format,
-            fence,
-            epoch,
-            cluster,
-            is_too_old,
-            offer,
-            peer,
-        })
+        let versions = (version_min, version_max);
+        Some(Self { versions, format, fence, epoch, cluster, is_too_old, offer, peer })
     }
 }

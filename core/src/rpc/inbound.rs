@@ -2,7 +2,7 @@
 
 use super::config::SLOTS_MAX;
 use super::event::InboundId;
-use super::slots::Slots;
+use crate::slots::Slots;
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {

@@ -1,13 +1,10 @@
 //! [`Lanes`]: messages that come in fragments (`docs/protocol.md` §5.10), four at most.
 
 use super::config::ALIGN;
+use super::event::CloseReason::{self, Protocol};
 use super::frame::{FrameHeader, LANES};
 use super::pool::Pool;
 use super::receive::Large;
-
-/// A rule of §5.10.2 is broken; which one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BadFragment(pub(super) &'static str);
 
 #[derive(Debug, Default)]
 enum Lane {
@@ -65,21 +62,21 @@ impl Lanes {
     }
 
     /// A fragment begins: whether it is wanted, or to be thrown away.
-    pub(super) fn admit(&mut self, header: FrameHeader) -> Result<bool, BadFragment> {
+    pub(super) fn admit(&mut self, header: FrameHeader) -> Result<bool, CloseReason> {
         let (at, len) = (header.lane(), header.body_len as usize);
         let rest = match &self.lanes[at] {
-            Lane::Idle => return Err(BadFragment("a fragment has a message")),
+            Lane::Idle => return Err(Protocol("a fragment has a message")),
             Lane::Taking(large) => large.header.body_len as usize - large.filled,
             Lane::Skipping { rest } => *rest,
         };
         if header.extension_len != 0 || len == 0 {
-            return Err(BadFragment("a fragment has a body and nothing else"));
+            return Err(Protocol("a fragment has a body and nothing else"));
         }
         if len > rest {
-            return Err(BadFragment("fragments end where their message ends"));
+            return Err(Protocol("fragments end where their message ends"));
         }
         if len < rest && !len.is_multiple_of(ALIGN) {
-            return Err(BadFragment("a fragment before the last is a multiple of 16 long"));
+            return Err(Protocol("a fragment before the last is a multiple of 16 long"));
         }
         match &mut self.lanes[at] {
             Lane::Skipping { rest } => {
@@ -141,9 +138,9 @@ impl Lanes {
     pub(super) fn abort(
         &mut self,
         header: FrameHeader,
-    ) -> Result<Option<FrameHeader>, BadFragment> {
+    ) -> Result<Option<FrameHeader>, CloseReason> {
         match core::mem::take(&mut self.lanes[header.lane()]) {
-            Lane::Idle => Err(BadFragment("a fragment has a message")),
+            Lane::Idle => Err(Protocol("a fragment has a message")),
             Lane::Taking(large) => Ok(Some(large.header)),
             Lane::Skipping { .. } => Ok(None),
         }

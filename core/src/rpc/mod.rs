@@ -76,7 +76,6 @@ mod room;
 #[cfg(feature = "fuzzing")]
 mod search;
 mod shares;
-mod slots;
 mod stamps;
 mod stats;
 mod status;

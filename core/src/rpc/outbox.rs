@@ -12,7 +12,8 @@ use super::frame::{
     EXTENSION_FIXED_LEN, Extension, FrameHeader, Kind, NO_TIMEOUT, lane_flags, padded,
 };
 use super::headers::Headers;
-use super::outbound::micros;
+use super::outbound::{failed, micros};
+use super::status::Status;
 use super::transmit::Transmit;
 use super::trash::Trash;
 use crate::clock::Timestamp;
@@ -206,8 +207,20 @@ impl Outbox {
         self.owe_since(at).map(|()| true)
     }
 
+    /// Queues the answer to a request that no handler sees.
+    pub(super) fn refuse(
+        &mut self,
+        call: u32,
+        stamp: Timestamp,
+        status: &Status,
+    ) -> Result<(), CloseReason> {
+        let (at, message) = (self.queued, status.wire_message());
+        self.message(failed(call, status), stamp, None, &Headers::new(), message.as_bytes().into());
+        self.owe_since(at)
+    }
+
     /// Counts what was queued since `position` among the answers that the machine owes (§5.7.5).
-    pub(super) fn owe_since(&mut self, position: u64) -> Result<(), CloseReason> {
+    fn owe_since(&mut self, position: u64) -> Result<(), CloseReason> {
         self.owed.add(self.len_since(position), self.queued, self.left);
         let owed = self.owed.len(self.queued, self.left);
         if owed > OWED_LEN_MAX { Err(CloseReason::Overrun) } else { Ok(()) }

@@ -18,9 +18,10 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::arena::Arena;
 use super::config::{COPY_LEN_MAX, Config};
+use super::event::CloseReason;
 use super::fast_path::{HEAD_LEN, Plain};
 use super::frame::{Extension, FrameHeader, Kind, padded};
-use super::lanes::{BadFragment, Lanes};
+use super::lanes::Lanes;
 use super::pool::Pool;
 use crate::time::Instant;
 
@@ -56,8 +57,8 @@ pub(super) struct Frame {
 }
 
 /// The extension's header block cannot be read: the connection ends (§5.3.3).
-#[derive(Debug)]
-pub(super) struct BadExtension;
+const BAD_EXTENSION: CloseReason =
+    CloseReason::Protocol("a header block holds whole pairs, and attachments are few");
 
 /// A message whose body has a buffer of its own, and is not whole yet.
 pub(super) struct Large {
@@ -293,7 +294,7 @@ impl Receiver {
 
     /// The first frame of a message that comes in fragments. Its extension is here, its length
     /// acceptable, its lane free.
-    pub(super) fn begin(&mut self, header: FrameHeader, now: Instant) -> Result<(), BadExtension> {
+    pub(super) fn begin(&mut self, header: FrameHeader, now: Instant) -> Result<(), CloseReason> {
         let extension = self.decode_extension(header)?;
         self.start += FrameHeader::LEN + header.extension_padded();
         let target = header.body_padded();
@@ -303,19 +304,33 @@ impl Receiver {
         Ok(())
     }
 
-    /// The first frame of a message whose fragments are to be thrown away. Its lane is free.
-    pub(super) fn begin_skipping(&mut self, header: FrameHeader) {
-        self.skip(FrameHeader::LEN + header.extension_padded());
-        self.lanes.begin_skipping(header);
+    /// Throws away the frame at the front. If it begins a message in fragments, its lane is free,
+    /// and the fragments are thrown away too (§5.10.4).
+    pub(super) fn pass_over(&mut self, header: FrameHeader) {
+        let head_len = FrameHeader::LEN + header.extension_padded();
+        if header.is_fragmented() {
+            self.skip(head_len);
+            self.lanes.begin_skipping(header);
+        } else {
+            self.skip(head_len + header.body_padded());
+        }
     }
 
-    /// Whether a message is under way on the lane of this frame.
-    pub(super) fn is_lane_busy(&self, header: FrameHeader) -> bool {
-        self.lanes.is_busy(header)
+    /// Checks that a message may begin that comes in fragments (§5.10.2). Any other may.
+    pub(super) fn check_fragmented(&self, header: FrameHeader) -> Result<(), &'static str> {
+        if !header.is_fragmented() {
+            Ok(())
+        } else if header.body_len == 0 {
+            Err("a message in fragments has a body")
+        } else if self.lanes.is_busy(header) {
+            Err("a lane carries one message at a time")
+        } else {
+            Ok(())
+        }
     }
 
     /// A `Fragment` is at the front. Gives the message that it completes, if all of it is here.
-    pub(super) fn piece(&mut self, header: FrameHeader) -> Result<Option<Frame>, BadFragment> {
+    pub(super) fn piece(&mut self, header: FrameHeader) -> Result<Option<Frame>, CloseReason> {
         let len = header.body_padded();
         self.is_after_large = true;
         if !self.lanes.admit(header)? {
@@ -340,11 +355,11 @@ impl Receiver {
     pub(super) fn abort(
         &mut self,
         header: FrameHeader,
-    ) -> Result<Option<FrameHeader>, BadFragment> {
+    ) -> Result<Option<FrameHeader>, CloseReason> {
         let aborted = self.lanes.abort(header)?;
         // §5.7.3: else each header with an abort behind it could cost a large buffer.
         self.pool.clear();
-        self.skip(FrameHeader::LEN + header.extension_padded() + header.body_padded());
+        self.pass_over(header);
         Ok(aborted)
     }
 
@@ -355,7 +370,7 @@ impl Receiver {
         &mut self,
         header: FrameHeader,
         now: Instant,
-    ) -> Result<Option<Frame>, BadExtension> {
+    ) -> Result<Option<Frame>, CloseReason> {
         let body_at = FrameHeader::LEN + header.extension_padded();
         let body_len = header.body_len as usize;
         let Some(after) = self.slab[self.start..self.end].get(body_at..) else {
@@ -397,17 +412,17 @@ impl Receiver {
         LARGE_FIRST_LEN.max(self.pool.held_len())
     }
 
-    fn decode_extension(&self, header: FrameHeader) -> Result<Extension, BadExtension> {
+    fn decode_extension(&self, header: FrameHeader) -> Result<Extension, CloseReason> {
         if !header.kind.has_extension() {
             return Ok(Extension::default());
         }
-        let bytes = self.extension(header).ok_or(BadExtension)?;
+        let bytes = self.extension(header).ok_or(BAD_EXTENSION)?;
         let decoded = if header.kind == Kind::Data {
             Extension::decode_data(bytes)
         } else {
             Extension::decode(bytes)
         };
-        decoded.ok_or(BadExtension)
+        decoded.ok_or(BAD_EXTENSION)
     }
 
     /// The large frame, or the message in fragments, that was coming in, if it is whole.

@@ -4,7 +4,9 @@
 use core::time::Duration;
 
 use super::budget::Budget;
+use super::frame::{FrameHeader, Kind};
 use super::hello::Offer;
+use super::outbox::Outbox;
 use super::stats::Stats;
 use crate::time::Instant;
 use crate::wire::Reader;
@@ -101,12 +103,12 @@ impl Reports {
                 && self.released(requests) != self.told.released
     }
 
-    /// The report that is due.
-    pub(super) fn take(&mut self, requests: &Budget) -> Option<Report> {
-        self.is_due(requests).then(|| {
+    /// Sends the report, if one is due.
+    pub(super) fn send(&mut self, requests: &Budget, outbox: &mut Outbox) {
+        if self.is_due(requests) {
             self.told = Report { released: self.released(requests), ..self.next };
-            self.told
-        })
+            outbox.plain(FrameHeader::new(Kind::Room, 0), self.told.encode().as_flattened());
+        }
     }
 
     fn released(&self, requests: &Budget) -> u64 {

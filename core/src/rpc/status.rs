@@ -8,6 +8,10 @@ use core::fmt;
 use super::config::STATUS_MESSAGE_LEN_MAX;
 use super::headers::Headers;
 
+/// The message of [`Status::untaken`].
+pub(super) const UNTAKEN: &str =
+    "the answer was dropped: answers that nobody has taken fill this node (`held_max`)";
+
 /// What went wrong, as a kind that programs branch on.
 /// Their numbers on the wire are in `docs/protocol.md` §5.5.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -132,10 +136,7 @@ impl Status {
     /// How a call ends whose answer was dropped because earlier ones that nobody has taken fill the
     /// memory of its node (`docs/protocol.md` §5.12.7).
     pub fn untaken() -> Self {
-        Self::new(
-            Code::Overloaded,
-            "the answer was dropped: answers that nobody has taken fill this node (`held_max`)",
-        )
+        Self::new(Code::Overloaded, UNTAKEN)
     }
 
     const fn reaching(reach: Reach, code: Code, message: String) -> Self {

@@ -101,7 +101,8 @@ impl Connection {
                 && self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_nested(it))
             {
                 let why = "calls of handlers that wait for room fill this node (`held_max`)";
-                self.end_waiting(now, call, why);
+                self.end_call(call, Code::Overloaded, why);
+                self.begin_waiting(now);
             }
         }
         Ok(call)
@@ -113,7 +114,8 @@ impl Connection {
     pub fn detach(&mut self, now: Now, call: CallId) {
         if self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_detached(it)) {
             let why = "too many detached calls wait for the peer (16,384 calls, or 128 MiB)";
-            self.end_waiting(now, call, why);
+            self.end_call(call, Code::Overloaded, why);
+            self.begin_waiting(now);
         }
     }
 
@@ -122,14 +124,14 @@ impl Connection {
     pub fn withdraw(&mut self, now: Now, call: CallId) -> bool {
         let is_waiting = self.calls.is_waiting(call);
         if is_waiting {
-            self.end_waiting(now, call, "the call waited for room, and goes to another member");
+            self.end_call(
+                call,
+                Code::Overloaded,
+                "the call waited for room, and goes to another member",
+            );
+            self.begin_waiting(now);
         }
         is_waiting
-    }
-
-    fn end_waiting(&mut self, now: Now, call: CallId, why: &str) {
-        self.end_call(call, Code::Overloaded, why);
-        self.begin_waiting(now);
     }
 
     /// Answers a call of the peer.

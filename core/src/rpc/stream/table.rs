@@ -17,7 +17,7 @@ use crate::rpc::event::{CallId, Event, InboundId};
 use crate::rpc::flows::Flows;
 use crate::rpc::frame::{FrameHeader, Kind, LANES};
 use crate::rpc::outbox::Outbox;
-use crate::rpc::slots::Slots;
+use crate::slots::Slots;
 use crate::time::Instant;
 
 /// A rule of §5.11.4.
@@ -343,18 +343,19 @@ impl Streams {
         !self.due.is_empty()
     }
 
-    /// The next grant that is due: the header of its frame, and the total.
-    pub(in crate::rpc) fn take_grant(&mut self) -> Option<(FrameHeader, u64)> {
+    /// Sends the grants that are due. Returns whether any was.
+    pub(in crate::rpc) fn send_grants(&mut self, outbox: &mut Outbox) -> bool {
+        let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
             if let Some(stream) = self.table.get(of)
                 && let Some(reader) = &mut stream.reader
             {
                 reader.is_due = false;
                 let total = reader.inflow.grant();
-                return Some((stream.header(Kind::Credit), total));
+                outbox.plain(stream.header(Kind::Credit), &total.to_le_bytes());
             }
         }
-        None
+        was_due
     }
 }
 

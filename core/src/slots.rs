@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 /// Values by slot. It grows to the highest slot that was ever used.
 #[derive(Debug)]
-pub(super) struct Slots<T> {
+pub(crate) struct Slots<T> {
     slots: Vec<Option<T>>,
     /// Slots in use.
     count: u32,
@@ -20,21 +20,21 @@ impl<T> Default for Slots<T> {
 
 impl<T> Slots<T> {
     /// Slots in use.
-    pub(super) fn count(&self) -> u32 {
+    pub(crate) fn count(&self) -> u32 {
         self.count
     }
 
-    pub(super) fn get(&self, slot: usize) -> Option<&T> {
+    pub(crate) fn get(&self, slot: usize) -> Option<&T> {
         self.slots.get(slot)?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, slot: usize) -> Option<&mut T> {
         self.slots.get_mut(slot)?.as_mut()
     }
 
     /// Puts a value into a slot, in place of what was there.
     #[inline(always)]
-    pub(super) fn put(&mut self, slot: usize, value: T) {
+    pub(crate) fn put(&mut self, slot: usize, value: T) {
         if self.slots.len() <= slot {
             self.slots.resize_with(slot + 1, || None);
         }
@@ -43,7 +43,7 @@ impl<T> Slots<T> {
 
     /// Puts a value into a slot that is free. A table whose slots are given out so has no others.
     #[inline(always)]
-    pub(super) fn insert(&mut self, value: T) -> u32 {
+    pub(crate) fn insert(&mut self, value: T) -> u32 {
         let slot = self.free.pop().unwrap_or_else(|| {
             u32::try_from(self.slots.len()).expect("far fewer values than 2^32 fit in memory")
         });
@@ -52,7 +52,7 @@ impl<T> Slots<T> {
     }
 
     /// Takes a value out of its slot, if it is the one that is meant.
-    pub(super) fn take_if(
+    pub(crate) fn take_if(
         &mut self,
         slot: usize,
         is_meant: impl FnOnce(&mut T) -> bool,
@@ -63,7 +63,7 @@ impl<T> Slots<T> {
     }
 
     /// Takes a value out of a slot that [`Slots::insert`] gave out, if it is the one that is meant.
-    pub(super) fn remove_if(
+    pub(crate) fn remove_if(
         &mut self,
         slot: u32,
         is_meant: impl FnOnce(&mut T) -> bool,
@@ -74,17 +74,17 @@ impl<T> Slots<T> {
     }
 
     /// The first slot in use, from `from` on.
-    pub(super) fn next_used(&self, from: usize) -> Option<usize> {
+    pub(crate) fn next_used(&self, from: usize) -> Option<usize> {
         Some(from + self.slots.get(from..)?.iter().position(Option::is_some)?)
     }
 
     /// All values, in the order of their slots.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().flatten()
     }
 
     /// All values, taken out.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = T> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> {
         core::mem::take(self).slots.into_iter().flatten()
     }
 }
