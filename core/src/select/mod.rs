@@ -48,6 +48,7 @@ pub use spread::{LocalFirst, Spread};
 pub use topology::{Candidate, Topology};
 
 use core::fmt;
+use core::ops::Range;
 
 /// How many picks fit without memory of their own: `Three` with room to spare, and a majority of
 /// 16.
@@ -156,4 +157,20 @@ fn feasible(on: &Topology, required: usize) -> Result<usize, SelectError> {
     } else {
         Err(SelectError::NotEnoughNodes { live, required })
     }
+}
+
+/// Calls `take` with each range of members that `level` picks from, and how many it picks there.
+#[inline]
+fn for_each_range(
+    on: &Topology,
+    level: Consistency,
+    mut take: impl FnMut(Range<usize>, usize),
+) -> Result<(), SelectError> {
+    let mut take_quorum = |zone| take(on.zone(zone), on.zone_quorum(zone));
+    match level {
+        Consistency::LocalQuorum => take_quorum(on.local_zone()),
+        Consistency::EachQuorum => on.zones().for_each(take_quorum),
+        _ => take(0..on.len(), feasible(on, level.required(on))?),
+    }
+    Ok(())
 }

@@ -30,7 +30,7 @@ impl NodeSelector for Nearest {
                 out.reserve(missing);
                 for zone in core::iter::once(on.local_zone()).chain(on.by_distance()) {
                     let count = missing.min(on.zone(zone).len());
-                    on.take(zone, u32::try_from(count).unwrap_or(u32::MAX), out);
+                    on.take(zone, count, out);
                     missing -= count;
                 }
             }

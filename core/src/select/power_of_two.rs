@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
+use super::{Consistency, NodeSelector, Picks, SelectError, Topology, for_each_range};
 use crate::rng::mix;
 
 /// Of two members drawn at random, the one with fewer calls outstanding ([`Load`](super::Load)):
@@ -80,18 +80,11 @@ impl NodeSelector for PowerOfTwo {
         out: &mut Picks,
     ) -> Result<(), SelectError> {
         out.clear();
-        match level {
-            Consistency::LocalQuorum => {
-                self.take(on, &on.zone(on.local_zone()), on.zone_quorum(on.local_zone()), out);
-            }
-            Consistency::EachQuorum => {
-                on.zones()
-                    .for_each(|zone| self.take(on, &on.zone(zone), on.zone_quorum(zone), out));
-            }
-            Consistency::All => out.extend(on.iter()),
-            _ => self.take(on, &(0..on.len()), feasible(on, level.required(on))?, out),
+        if level == Consistency::All {
+            out.extend(on.iter());
+            return Ok(());
         }
-        Ok(())
+        for_each_range(on, level, |members, count| self.take(on, &members, count, out))
     }
 }
 

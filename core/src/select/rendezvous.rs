@@ -2,11 +2,12 @@
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use core::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::{Consistency, NodeSelector, PICKS_INLINE, Picks, SelectError, Topology, feasible};
+use super::{
+    Consistency, NodeSelector, PICKS_INLINE, Picks, SelectError, Topology, for_each_range,
+};
 use crate::id::{NodeId, fnv1a};
 use crate::rng::mix;
 
@@ -103,18 +104,8 @@ impl NodeSelector for Rendezvous {
         out: &mut Picks,
     ) -> Result<(), SelectError> {
         out.clear();
-        let mut ranked = |members: Range<usize>, count| {
+        for_each_range(on, level, |members, count| {
             self.first(members.map(|member| on.id_at(member)), count, out);
-        };
-        match level {
-            Consistency::LocalQuorum => {
-                ranked(on.zone(on.local_zone()), on.zone_quorum(on.local_zone()));
-            }
-            Consistency::EachQuorum => {
-                on.zones().for_each(|z| ranked(on.zone(z), on.zone_quorum(z)));
-            }
-            _ => ranked(0..on.len(), feasible(on, level.required(on))?),
-        }
-        Ok(())
+        })
     }
 }

@@ -30,17 +30,12 @@ impl NodeSelector for Spread {
         out: &mut Picks,
     ) -> Result<(), SelectError> {
         out.clear();
-        let required = match level {
-            Consistency::One => 1,
-            Consistency::Two => 2,
-            Consistency::Three => 3,
-            Consistency::None => return Ok(()),
-            _ => {
-                majority(on, level, out);
-                return Ok(());
+        match level {
+            Consistency::One | Consistency::Two | Consistency::Three => {
+                others_first(on, feasible(on, level.required(on))?, out);
             }
-        };
-        others_first(on, feasible(on, required as usize)?, required, out);
+            _ => majority(on, level, out),
+        }
         Ok(())
     }
 }
@@ -66,7 +61,7 @@ impl NodeSelector for LocalFirst {
                 let required = feasible(on, level.required(on))?;
                 let here = required.min(on.zone(on.local_zone()).len());
                 out.reserve(required);
-                on.take(on.local_zone(), u32::try_from(here).unwrap_or(u32::MAX), out);
+                on.take(on.local_zone(), here, out);
                 on.take_evenly(Pool::Others, required - here, out);
             }
             _ => majority(on, level, out),
@@ -77,30 +72,26 @@ impl NodeSelector for LocalFirst {
 
 /// `required` members, those of other data centres first. There are that many.
 #[inline]
-fn others_first(on: &Topology, required: usize, count: u32, out: &mut Picks) {
-    let outside = on.others_len();
+fn others_first(on: &Topology, required: usize, out: &mut Picks) {
     if required < on.zones().len() {
         // As many other data centres as members wanted: each has at least one.
-        on.take_one_each(count, out);
+        on.take_one_each(required, out);
     } else {
-        let there = required.min(outside);
+        let there = required.min(on.others_len());
         on.take_evenly(Pool::Others, there, out);
-        on.take(on.local_zone(), u32::try_from(required - there).unwrap_or(u32::MAX), out);
+        on.take(on.local_zone(), required - there, out);
     }
 }
 
 /// The levels that are always feasible, being a share of what is there.
 pub(super) fn majority(on: &Topology, level: Consistency, out: &mut Picks) {
     out.reserve(level.required(on));
+    let take_quorum = |zone, out: &mut Picks| on.take(zone, on.zone_quorum(zone), out);
     match level {
         Consistency::Quorum => on.take_evenly(Pool::Everywhere, on.quorum(), out),
-        Consistency::LocalQuorum => take_quorum(on, on.local_zone(), out),
-        Consistency::EachQuorum => on.zones().for_each(|zone| take_quorum(on, zone, out)),
+        Consistency::LocalQuorum => take_quorum(on.local_zone(), out),
+        Consistency::EachQuorum => on.zones().for_each(|zone| take_quorum(zone, out)),
         Consistency::All => out.extend(on.iter()),
         Consistency::None | Consistency::One | Consistency::Two | Consistency::Three => {}
     }
-}
-
-fn take_quorum(on: &Topology, zone: usize, out: &mut Picks) {
-    on.take(zone, u32::try_from(on.zone_quorum(zone)).unwrap_or(u32::MAX), out);
 }

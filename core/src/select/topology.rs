@@ -259,8 +259,11 @@ impl Topology {
 
     /// The median round trip to the members of a data centre, of those that are measured.
     pub fn data_center_rtt(&self, name: &str) -> Option<Duration> {
-        let zone = self.zones.binary_search_by(|zone| (*zone.name).cmp(name)).ok()?;
-        self.zones[zone].rtt
+        self.zone_named(name)?.rtt
+    }
+
+    fn zone_named(&self, name: &str) -> Option<&Zone> {
+        self.zones.get(self.zones.binary_search_by(|zone| (*zone.name).cmp(name)).ok()?)
     }
 
     /// Where calls to another member are counted, or `None` if there is no such member.
@@ -330,27 +333,27 @@ impl Topology {
 
     /// Adds the `count` members of `zone` whose turn it is. `count` is at most its length.
     #[inline]
-    pub(super) fn take(&self, zone: usize, count: u32, out: &mut Picks) {
+    pub(super) fn take(&self, zone: usize, count: usize, out: &mut Picks) {
         let zone = &self.zones[zone];
         if count == 0 || zone.len == 0 {
             return;
         }
-        let first = zone.cursor.fetch_add(count, Relaxed) % zone.len;
+        let first = zone.cursor.fetch_add(u32_of(count), Relaxed) % zone.len;
         let members = &self.members[zone.range()];
         if count == 1 {
             out.push(members[first as usize].id);
             return;
         }
         let (before, from) = members.split_at(first as usize);
-        out.extend(from.iter().chain(before).take(count as usize).map(|member| member.id));
+        out.extend(from.iter().chain(before).take(count).map(|member| member.id));
     }
 
     /// Adds one member of each of `count` other data centres, whose turn it is. `count` is at least
     /// 1 and at most their number.
     #[inline]
-    pub(super) fn take_one_each(&self, count: u32, out: &mut Picks) {
+    pub(super) fn take_one_each(&self, count: usize, out: &mut Picks) {
         let others = u32_of(self.zones.len() - 1);
-        let mut at = self.turn_others.fetch_add(count, Relaxed) % others;
+        let mut at = self.turn_others.fetch_add(u32_of(count), Relaxed) % others;
         for _ in 0..count {
             let zone = at as usize;
             self.take(zone + usize::from(zone >= self.local_zone), 1, out);
@@ -390,7 +393,7 @@ impl Topology {
                 share += u32::from(after_first < left);
                 place += 1;
             }
-            self.take(zone, share, out);
+            self.take(zone, share as usize, out);
         }
     }
 
@@ -403,10 +406,7 @@ impl Zone {
     fn new(before: Option<&Topology>, name: &str, start: u32, members: &[Candidate<'_>]) -> Self {
         let mut rtts: Vec<Duration> = members.iter().filter_map(|member| member.rtt).collect();
         rtts.sort_unstable();
-        let old = before.and_then(|topology| {
-            let at = topology.zones.binary_search_by(|zone| (*zone.name).cmp(name)).ok()?;
-            Some(&topology.zones[at])
-        });
+        let old = before.and_then(|topology| topology.zone_named(name));
         Self {
             start,
             len: u32_of(members.len()),
