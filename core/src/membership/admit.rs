@@ -18,7 +18,7 @@ use core::time::Duration;
 use crate::address::Address;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::holder::{Answer, Decision};
-use crate::membership::claims::{ClaimInputs, Claims, Effect};
+use crate::membership::claims::{Claims, Effect};
 use crate::membership::reports::Reports;
 use crate::membership::state::check::{Asked, Check, Claim};
 use crate::membership::state::context::{Context, context};
@@ -473,10 +473,7 @@ impl Membership {
                 }
             }
             Some(Settled::Pass(epoch)) => {
-                let mut inputs =
-                    ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-                let changed = self.claims.pass(&mut inputs, epoch);
-                self.carry_out(now, changed);
+                self.change_claims(now, |claims, inputs| claims.pass(inputs, epoch));
             }
             Some(Settled::Ended(run)) => {
                 let death = Death::new(Cause::Refused, [self.local_id()]);

@@ -2,7 +2,7 @@
 //! §4.2).
 
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Effect};
+use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::state::context::context;
 use crate::membership::state::outbox::Plane;
 use crate::membership::state::ring::Slot;
@@ -61,9 +61,7 @@ impl Membership {
 
     /// The local node's own probe of a member went unanswered, and so did those of `witnesses`.
     pub(super) fn accuse(&mut self, now: Now, slot: Slot, witnesses: &[NodeId]) {
-        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.accuse(&mut inputs, slot, witnesses);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.accuse(inputs, slot, witnesses));
     }
 
     pub(super) fn on_suspicion_due(&mut self, now: Now) {
@@ -82,8 +80,19 @@ impl Membership {
         self.carry_out_one(now, Effect::Reconnect);
     }
 
+    /// Changes the claims by `change`, and does what that asks for.
+    pub(super) fn change_claims(
+        &mut self,
+        now: Now,
+        change: impl FnOnce(&mut Claims, &mut ClaimInputs<'_>) -> Changed,
+    ) {
+        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
+        let changed = change(&mut self.claims, &mut inputs);
+        self.carry_out(now, changed);
+    }
+
     /// Does what a change asks for.
-    pub(super) fn carry_out(&mut self, now: Now, changed: Changed) {
+    fn carry_out(&mut self, now: Now, changed: Changed) {
         self.out.stats.count_claim(changed.outcome);
         debug_assert!(changed.ended.is_none(), "only a claim puts one run in the place of another");
         if let Some(event) = changed.event {

@@ -20,9 +20,7 @@ use crate::membership::state::pings::Purpose;
 use crate::membership::state::ring::Slot;
 use crate::membership::state::speaker::{Speaker, Via, rank};
 use crate::membership::state::table::{LOCAL, Table};
-use crate::membership::{
-    Cause, Death, Dialed, Event, Member, Membership, State, StreamPeer, claims,
-};
+use crate::membership::{Cause, Death, Dialed, Event, Member, Membership, State, StreamPeer};
 use crate::rng::Rng;
 use crate::time::{Instant, Now};
 use crate::wire::REFUSAL_COUNTS;
@@ -348,10 +346,7 @@ impl Membership {
             return;
         };
         let is_own = death.observers.first() == Some(&self.local_id());
-        let mut inputs =
-            claims::ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.declare_dead(&mut inputs, slot, death);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.declare_dead(inputs, slot, death));
         self.crashes.pass_on(&mut context!(self, now), run.id, is_own);
     }
 }

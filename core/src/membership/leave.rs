@@ -329,9 +329,7 @@ impl Membership {
         }
         let slot = self.claims.table().find(id).filter(|&slot| slot != LOCAL);
         let slot = slot.ok_or(EvictError::UnknownMember(id))?;
-        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.evict(&mut inputs, slot);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.evict(inputs, slot));
         // It hears of it at once, and not only if a rumour gets there. Its record may be forgotten
         // already, if many members have gone at the same moment.
         let table = self.claims.table();

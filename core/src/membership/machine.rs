@@ -9,7 +9,7 @@ use crate::clock::SharedHlc;
 use crate::id::{Fence, Incarnation, NodeId};
 use crate::membership::addresses::Addresses;
 use crate::membership::admit::Checks;
-use crate::membership::claims::{Changed, ClaimInputs, Claims};
+use crate::membership::claims::{Changed, Claims};
 use crate::membership::contact::Contact;
 use crate::membership::crashes::CrashDetector;
 use crate::membership::foreign::Foreigners;
@@ -150,9 +150,7 @@ impl Membership {
             return Ok(());
         }
         self.out.stats.metadata_changes += 1;
-        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.set_metadata(&mut inputs, metadata);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.set_metadata(inputs, metadata));
         // It may be in another data centre now.
         let cx = context!(self, now);
         self.crashes.arm_walk(&cx);
@@ -180,11 +178,8 @@ impl Membership {
             return Err(AdvertiseError::NoAddress(addr));
         }
         if self.claims.table().addr(LOCAL) != addr {
-            let mut inputs =
-                ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
             let versions = versions(is_own_host && self.config.counts_refusals());
-            let changed = self.claims.relocate(&mut inputs, addr, versions);
-            self.carry_out(now, changed);
+            self.change_claims(now, |claims, inputs| claims.relocate(inputs, addr, versions));
             self.gossip_certified(now, self.local_id());
         }
         Ok(())

@@ -3,7 +3,7 @@
 
 use alloc::sync::Arc;
 
-use crate::membership::claims::{ClaimInputs, Claims};
+use crate::membership::claims::Claims;
 use crate::membership::state::context::{Context, context};
 use crate::membership::state::death::is_own_word;
 use crate::membership::state::fitness::{Fitness, FitnessInputs, Step};
@@ -123,9 +123,7 @@ impl Membership {
     fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
         self.fitness.begin(FitnessInputs::of(now.mono, &self.config, &self.claims));
         let death = Arc::new(Death::new(cause, [self.local_id()]));
-        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.withdraw(&mut inputs, claim, death);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.withdraw(inputs, claim, death));
         self.push(now);
         self.gossip_certified(now, self.local_id());
         self.out.emit(Event::Quarantined { cause });
@@ -133,9 +131,7 @@ impl Membership {
 
     pub(super) fn come_back(&mut self, now: Now) {
         self.fitness.end(now.mono);
-        let mut inputs = ClaimInputs { now: now.mono, config: &self.config, rng: &mut self.rng };
-        let changed = self.claims.come_back(&mut inputs);
-        self.carry_out(now, changed);
+        self.change_claims(now, |claims, inputs| claims.come_back(inputs));
         self.push(now);
         self.out.emit(Event::Readmitted);
     }

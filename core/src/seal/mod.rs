@@ -17,7 +17,7 @@ mod peers;
 mod runs;
 mod sending;
 mod sessions;
-mod window;
+pub(crate) mod window;
 
 pub use keyring::{KEYS_MAX, KeyError, KeyId, ParseKeyIdError};
 pub use machine::{Mode, OVERHEAD, Seal};

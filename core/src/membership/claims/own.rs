@@ -8,7 +8,7 @@ use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effe
 use crate::membership::state::member::Rank;
 use crate::membership::state::since::Since;
 use crate::membership::state::speaker::{Via, rank};
-use crate::membership::state::table::{LOCAL, NOWHERE};
+use crate::membership::state::table::{LOCAL, NOWHERE, Record};
 use crate::membership::{Death, Metadata, State};
 use crate::wire::update::Update;
 
@@ -65,16 +65,13 @@ impl Claims {
             return;
         }
         changed.effects.push(Effect::Refuted);
-        if !self.raise(inputs, claim) {
-            changed.outcome = ClaimOutcome::Refused;
-        }
-        self.spread(LOCAL, changed);
+        self.raise(inputs, claim, changed);
     }
 
     /// Moves the local node past `claim`: to the next incarnation of its epoch, or past a later
     /// epoch (§4.2). A claim at the end of all epochs cannot be passed and is left standing;
-    /// only a forger makes one. Answers whether the node has moved.
-    fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank) -> bool {
+    /// only a forger makes one. The node's record is gossiped either way.
+    fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank, changed: &mut Changed) {
         let own = self.table.local().rank();
         let accused = if claim.epoch == own.epoch {
             claim.incarnation.max(own.incarnation)
@@ -89,13 +86,13 @@ impl Claims {
                 passed.passed_by(own.epoch).map(|epoch| (epoch, Incarnation::ZERO))
             }
         };
-        let Some((epoch, incarnation)) = next else { return false };
-        self.table.update(LOCAL, inputs.rng, inputs.now, |record| {
-            record.epoch = epoch;
-            record.incarnation = incarnation;
-            record.details = incarnation;
-        });
-        true
+        match next {
+            Some((epoch, incarnation)) => self.table.update(LOCAL, inputs.rng, inputs.now, |own| {
+                (own.epoch, own.incarnation, own.details) = (epoch, incarnation, incarnation);
+            }),
+            None => changed.outcome = ClaimOutcome::Refused,
+        }
+        self.spread(LOCAL, changed);
     }
 
     /// Moves the local node past an earlier run of its own that its clock is behind of (§4.9.3).
@@ -107,10 +104,7 @@ impl Claims {
             // The end of this run's incarnations, so that the next epoch begins also if the two are
             // the same.
             let incarnation = Incarnation::new(u32::MAX);
-            if !self.raise(inputs, Rank { epoch, incarnation, state: State::Dead }) {
-                changed.outcome = ClaimOutcome::Refused;
-            }
-            self.spread(LOCAL, &mut changed);
+            self.raise(inputs, Rank { epoch, incarnation, state: State::Dead }, &mut changed);
         }
         changed
     }
@@ -121,13 +115,7 @@ impl Claims {
         inputs: &mut ClaimInputs<'_>,
         metadata: Metadata,
     ) -> Changed {
-        let mut changed = Changed::default();
-        if !self.raise(inputs, self.table.local().rank()) {
-            changed.outcome = ClaimOutcome::Refused;
-        }
-        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.metadata = metadata);
-        self.spread(LOCAL, &mut changed);
-        changed
+        self.restate(inputs, self.table.local().rank(), |record| record.metadata = metadata)
     }
 
     /// Says that the local node is at another address, under the next incarnation.
@@ -137,18 +125,12 @@ impl Claims {
         addr: SocketAddr,
         versions: u8,
     ) -> Changed {
-        let mut changed = Changed::default();
-        if !self.raise(inputs, self.table.local().rank()) {
-            changed.outcome = ClaimOutcome::Refused;
-        }
         if self.homes_before.len() == HOMES_KEPT {
             self.homes_before.remove(0);
         }
         self.homes_before.push(self.table.addr(LOCAL));
         self.table.set_addr(LOCAL, addr);
-        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.versions = versions);
-        self.spread(LOCAL, &mut changed);
-        changed
+        self.restate(inputs, self.table.local().rank(), |record| record.versions = versions)
     }
 
     /// The local node holds itself dead from now on, in a life past `claim` (§4.16).
@@ -158,30 +140,26 @@ impl Claims {
         claim: Rank,
         death: Arc<Death>,
     ) -> Changed {
-        let death = Some((Since::at(inputs.now), death));
-        self.turn(inputs, claim, State::Dead, death)
+        self.table.set_own_death(Some((Since::at(inputs.now), death)));
+        self.restate(inputs, claim, |record| record.state = State::Dead)
     }
 
     /// The local node lives again.
     pub(crate) fn come_back(&mut self, inputs: &mut ClaimInputs<'_>) -> Changed {
-        self.turn(inputs, self.table.local().rank(), State::Alive, None)
+        self.table.set_own_death(None);
+        self.restate(inputs, self.table.local().rank(), |record| record.state = State::Alive)
     }
 
-    /// Puts the local node into `state`, in a life past `claim`.
-    fn turn(
+    /// Changes the local node's record, in a life past `claim`.
+    fn restate(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
         claim: Rank,
-        state: State,
-        death: Option<(Since, Arc<Death>)>,
+        change: impl FnOnce(&mut Record),
     ) -> Changed {
         let mut changed = Changed::default();
-        if !self.raise(inputs, claim) {
-            changed.outcome = ClaimOutcome::Refused;
-        }
-        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = state);
-        self.table.set_own_death(death);
-        self.spread(LOCAL, &mut changed);
+        self.raise(inputs, claim, &mut changed);
+        self.table.update(LOCAL, inputs.rng, inputs.now, change);
         changed
     }
 

@@ -8,6 +8,7 @@ use crate::membership::state::rumors::Broadcast;
 use crate::membership::{
     BROADCAST_LEN_MAX, BROADCAST_WINDOW, BROADCASTS_MAX, MESSAGE_LEN_MAX, RELAYED_BROADCASTS_MAX,
 };
+use crate::seal::window;
 use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
 
 /// Why a broadcast was not taken; nothing was sent.
@@ -46,21 +47,18 @@ pub enum SendError {
     HasLeft,
 }
 
-/// Words of a [`Window`].
-const WORDS: usize = BROADCAST_WINDOW as usize / 64;
+const _: () = assert!(BROADCAST_WINDOW as u64 == window::WINDOW, "one type remembers both");
 const _: () = assert!(
-    BROADCAST_WINDOW as usize >= 4 * BROADCASTS_MAX && BROADCAST_WINDOW.is_multiple_of(64),
+    BROADCAST_WINDOW as usize >= 4 * BROADCASTS_MAX,
     "a receiver tells apart more numbers than an origin can have on the way at once"
 );
 
 /// Which broadcasts of one origin have been seen: the newest number and those within
 /// [`BROADCAST_WINDOW`] of it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Window {
     epoch: Epoch,
-    newest: u32,
-    /// Bit `number % BROADCAST_WINDOW`: this number has been seen.
-    seen: [u64; WORDS],
+    numbers: window::Window,
 }
 
 /// What becomes of a broadcast.
@@ -76,47 +74,18 @@ pub(crate) enum Verdict {
 
 impl Window {
     fn new(epoch: Epoch) -> Self {
-        Self { epoch, newest: 0, seen: [0; WORDS] }
+        Self { epoch, numbers: window::Window::new() }
     }
 
-    /// Counts `number` in.
+    /// Counts `number` in. Numbers begin at 1.
     fn admit(&mut self, number: u32) -> Verdict {
-        let ahead = number.saturating_sub(self.newest);
-        if self.newest.saturating_sub(number) >= BROADCAST_WINDOW {
-            return Verdict::Unknown;
-        }
-        if ahead >= BROADCAST_WINDOW {
-            self.seen = [0; WORDS];
+        if self.numbers.is_new(number.into()) {
+            self.numbers.take(number.into());
+            Verdict::New
+        } else if self.numbers.covers(number.into()) {
+            Verdict::Seen
         } else {
-            // The numbers in between take the places of those that leave the window.
-            for step in 1..=ahead {
-                self.set(self.newest + step, false);
-            }
-        }
-        self.newest = self.newest.max(number);
-        if self.is_seen(number) {
-            return Verdict::Seen;
-        }
-        self.set(number, true);
-        Verdict::New
-    }
-
-    fn place(number: u32) -> (usize, u64) {
-        let at = number % BROADCAST_WINDOW;
-        ((at / 64) as usize, 1 << (at % 64))
-    }
-
-    fn is_seen(&self, number: u32) -> bool {
-        let (word, bit) = Self::place(number);
-        self.seen[word] & bit != 0
-    }
-
-    fn set(&mut self, number: u32, is_seen: bool) {
-        let (word, bit) = Self::place(number);
-        if is_seen {
-            self.seen[word] |= bit;
-        } else {
-            self.seen[word] &= !bit;
+            Verdict::Unknown
         }
     }
 }
@@ -164,10 +133,10 @@ impl Broadcasts {
 
     /// Counts broadcast `number` of the run that is held as `origin`.
     pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
-        let fresh = Window::new(origin.epoch);
-        let window = self.windows.entry(origin.id).or_insert(fresh);
+        let fresh = || Window::new(origin.epoch);
+        let window = self.windows.entry(origin.id).or_insert_with(fresh);
         if window.epoch != origin.epoch {
-            *window = fresh;
+            *window = fresh();
         }
         window.admit(number)
     }

@@ -408,17 +408,8 @@ impl Config {
     /// # Errors
     /// The first [`ConfigError`] found, which names the field.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        self.validate_durations()?;
-        let mut rules = self.sizes_rules().into_iter().chain(self.timing_rules());
-        match rules.find(|(holds, ..)| !holds) {
-            Some((_, field, rule)) => Err(ConfigError { field, rule }),
-            None => Ok(()),
-        }
-    }
-
-    /// Durations that a timer could not keep if they were shorter.
-    fn validate_durations(&self) -> Result<(), ConfigError> {
-        let nonzero = [
+        // A timer could not keep these durations if they were shorter.
+        for (field, duration) in [
             ("probe_interval", self.probe_interval),
             ("probe_timeout_min", self.probe_timeout_min),
             ("gossip_interval", self.gossip_interval),
@@ -429,88 +420,57 @@ impl Config {
             ("seed_interval", self.seed_interval),
             ("tombstone_lifetime", self.tombstone_lifetime),
             ("leave_timeout", self.leave_timeout),
-        ];
-        if let Some(&(field, _)) =
-            nonzero.iter().find(|(_, value)| *value < Duration::from_millis(1))
-        {
-            return Err(ConfigError { field, rule: "must be at least 1 ms" });
+        ] {
+            check(duration >= Duration::from_millis(1), field, "must be at least 1 ms")?;
         }
-        Ok(())
+        self.validate_sizes()?;
+        self.validate_timing()
     }
 
-    /// The rules about sizes and counts: whether each holds, the field, and what it must be.
-    fn sizes_rules(&self) -> [(bool, &'static str, &'static str); 10] {
-        [
-            (
-                self.cluster.len() <= 255 && !self.cluster.is_empty(),
-                "cluster",
-                "must be 1 to 255 bytes long",
-            ),
-            (
-                (DATAGRAM_LEN_RANGE.0..=DATAGRAM_LEN_RANGE.1).contains(&self.datagram_len_max),
-                "datagram_len_max",
-                "must be 1,204 to 65,507",
-            ),
-            (self.indirect_probes <= 16, "indirect_probes", "must be at most 16"),
-            (self.confirmations < ACCUSERS_MAX, "confirmations", "must be at most 7"),
-            ((1..=64).contains(&self.gossip_fanout), "gossip_fanout", "must be 1 to 64"),
-            ((1..=100).contains(&self.retransmit_mult), "retransmit_mult", "must be 1 to 100"),
-            (self.sync_rate_max >= 4_096, "sync_rate_max", "must be at least 4 KiB a second"),
-            ((1..=SEED_TRIES_MAX).contains(&self.join_fanout), "join_fanout", "must be 1 to 8"),
-            (
-                (16..=TOMBSTONES_MAX).contains(&self.tombstones_max),
-                "tombstones_max",
-                "must be 16 to 16,384",
-            ),
-            ((1..=16).contains(&self.leave_acks), "leave_acks", "must be 1 to 16"),
-        ]
+    /// Checks the rules about sizes and counts.
+    fn validate_sizes(&self) -> Result<(), ConfigError> {
+        check((1..=255).contains(&self.cluster.len()), "cluster", "must be 1 to 255 bytes long")?;
+        let fits = (DATAGRAM_LEN_RANGE.0..=DATAGRAM_LEN_RANGE.1).contains(&self.datagram_len_max);
+        check(fits, "datagram_len_max", "must be 1,204 to 65,507")?;
+        check(self.indirect_probes <= 16, "indirect_probes", "must be at most 16")?;
+        check(self.confirmations < ACCUSERS_MAX, "confirmations", "must be at most 7")?;
+        check((1..=64).contains(&self.gossip_fanout), "gossip_fanout", "must be 1 to 64")?;
+        check((1..=100).contains(&self.retransmit_mult), "retransmit_mult", "must be 1 to 100")?;
+        check(self.sync_rate_max >= 4_096, "sync_rate_max", "must be at least 4 KiB a second")?;
+        check((1..=SEED_TRIES_MAX).contains(&self.join_fanout), "join_fanout", "must be 1 to 8")?;
+        let fits = (16..=TOMBSTONES_MAX).contains(&self.tombstones_max);
+        check(fits, "tombstones_max", "must be 16 to 16,384")?;
+        check((1..=16).contains(&self.leave_acks), "leave_acks", "must be 1 to 16")
     }
 
-    /// The rules about time, as [`sizes_rules`](Self::sizes_rules).
+    /// Checks the rules about time.
     #[expect(deprecated, reason = "`suspicion_mult` has a range")]
-    fn timing_rules(&self) -> [(bool, &'static str, &'static str); 9] {
+    fn validate_timing(&self) -> Result<(), ConfigError> {
+        let rule = "must not be over probe_timeout_max";
+        check(self.probe_timeout_min <= self.probe_timeout_max, "probe_timeout_min", rule)?;
         // Defect D13 of other implementations: a timeout past the interval, silently accepted.
         let round = self.probe_timeout_max.saturating_mul(2);
-        [
-            (
-                self.probe_timeout_min <= self.probe_timeout_max,
-                "probe_timeout_min",
-                "must not be over probe_timeout_max",
-            ),
-            (
-                round <= self.probe_interval,
-                "probe_timeout_max",
-                "must be at most half of probe_interval, for indirect probes take as long again",
-            ),
-            (
-                self.probe_interval <= Duration::from_secs(3_600),
-                "probe_interval",
-                "must be at most an hour",
-            ),
-            (self.awareness_max <= 64, "awareness_max", "must be at most 64"),
-            ((1..=1_000).contains(&self.suspicion_mult), "suspicion_mult", "must be 1 to 1,000"),
-            (
-                self.pause() >= self.verdict_after(),
-                "pause_forgiven",
-                "must be at least as long as a probe: twice probe_timeout_max",
-            ),
-            (
-                (1..=1_000).contains(&self.suspicion_max_mult),
-                "suspicion_max_mult",
-                "must be 1 to 1,000",
-            ),
-            (
-                self.sync_interval >= self.sync_interval_min,
-                "sync_interval",
-                "must not be under sync_interval_min",
-            ),
-            (
-                self.join_retry_max >= self.join_retry_min,
-                "join_retry_max",
-                "must not be under join_retry_min",
-            ),
-        ]
+        let rule = "must be at most half of probe_interval, for indirect probes take as long again";
+        check(round <= self.probe_interval, "probe_timeout_max", rule)?;
+        let hour = Duration::from_secs(3_600);
+        check(self.probe_interval <= hour, "probe_interval", "must be at most an hour")?;
+        check(self.awareness_max <= 64, "awareness_max", "must be at most 64")?;
+        let rule = "must be 1 to 1,000";
+        check((1..=1_000).contains(&self.suspicion_mult), "suspicion_mult", rule)?;
+        let rule = "must be at least as long as a probe: twice probe_timeout_max";
+        check(self.pause() >= self.verdict_after(), "pause_forgiven", rule)?;
+        let rule = "must be 1 to 1,000";
+        check((1..=1_000).contains(&self.suspicion_max_mult), "suspicion_max_mult", rule)?;
+        let rule = "must not be under sync_interval_min";
+        check(self.sync_interval >= self.sync_interval_min, "sync_interval", rule)?;
+        let rule = "must not be under join_retry_min";
+        check(self.join_retry_max >= self.join_retry_min, "join_retry_max", rule)
     }
+}
+
+/// Returns the error of a `rule` about `field`, unless the rule `holds`.
+fn check(holds: bool, field: &'static str, rule: &'static str) -> Result<(), ConfigError> {
+    if holds { Ok(()) } else { Err(ConfigError { field, rule }) }
 }
 
 const _: () = assert!(

@@ -11,21 +11,21 @@ use crate::id::NodeId;
 #[non_exhaustive]
 pub enum Cause {
     /// Its pings went unanswered for as long as is forgiven (`docs/protocol.md` §4.5).
-    Silence,
+    Silence = 0,
     /// Its process has ended: its host refuses connections to it.
-    Refused,
+    Refused = 1,
     /// Another run of the same id has taken its place: a later one, as a rule.
-    Superseded,
+    Superseded = 2,
     /// An operator has removed it.
-    Evicted,
+    Evicted = 3,
     /// It is in quarantine: most of what it sends and of what is sent to it gets lost
     /// (`docs/protocol.md` §4.16).
-    Lossy,
+    Lossy = 4,
     /// Its link works one way only: it is heard, or it hears, and does not answer. It stays in
     /// quarantine until that is over.
-    OneWay,
+    OneWay = 5,
     /// It is in quarantine: it fell silent and came back more than once.
-    Flapping,
+    Flapping = 6,
 }
 
 impl Cause {
@@ -50,15 +50,7 @@ impl Cause {
 
     /// Its number on the wire (§2.5).
     pub(crate) const fn code(self) -> u8 {
-        match self {
-            Self::Silence => 0,
-            Self::Refused => 1,
-            Self::Superseded => 2,
-            Self::Evicted => 3,
-            Self::Lossy => 4,
-            Self::OneWay => 5,
-            Self::Flapping => 6,
-        }
+        self as u8
     }
 
     /// The cause with this number; `None` for one of a later version.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::clock::Timestamp;
 use crate::membership::state::ring::Slot;
+use crate::slots::Slots;
 use crate::wire::datagram::Run;
 
 const NIL: u32 = u32::MAX;
@@ -72,21 +73,13 @@ pub(crate) struct Rumors {
     /// By sent count.
     tiers: Vec<List>,
     len: usize,
-    broadcasts: Vec<Option<Broadcast>>,
-    /// Free places among them.
-    free_broadcasts: Vec<u32>,
+    broadcasts: Slots<Broadcast>,
 }
 
 impl Default for Rumors {
     fn default() -> Self {
-        Self {
-            entries: Vec::new(),
-            free: NIL,
-            tiers: Vec::new(),
-            len: 0,
-            broadcasts: Vec::new(),
-            free_broadcasts: Vec::new(),
-        }
+        let (entries, tiers, broadcasts) = Default::default();
+        Self { entries, free: NIL, tiers, len: 0, broadcasts }
     }
 }
 
@@ -104,7 +97,7 @@ impl Rumors {
         self.len += 1;
         let what = match rumor {
             Rumor::Member(slot) => RumorKey::Member(slot),
-            Rumor::Broadcast(broadcast) => RumorKey::Broadcast(self.keep(broadcast)),
+            Rumor::Broadcast(broadcast) => RumorKey::Broadcast(self.broadcasts.insert(broadcast)),
         };
         let entry = Entry { what, sent_count: 0, previous: NIL, next: NIL };
         let at = self.free;
@@ -121,15 +114,6 @@ impl Rumors {
         };
         self.append(at);
         at
-    }
-
-    fn keep(&mut self, broadcast: Broadcast) -> u32 {
-        if let Some(at) = self.free_broadcasts.pop() {
-            self.broadcasts[at as usize] = Some(broadcast);
-            return at;
-        }
-        self.broadcasts.push(Some(broadcast));
-        u32::try_from(self.broadcasts.len() - 1).expect("bounded by RELAYED_BROADCASTS_MAX")
     }
 
     /// Makes an entry as new: what it stands for has changed.
@@ -157,8 +141,7 @@ impl Rumors {
             RumorKey::Free => None,
             RumorKey::Member(slot) => Some(Rumor::Member(slot)),
             RumorKey::Broadcast(index) => {
-                self.free_broadcasts.push(index);
-                self.broadcasts[index as usize].take().map(Rumor::Broadcast)
+                self.broadcasts.remove_if(index, |_| true).map(Rumor::Broadcast)
             }
         }
     }
@@ -174,7 +157,7 @@ impl Rumors {
     /// The broadcast that an entry stands for, if it is one.
     pub(crate) fn broadcast(&self, at: u32) -> Option<&Broadcast> {
         match self.entries.get(at as usize)?.what {
-            RumorKey::Broadcast(index) => self.broadcasts.get(index as usize)?.as_ref(),
+            RumorKey::Broadcast(index) => self.broadcasts.get(index as usize),
             RumorKey::Free | RumorKey::Member(_) => None,
         }
     }

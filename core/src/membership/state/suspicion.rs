@@ -165,18 +165,8 @@ impl Suspicion {
         let expected = config.confirmations.min(members.saturating_sub(2));
         let expected = u32::try_from(expected).expect("validated to be at most 7");
         let max = if expected == 0 { min } else { min.saturating_mul(config.suspicion_max_mult) };
-        let mut suspicion = Self {
-            life,
-            accusers: Accusers::new(),
-            is_of_second_hand_death: false,
-            reported: None,
-            is_heard: false,
-            began,
-            deadline: began,
-            min,
-            max,
-            expected,
-        };
+        let shortest = Self::of_second_hand_death(life, config, began);
+        let mut suspicion = Self { is_of_second_hand_death: false, max, expected, ..shortest };
         add_accusers(&mut suspicion.accusers, subject, accusers, expected as usize + 1);
         suspicion.deadline = began + suspicion.timeout();
         suspicion

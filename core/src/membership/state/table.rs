@@ -126,7 +126,7 @@ impl Table {
         };
         let slot = table.place(local);
         debug_assert_eq!(slot, LOCAL, "the local node comes first");
-        table.add_digest(slot);
+        table.toggle_digest(slot);
         table
     }
 
@@ -383,7 +383,7 @@ impl Table {
         change: impl FnOnce(&mut Record),
     ) {
         let before = self.get(slot).state;
-        self.delist_digest(slot);
+        self.toggle_digest(slot);
         self.version += 1;
         let version = self.version;
         let record = self.get_mut(slot);
@@ -391,7 +391,7 @@ impl Table {
         record.changed = version;
         let after = record.state;
         if before == after || slot == LOCAL || (before.is_live() && after.is_live()) {
-            self.add_digest(slot);
+            self.toggle_digest(slot);
             return;
         }
         self.delist(slot, before);
@@ -445,7 +445,7 @@ impl Table {
             self.tombstones.insert((since, slot));
             self.gone.insert(slot, (since, None));
         }
-        self.add_digest(slot);
+        self.toggle_digest(slot);
     }
 
     /// Takes `slot` out of the orders it stood in as a member in state `was`.
@@ -471,18 +471,14 @@ impl Table {
         set_at(&mut self.records, slot, NOWHERE);
     }
 
+    /// Adds a live record to the digest, or takes it out: exclusive or is its own inverse.
     #[inline]
-    fn add_digest(&mut self, slot: Slot) {
+    fn toggle_digest(&mut self, slot: Slot) {
         let record = self.get(slot);
         if record.state.is_live() {
             let (bucket, digest) = (bucket_of(record.id), record.digest());
             self.digest[bucket] ^= digest;
         }
-    }
-
-    /// Exclusive or is its own inverse.
-    fn delist_digest(&mut self, slot: Slot) {
-        self.add_digest(slot);
     }
 
     #[cfg(test)]

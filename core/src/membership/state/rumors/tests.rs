@@ -67,7 +67,7 @@ fn check(rumors: &Rumors, model: &Model) {
     }
     let broadcasts =
         model.entries.iter().filter(|entry| matches!(entry.3, Rumor::Broadcast { .. }));
-    assert_eq!(rumors.broadcasts.iter().flatten().count(), broadcasts.count());
+    assert_eq!(rumors.broadcasts.iter().count(), broadcasts.count());
     assert_eq!(rumors.len(), model.entries.len());
     assert_eq!(rumors.is_empty(), model.entries.is_empty());
 }
