@@ -8,6 +8,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
+use crate::call::source::{Encode as _, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
@@ -52,7 +53,8 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(&self.outbound::<M>(message)?).await?;
+        let mut outbound = self.outbound::<M>(message)?;
+        let arrived = self.target.send(Source::own(&mut outbound, message)).await?;
         receive::<M>(arrived.body)
     }
 
@@ -67,7 +69,8 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(&self.outbound::<M>(request)?).await?;
+        let mut outbound = self.outbound::<M>(request)?;
+        let arrived = self.target.send(Source::own(&mut outbound, request)).await?;
         receive::<M>(arrived.body)
     }
 
@@ -82,7 +85,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let arrived = self.target.send(&self.outbound::<M>(&body.into())?).await?;
+        let arrived = self.target.send(Source::Kept(&self.outbound::<M>(&body.into())?)).await?;
         receive::<M>(arrived.body)
     }
 
@@ -291,7 +294,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// As [`Client::call`].
     pub async fn send(self) -> Result<Reply<M>, Status> {
         let ReplyParts { headers, body, attachments } =
-            self.client.target.send(&self.outbound()?).await?;
+            self.client.target.send(Source::own(&mut self.outbound()?, self.body)).await?;
         Ok(Reply { headers, attachments, body: receive::<M>(body)? })
     }
 
@@ -332,17 +335,14 @@ pub(crate) fn outbound<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {
-    match body.encode() {
-        Ok(body) => Ok(OutboundRequest {
-            service: S::NAME,
-            method: M::NAME,
-            fingerprint: call_fingerprint::<M>(),
-            headers,
-            body,
-            attachments: Vec::new(),
-        }),
-        Err(error) => Err(Status::unsent(Code::Internal, format!("request not encoded: {error}"))),
-    }
+    Ok(OutboundRequest {
+        body: body.encode_request()?,
+        service: S::NAME,
+        method: M::NAME,
+        fingerprint: call_fingerprint::<M>(),
+        headers,
+        attachments: Vec::new(),
+    })
 }
 
 /// The reply, once it is known to be one.

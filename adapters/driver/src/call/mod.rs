@@ -9,6 +9,7 @@ mod one_way;
 pub(crate) mod options;
 mod refusal;
 mod sending;
+mod source;
 pub(crate) mod stream_call;
 pub(crate) mod target;
 #[cfg(feature = "tower")]

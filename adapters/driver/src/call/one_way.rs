@@ -12,6 +12,7 @@ use chinwag_core::time::{Instant, Now};
 
 use super::options::Timeout;
 use super::sending::RemoteCall;
+use super::source::Source;
 use super::target::{OutboundRequest, Target};
 use crate::base::limits::{CALL_ATTEMPTS_MAX, MAILBOX_STALL_MAX};
 use crate::base::milestone::Milestone;
@@ -124,7 +125,7 @@ impl Target {
         }
         // A call has flow control at any peer. What the handler makes of it is not the sender's.
         let (now, deadline) = (self.shared.node.runtime.now(), self.deadline(now.mono));
-        match RemoteCall::new(self, now, request, deadline, None).await.1.result {
+        match RemoteCall::new(self, now, Source::Kept(request), deadline, None).await.1.result {
             Err(status) if status.code != Code::AppError || !status.may_have_run() => Err(status),
             _ => Ok(()),
         }

@@ -12,7 +12,8 @@ use chinwag_core::select::Outstanding;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
-use crate::call::target::{OutboundRequest, Streams, Target};
+use crate::call::source::Source;
+use crate::call::target::{Streams, Target};
 use crate::link::handle::{Call, Ended};
 use crate::message::answer::ReplyParts;
 use crate::stats::meter::Measured;
@@ -25,12 +26,11 @@ type Outcome = Result<ReplyParts, Status>;
 /// A call, from its first poll to its outcome. Dropping it cancels the call.
 pub(crate) struct Sending<'a> {
     target: &'a Target,
-    request: &'a OutboundRequest,
     stage: Stage<'a>,
 }
 
 enum Stage<'a> {
-    New(WhileWaiting<'a>),
+    New(Option<(Source<'a>, WhileWaiting<'a>)>),
     Remote(RemoteCall<'a>, Measured<'a>),
     /// A call that is watched, goes to this node or has failed. Other calls do not carry the room
     /// for it.
@@ -39,31 +39,33 @@ enum Stage<'a> {
 
 impl<'a> Sending<'a> {
     #[inline]
-    pub(super) fn new(
-        target: &'a Target,
-        request: &'a OutboundRequest,
-        waiting: WhileWaiting<'a>,
-    ) -> Self {
-        Self { target, request, stage: Stage::New(waiting) }
+    pub(super) fn new(target: &'a Target, source: Source<'a>, waiting: WhileWaiting<'a>) -> Self {
+        Self { target, stage: Stage::New(Some((source, waiting))) }
     }
 
-    fn begin(&mut self, cx: &mut Context<'_>, waiting: WhileWaiting<'a>) -> Poll<Outcome> {
-        let (target, request, node) = (self.target, self.request, &*self.target.shared.node);
+    fn begin(
+        &mut self,
+        cx: &mut Context<'_>,
+        source: Source<'a>,
+        waiting: WhileWaiting<'a>,
+    ) -> Poll<Outcome> {
+        let (target, request, node) = (self.target, source.request(), &*self.target.shared.node);
         let now = node.runtime.now();
         let deadline = target.deadline(now.mono);
         let measured = Measured::begin(target.meter(request), &*node.runtime, now.mono);
         measured.sent(request.len());
         if target.is_watched() {
-            let transfer = target.transfer_watched(now, deadline, request, waiting);
+            let transfer = target.transfer_watched(now, deadline, source.keep(), waiting);
             return self.go_on(cx, async move { finish(target, measured, transfer.await).await });
         }
         if node.is_at(target.peer) {
+            let request = source.keep();
             return self.go_on(cx, async move {
                 finish(target, measured, target.call_locally(now, request, deadline).await).await
             });
         }
         self.stage =
-            Stage::Remote(RemoteCall::new(target, now, request, deadline, waiting), measured);
+            Stage::Remote(RemoteCall::new(target, now, source, deadline, waiting), measured);
         let Stage::Remote(remote, measured) = &mut self.stage else {
             unreachable!("it is set above")
         };
@@ -109,9 +111,9 @@ impl Future for Sending<'_> {
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
         match &mut self.stage {
-            Stage::New(waiting) => {
-                let waiting = waiting.take();
-                self.begin(cx, waiting)
+            Stage::New(parts) => {
+                let (source, waiting) = parts.take().expect("the first poll ends this stage");
+                self.begin(cx, source, waiting)
             }
             Stage::Remote(remote, measured) => {
                 let (at, response) = ready!(Pin::new(remote).poll(cx));
@@ -130,7 +132,7 @@ impl Future for Sending<'_> {
 /// One call, over as many connections as it takes while it is certain that no handler has seen it.
 pub(super) struct RemoteCall<'a> {
     target: &'a Target,
-    request: &'a OutboundRequest,
+    source: Source<'a>,
     deadline: Option<Instant>,
     waiting: WhileWaiting<'a>,
     /// When the latest attempt began.
@@ -146,19 +148,22 @@ impl<'a> RemoteCall<'a> {
     pub(super) fn new(
         target: &'a Target,
         now: Now,
-        request: &'a OutboundRequest,
+        source: Source<'a>,
         deadline: Option<Instant>,
         waiting: WhileWaiting<'a>,
     ) -> Self {
         let _outstanding = target.shared.board.outstanding(target.peer);
-        Self { target, request, deadline, waiting, now, call: None, turned_away: 0, _outstanding }
+        Self { target, source, deadline, waiting, now, call: None, turned_away: 0, _outstanding }
     }
 
     /// Hands the call to a connection, which wakes the task of `cx` at its end.
     #[inline(always)]
     fn place(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
-        let Self { target, now, request, deadline, .. } = *self;
-        self.call = Some(target.place(now, request, deadline, Streams::NONE, Some(cx.waker()))?);
+        let Self { target, now, deadline, .. } = *self;
+        let request = self.source.request();
+        let call = target.place(now, request, deadline, Streams::NONE, Some(cx.waker()))?;
+        self.call = Some(call);
+        self.source.release();
         self.wait(cx);
         Ok(())
     }
@@ -174,7 +179,7 @@ impl<'a> RemoteCall<'a> {
 
     #[inline(never)]
     fn attempt(&mut self, cx: &mut Context<'_>) -> Poll<Ended> {
-        match self.place(cx) {
+        match self.source.restore().and_then(|()| self.place(cx)) {
             Ok(()) => Poll::Pending,
             Err(status) => Poll::Ready(self.target.failed(status)),
         }
@@ -206,7 +211,9 @@ impl<'a> RemoteCall<'a> {
         }
         // The call was made before the peer's hello, which says what it takes.
         if status.code == Code::TooLarge && status.never_sent() {
-            return Poll::Ready((at, self.target.too_large(call.link(), self.request).into()));
+            let failed = self.source.restore().err();
+            let too_large = || self.target.too_large(call.link(), self.source.request());
+            return Poll::Ready((at, failed.unwrap_or_else(too_large).into()));
         }
         Poll::Ready((at, response))
     }

@@ -21,6 +21,7 @@ use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::losses::Since;
 use crate::call::options::{CallOptions, Timeout};
 use crate::call::sending::{RemoteCall, Sending, WhileWaiting};
+use crate::call::source::Source;
 use crate::link::handle::{Call, Ended, Link};
 use crate::link::local::{InPlace, LocalCall, Waiting};
 use crate::link::stream_halves::End;
@@ -170,8 +171,8 @@ impl Target {
 
     /// Calls, and counts it.
     #[inline]
-    pub(crate) fn send<'a>(&'a self, request: &'a OutboundRequest) -> Sending<'a> {
-        self.send_with(request, None)
+    pub(crate) fn send<'a>(&'a self, source: Source<'a>) -> Sending<'a> {
+        Sending::new(self, source, None)
     }
 
     /// The same for a caller that has a say in how long the call waits for room.
@@ -181,7 +182,7 @@ impl Target {
         request: &'a OutboundRequest,
         waiting: WhileWaiting<'a>,
     ) -> Sending<'a> {
-        Sending::new(self, request, waiting)
+        Sending::new(self, Source::Kept(request), waiting)
     }
 
     /// Makes the call inside of interceptors and a span.
@@ -203,7 +204,7 @@ impl Target {
                 false => {
                     // The cast shortens the closure's lifetime to that of the request.
                     let waiting = waiting.map(|waiting| waiting as _);
-                    RemoteCall::new(self, begun, &request, deadline, waiting).await
+                    RemoteCall::new(self, begun, Source::Kept(&request), deadline, waiting).await
                 }
             }
         };

@@ -170,7 +170,7 @@ impl Guest {
             body: body.into(),
             attachments: Vec::new(),
         };
-        target.send(&request).await.map(|reply| reply.body)
+        target.send_with(&request, None).await.map(|reply| reply.body)
     }
 
     /// Chooses members, as [`Node::select`]. A quorum is a majority of the members: the guest does

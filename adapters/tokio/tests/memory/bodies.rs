@@ -1,9 +1,12 @@
 //! Bodies far larger than what may be held.
 
+use std::sync::Arc;
+
 use chinwag_conformance::probe::{PATIENCE, sees};
+use chinwag_conformance::tools::eventually;
 use chinwag_tokio::Raw;
 
-use crate::common::{ALLOCATED, Drain, Flow, MIB, alone, start};
+use crate::common::{ALLOCATED, Drain, Flow, MIB, Ponder, alone, runtime, start};
 
 /// Both ends of it.
 const MEMORY_MAX: usize = 64 * MIB;
@@ -31,5 +34,23 @@ fn a_gigabyte_goes_through_64_mebibytes() {
         assert_eq!(len, 1 << 30);
         let held = ALLOCATED.peak_usage().saturating_sub(before);
         assert!(held < MEMORY_MAX, "{} MiB at most", held / MIB);
+    });
+}
+
+#[test]
+fn a_call_that_waits_for_its_answer_holds_no_copy_of_its_request() {
+    alone(async {
+        let (one, _) = start(1, &[]).await;
+        let (_two, flow) = start(2, &[&one]).await;
+        sees(&one, 1).await;
+        let message = Arc::new(Ponder("a".repeat(MIB)));
+        let before = ALLOCATED.current_usage();
+        for count in 1..=24 {
+            let (client, message) = (one.client::<Flow>(2).without_timeout(), message.clone());
+            tokio::spawn(async move { client.call(&*message).await.map(drop) });
+            eventually(&*runtime(), || flow.held.count() == count).await;
+        }
+        let held = ALLOCATED.current_usage().saturating_sub(before);
+        assert!(held < 16 * MIB, "{} MiB for 24 requests of 1 MiB", held / MIB);
     });
 }

@@ -92,6 +92,15 @@ impl Method for Hold {
     const NAME: &'static str = "hold";
 }
 
+/// Drops its request, and never answers.
+#[derive(rkyv::Archive, rkyv::Serialize)]
+pub(crate) struct Ponder(pub(crate) String);
+
+impl Message for Ponder {
+    type Reply = ();
+    const NAME: &'static str = "ponder";
+}
+
 /// Keeps its stream, and takes no chunk of it.
 pub(crate) struct Stall;
 
@@ -119,12 +128,20 @@ impl Service for Flow {
     const NAME: &'static str = "flow";
     fn methods(methods: &mut Methods<Self>) {
         methods.add_stream::<Drain>().add_stream::<Pour>();
-        methods.add::<Hold>().add_stream::<Stall>();
+        methods.add::<Hold>().add::<Ponder>().add_stream::<Stall>();
     }
 }
 
 impl Handler<Hold> for Flow {
     async fn handle(&self, _: &Context, _held: Bytes) -> Result<Raw, Status> {
+        self.held.add();
+        std::future::pending().await
+    }
+}
+
+impl Handler<Ponder> for Flow {
+    async fn handle(&self, _: &Context, request: View<Ponder>) -> Result<(), Status> {
+        drop(request);
         self.held.add();
         std::future::pending().await
     }

@@ -342,8 +342,8 @@ async fn keys_change_under_load_and_no_call_fails() {
             assert_eq!(security.remove(old), Err(RemoveKeyError::Key(KeyError::InUse(old))));
             security.use_key(new).expect("installed");
         }
-        // A request that is unread on an old connection when its key is removed is refused. The
-        // second call from now is on a new connection.
+        // A request that is unread on an old connection when its key is removed is sent again, but
+        // not ten times in a row. The second call from now is on a new connection.
         for calls in &answered {
             let wanted = calls.count() + 2;
             eventually("calls go on", || calls.count() >= wanted).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chinwag::{Client, Code, StreamCall};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, secs};
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::*;
@@ -263,6 +263,43 @@ fn a_call_that_runs_out_of_time_says_what_it_waited_for() {
         let status = ended.await.1.remove(0).expect_err("late");
         assert!(status.code == Code::DeadlineExceeded && status.never_sent(), "{status}");
         assert!(status.message.contains("`in_flight_max`"), "{status}");
+    });
+}
+
+/// The call waits for the peer's hello, which has the limit.
+#[test]
+fn s5_7_1_a_first_call_that_is_too_large_for_its_peer_names_its_length() {
+    check(0..1, |world| async move {
+        let limits = |it: Builder<_>, host| if host == 1 { it.rpc(small_limits()) } else { it };
+        let config = Config { refusals: false, sync_interval: secs(3_600), ..Config::lan() };
+        let boot = |node: &Node| node.add_service(Worker::default());
+        let nodes = world.cluster_with(2, config, limits, boot).await;
+        while nodes[0].stats().connections > 0 {
+            assert!(world.now() < secs(3_000), "an idle connection ends");
+            world.run_for(secs(10)).await;
+        }
+        let job = Job(Plan { payload: padding(MIB), ..Plan::default() });
+        let len = rkyv::to_bytes::<rkyv::rancor::Error>(&job).expect("encoded").len();
+        let status = nodes[0].client::<Worker>(2).call(&job).await.expect_err("too large");
+        assert_eq!(status.code, Code::TooLarge);
+        assert!(status.message.contains(&format!("has {len} bytes, and node 2")), "{status}");
+    });
+}
+
+/// Its task takes over what the tasks of earlier calls in that slot had.
+#[test]
+fn a_handler_is_cancelled_in_a_slot_that_was_used_before() {
+    check(0..3, |world| async move {
+        let (nodes, worker) = cluster(&world, 2).await;
+        let client = nodes[0].client::<Worker>(2).timeout(FAR);
+        for _ in 0..3 {
+            assert_all_ok(at_once(&client, 1, slow()).await);
+        }
+        let (job, second) = (Job(slow()), world.run_for(secs(1)));
+        select(Box::pin(client.call(&job)), Box::pin(second)).await;
+        world.run_for(secs(10)).await;
+        assert_eq!(worker.0.waiting.load(SeqCst), 1, "it never came to the end of its wait");
+        assert_all_ok(at_once(&client, 1, slow()).await);
     });
 }
 
