@@ -13,7 +13,7 @@ use chinwag_core::time::{Instant, Now};
 
 use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
 use crate::call::source::Source;
-use crate::call::target::{Streams, Target};
+use crate::call::target::{Local, OutboundRequest, Streams, Target};
 use crate::link::handle::{Call, Ended};
 use crate::message::answer::ReplyParts;
 use crate::stats::meter::Measured;
@@ -32,8 +32,8 @@ pub(crate) struct Sending<'a> {
 enum Stage<'a> {
     New(Option<(Source<'a>, WhileWaiting<'a>)>),
     Remote(RemoteCall<'a>, Measured<'a>),
-    /// A call that is watched, goes to this node or has failed. Other calls do not carry the room
-    /// for it.
+    /// A call that is watched, waits for a handler of this node, or yields before it ends. Other
+    /// calls do not carry the room for it.
     Boxed(Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>),
 }
 
@@ -59,10 +59,7 @@ impl<'a> Sending<'a> {
             return self.go_on(cx, async move { finish(target, measured, transfer.await).await });
         }
         if node.is_at(target.peer) {
-            let request = source.keep();
-            return self.go_on(cx, async move {
-                finish(target, measured, target.call_locally(now, request, deadline).await).await
-            });
+            return self.go_on_locally(cx, measured, now, request, deadline);
         }
         self.stage =
             Stage::Remote(RemoteCall::new(target, now, source, deadline, waiting), measured);
@@ -71,17 +68,35 @@ impl<'a> Sending<'a> {
         };
         let Err(status) = remote.place(cx) else { return Poll::Pending };
         measured.end(Some(status.code), node.runtime.now().mono);
-        self.fail(cx, status)
+        self.end_soon(cx, Err(status))
     }
 
-    /// Ends with `status`, after a yield if too many calls have ended without a wait.
-    #[cold]
-    fn fail(&mut self, cx: &mut Context<'_>, status: Status) -> Poll<Outcome> {
-        let streak = &self.target.shared.node.quick_calls;
-        self.go_on(cx, async move {
-            streak.extend().await;
-            Err(status)
-        })
+    #[inline(never)]
+    fn go_on_locally(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut measured: Measured<'a>,
+        now: Now,
+        request: &OutboundRequest,
+        deadline: Option<Instant>,
+    ) -> Poll<Outcome> {
+        let target = self.target;
+        match target.call_locally(now, request, deadline) {
+            Local::Ended(ended) => self.end_soon(cx, count(&mut measured, ended)),
+            Local::Waits(waiting) => {
+                self.go_on(cx, async move { finish(target, measured, waiting.await).await })
+            }
+        }
+    }
+
+    /// Ends with `outcome`, after a yield if too many calls have ended without a wait.
+    #[inline(never)]
+    fn end_soon(&mut self, cx: &Context<'_>, outcome: Outcome) -> Poll<Outcome> {
+        if self.target.shared.node.quick_calls.poll_extend(cx).is_ready() {
+            return Poll::Ready(outcome);
+        }
+        self.stage = Stage::Boxed(Box::pin(std::future::ready(outcome)));
+        Poll::Pending
     }
 
     #[inline(never)]
@@ -95,13 +110,20 @@ impl<'a> Sending<'a> {
     }
 }
 
-/// Counts the end of a call that is watched or goes to this node.
-async fn finish(target: &Target, mut measured: Measured<'_>, (at, response): Ended) -> Outcome {
-    measured.end(response.error(), at);
-    measured.received(response.len());
-    if response.result.is_err() || target.shared.node.is_at(target.peer) {
+/// Ends a call that is watched or goes to this node.
+async fn finish(target: &Target, mut measured: Measured<'_>, ended: Ended) -> Outcome {
+    let outcome = count(&mut measured, ended);
+    if outcome.is_err() || target.shared.node.is_at(target.peer) {
         target.shared.node.quick_calls.extend().await;
     }
+    outcome
+}
+
+/// Counts the end of a call, and returns its outcome.
+#[inline(always)]
+fn count(measured: &mut Measured<'_>, (at, response): Ended) -> Outcome {
+    measured.end(response.error(), at);
+    measured.received(response.len());
     response.into_parts()
 }
 
@@ -116,12 +138,9 @@ impl Future for Sending<'_> {
                 self.begin(cx, source, waiting)
             }
             Stage::Remote(remote, measured) => {
-                let (at, response) = ready!(Pin::new(remote).poll(cx));
-                measured.end(response.error(), at);
-                measured.received(response.len());
-                match response.into_parts() {
+                match count(measured, ready!(Pin::new(remote).poll(cx))) {
                     Ok(reply) => Poll::Ready(Ok(reply)),
-                    Err(status) => self.fail(cx, status),
+                    Err(status) => self.end_soon(cx, Err(status)),
                 }
             }
             Stage::Boxed(rest) => rest.as_mut().poll(cx),

@@ -91,6 +91,12 @@ pub(crate) struct LocalHandler {
     is_long: bool,
 }
 
+/// A call of the node to itself, after the first poll of its handler.
+pub(super) enum Local {
+    Ended(Ended),
+    Waits(Waiting),
+}
+
 impl Target {
     /// For calls of `caller`, a number that the node has given out.
     #[inline]
@@ -200,7 +206,10 @@ impl Target {
         };
         let transfer = async {
             match self.shared.node.is_at(self.peer) {
-                true => self.call_locally(begun, &request, deadline).await,
+                true => match self.call_locally(begun, &request, deadline) {
+                    Local::Ended(ended) => ended,
+                    Local::Waits(waiting) => waiting.await,
+                },
                 false => {
                     // The cast shortens the closure's lifetime to that of the request.
                     let waiting = waiting.map(|waiting| waiting as _);
@@ -311,16 +320,17 @@ impl Target {
 
     /// No socket, the same handler. One that does not wait is done here; any other one goes on as a
     /// task, whether or not the caller's future is polled (docs/protocol.md §5.12.1).
-    pub(super) async fn call_locally(
+    #[inline]
+    pub(super) fn call_locally(
         &self,
         now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
-    ) -> Ended {
+    ) -> Local {
         let LocalHandler { mut future, meter, is_long } =
             match self.begin_locally(now, request, deadline, (Shape::UNARY, None)) {
                 Ok(handler) => handler,
-                Err(status) => return self.failed(status),
+                Err(status) => return Local::Ended(self.failed(status)),
             };
         let runtime = &*self.shared.node.runtime;
         let mut measured = Measured::begin(&meter, runtime, now.mono);
@@ -337,12 +347,12 @@ impl Target {
             meter.sent(response.len());
             let at = runtime.now().mono;
             measured.end(response.error(), at);
-            return (at, response);
+            return Local::Ended((at, response));
         }
         let begun = measured.go_on();
         let call = LocalCall::new(&self.shared.node, 0);
         call.go_on(future, meter, deadline, begun);
-        Waiting(call).await
+        Local::Waits(Waiting(call))
     }
 
     pub(crate) fn begin_locally(
