@@ -20,7 +20,7 @@ The better figure is in bold. The sections below have the methods and all other 
 
 const LEGEND: &str = "\
     `benches/run` measures everything up to the experiments and writes this page, in about \
-    twenty minutes (`--quick`: a few). Contenders take turns in rounds. A figure is the median \
+    half an hour (`--quick`: a few). Contenders take turns in rounds. A figure is the median \
     of its rounds, and the brackets give the median ratio to the bold row. A dash means not \
     measured. Plots show the median and the range from p10 to p90. Each method is described \
     once, at its first table. Instruction counts can be compared across runs; times depend on \
