@@ -1,4 +1,6 @@
 //! See [`chinwag_fuzz::endpoint`].
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = chinwag_fuzz::endpoint::run(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    chinwag_fuzz::endpoint::run(data);
+});
