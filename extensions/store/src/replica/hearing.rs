@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chinwag::protocol::time::{WallTime, nanos};
-use chinwag::{Headers, NodeId, State, Status, Timestamp};
+use chinwag::{Headers, NodeId, Status, Timestamp};
 
 use super::{Failure, Replica};
 use crate::model::limits::{CLOCK_LAST, GENERATION_MAX};
@@ -136,19 +136,16 @@ impl Replica {
     /// Remembers that a node has left (docs/protocol.md §6.5.5). If the storage fails, it counts as
     /// one that is away.
     pub(crate) async fn note_left(&self, node: NodeId) -> Result<(), StorageError> {
-        if self.roster().members.get(&node).is_none_or(|standing| standing.has_left) {
-            return Ok(());
-        }
+        // No short cut by `self.roster()`: a meeting with the node may be on its way to the storage.
         self.amend(|roster| roster.record(node, Change::Left)).await
     }
 
     /// Remembers all leaves that the membership holds.
     pub(crate) async fn note_leavers(&self) -> Result<(), Failure> {
-        let view = self.node()?.members();
-        for gone in view.gone().iter().filter(|gone| gone.member.state == State::Left) {
-            self.note_left(gone.member.id).await?;
-        }
-        Ok(())
+        let noted = self.amend(|roster| {
+            self.leavers().into_iter().for_each(|node| roster.record(node, Change::Left));
+        });
+        Ok(noted.await?)
     }
 
     /// A node is there as a replica: that it had left before is held against it no more.
@@ -198,6 +195,7 @@ mod tests {
 
     use chinwag::Node;
     use chinwag_sim::{World, check, secs};
+    use futures_util::future::join3;
 
     use super::*;
     use crate::replica::members;
@@ -239,6 +237,34 @@ mod tests {
             replica.hear(nodes[2].id(), heard(&[dead])).await.expect("it works");
             replica.hear(nodes[1].id(), heard(&[dead])).await.expect("it works");
             assert!(replica.roster().members[&dead].has_left, "most say so now");
+        });
+    }
+
+    #[test]
+    fn a_leave_is_noted_while_the_first_meeting_is_not_saved_yet() {
+        check(0..1, |world| async move {
+            let (store, nodes) = store_and_others(&world, 1).await;
+            let (replica, peer) = (&store.shared.replica, nodes[1].id());
+            let saving = replica.saving.lock().await;
+            let saved = async { drop(saving) };
+            let (met, left, ()) = join3(replica.meet(peer), replica.note_left(peer), saved).await;
+            assert!(met.expect("it works") && left.is_ok());
+            assert_eq!(replica.roster().waiting(), [peer]);
+        });
+    }
+
+    #[test]
+    fn a_replica_that_is_first_heard_after_its_leave_has_left() {
+        check(0..1, |world| async move {
+            let (store, nodes) = store_and_others(&world, 2).await;
+            let (replica, left, dead) = (&store.shared.replica, nodes[1].id(), nodes[2].id());
+            nodes[1].leave().await.expect("in good order");
+            nodes[2].abort();
+            world.run_for(secs(20)).await;
+            for peer in [left, dead] {
+                assert!(!replica.is_live(peer) && replica.meet(peer).await.expect("it works"));
+            }
+            assert_eq!(replica.roster().waiting(), [left]);
         });
     }
 

@@ -1,6 +1,6 @@
 //! Which members are replicas (docs/protocol.md §6.1.1).
 
-use chinwag::{Member, Node, NodeId};
+use chinwag::{Member, Node, NodeId, State};
 
 use crate::roster::census::Sighting;
 use crate::roster::phase::Phase;
@@ -28,4 +28,11 @@ pub(crate) fn has_met_others(node: &Node) -> bool {
 pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
     let members = node.members();
     members.members().iter().filter(|member| is_replica(member)).map(|member| member.id).collect()
+}
+
+/// The members that have left and are still remembered.
+pub(crate) fn leavers(node: &Node) -> Vec<NodeId> {
+    let members = node.members();
+    let gone = members.gone().iter().map(|gone| &gone.member);
+    gone.filter(|member| member.state == State::Left).map(|member| member.id).collect()
 }

@@ -34,7 +34,7 @@ use crate::replica::shelf::Shelf;
 use crate::replica::wire::{Doc, Invalid, Origin, OriginClaim, ReadTurn, Ticket};
 use crate::roster::claims::{Bounds, later};
 use crate::roster::votes::Votes;
-use crate::roster::{self, Roster};
+use crate::roster::{self, Change, Roster};
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
 use counting::FedCensus;
@@ -244,7 +244,9 @@ impl Replica {
         let amended = self.amend(|roster| {
             let has_room = roster.add(node, |node| self.is_live(node));
             // Its last words may be heard after it has left.
-            if self.peers().contains(&node)
+            if self.leavers().contains(&node) {
+                roster.record(node, Change::Left);
+            } else if self.peers().contains(&node)
                 && let Some(standing) = roster.members.get_mut(&node)
             {
                 (standing.has_left, standing.is_lost) = (false, false);
@@ -268,6 +270,11 @@ impl Replica {
     /// The other live replicas.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
+    }
+
+    /// The members that have left, as far as the membership remembers.
+    fn leavers(&self) -> Vec<NodeId> {
+        self.node.upgrade().map_or_else(Vec::new, |node| members::leavers(&node))
     }
 
     // ---- giving out ----
