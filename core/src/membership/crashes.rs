@@ -243,7 +243,11 @@ impl CrashDetector {
             .filter(|&addr| !self.refusals.is_examined(addr))
             .collect();
         let elsewhere = drawn.iter().find(|addr| ![own.ip(), than.ip()].contains(&addr.ip()));
-        elsewhere.or(drawn.first()).copied()
+        // Among few members every draw may hit one that is examined.
+        elsewhere.or(drawn.first()).copied().or_else(|| {
+            let live = table.iter().filter(|(slot, it)| *slot != LOCAL && it.state.is_live());
+            live.map(|(slot, _)| table.addr(slot)).find(|&addr| !self.refusals.is_examined(addr))
+        })
     }
 
     /// Whether the member in `slot` may die by refusal now. Too many of them in a short time are

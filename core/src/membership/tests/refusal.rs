@@ -80,6 +80,18 @@ fn s4_15_a_killed_process_is_known_at_once() {
     }
 }
 
+/// §4.15.2: each observer dials the other one, also if it draws the killed member every time. That
+/// happens in one of 128 kills.
+#[test]
+fn s4_15_2_two_survivors_find_each_other_whatever_they_draw() {
+    for seed in 0..1_000 {
+        let mut net = settled(seed, Config::lan(), 3);
+        net.kill(2);
+        net.run_until(millis(AT_ONCE), |net| is_known_dead(net, 2));
+        assert_eq!(deaths(&net), [(2, Cause::Refused); 2], "seed {seed}");
+    }
+}
+
 /// What everybody tries first: to start a few nodes and kill one. It has joined a moment ago, and
 /// nobody has found out yet who observes it.
 #[test]
