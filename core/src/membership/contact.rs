@@ -125,7 +125,7 @@ impl Contact {
 
     /// A payload of `speaker` has been read. The probes of a node that is cut off are rare, so it
     /// asks at once whether it is heard, too.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn heard(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
         if let (Stage::CutOff { ping_at }, Some(seq)) = (&mut self.stage, self.seq)
             && *ping_at <= cx.now

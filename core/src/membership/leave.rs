@@ -230,7 +230,7 @@ impl Leave {
     }
 
     /// Ends the farewell if nobody is left who has to be notified.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let is_over = self.running.as_ref().is_some_and(|farewell| {
             !farewell.awaits_anybody(cx.table) && farewell.acked.len() >= farewell.needed(cx.table)

@@ -125,13 +125,15 @@ impl Membership {
         self.leave.review(&mut cx);
     }
 
+    #[inline(always)]
     fn read_messages(&mut self, now: Now, speaker: &Speaker, reader: &mut Reader<'_>) {
         let mut via = speaker.via(self.claims.table());
         let lives = self.claims.table().local().rank().life();
         let (mut is_accused, mut has_voted) = (false, false);
         // §4.9.9: claims about others that a stranger may still make; `None` for whoever is no
         // stranger.
-        let is_member = speaker.is_proven && self.claims.table().find_live(speaker.run).is_some();
+        let is_member = speaker.is_proven
+            && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
         let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
         let mut finer: &[u8] = &[];
         let mut ahead = Lookahead::default();
@@ -187,8 +189,11 @@ impl Membership {
         }
         let mut cx = context!(self, now);
         self.sync.end(&mut cx);
-        let wait = self.prober.answer_wait(cx.config);
-        self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+        // Nearly all speakers are proven, and spare the node this calculation.
+        if !speaker.is_proven {
+            let wait = self.prober.answer_wait(cx.config);
+            self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+        }
         self.fitness.hear_of_member(&cx, speaker);
         if self.crashes.heard(now.mono, speaker) {
             self.carry_out_refusals(now);
@@ -313,6 +318,7 @@ impl Membership {
         }
     }
 
+    #[inline(always)]
     fn on_ping(&mut self, speaker: &Speaker, seq: u32, target: Mark) {
         let own = Mark::from(self.claims.table().run(LOCAL));
         if target.id != own.id {

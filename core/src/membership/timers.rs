@@ -12,7 +12,6 @@ use crate::time::{Instant, Now};
 impl Membership {
     /// When [`handle_timeout`](Self::handle_timeout) is wanted; `None`: never, until something else
     /// happens.
-    #[inline]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.next_timeout().map(|(at, _)| at)
     }
@@ -22,6 +21,8 @@ impl Membership {
         self.next_timeout().map(|(_, reason)| reason)
     }
 
+    // Inlined, `poll_timeout` does not keep track of the reason.
+    #[inline(always)]
     fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
         let (has_left, farewell) = (self.has_left(), self.leave.due());
         if has_left && farewell.is_none() {

@@ -54,6 +54,7 @@ struct Encoder<'a> {
 
 impl Encoder<'_> {
     /// Writes one message; false if there turned out to be nothing to say.
+    #[inline(always)]
     fn write(&mut self, intent: &Intent, buf: &mut Vec<u8>) -> bool {
         let version = self.claims.table().version_of(intent.to.id, intent.peer);
         self.write_header(version, buf);
@@ -104,6 +105,7 @@ impl Encoder<'_> {
         header.encode(buf);
     }
 
+    #[inline(always)]
     fn write_body(&mut self, intent: &Intent, buf: &mut Vec<u8>) {
         match &intent.body {
             Body::Ping { seq, target } | Body::Warning { seq, target } => {

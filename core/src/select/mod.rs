@@ -93,6 +93,7 @@ impl Consistency {
     ];
 
     /// How many members a selection of this level has on `on`: exactly, or it is an error.
+    #[inline]
     pub fn required(self, on: &Topology) -> usize {
         match self {
             Self::None => 0,

@@ -330,6 +330,7 @@ fn put_run(out: &mut Vec<u8>, run: Run) {
 }
 
 /// Appends one message of `kind` whose body `fill` writes.
+#[inline]
 fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
     out.extend_from_slice(&[kind, 0]);
     let at = out.len();

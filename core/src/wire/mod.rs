@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A tag byte (4 or 6), the address, and the port.
-    #[inline]
+    #[inline(always)]
     pub fn addr(&mut self) -> Option<SocketAddr> {
         let ip = match self.u8()? {
             4 => IpAddr::V4(Ipv4Addr::from(self.array::<4>()?)),

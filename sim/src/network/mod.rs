@@ -185,6 +185,7 @@ impl Network {
     }
 
     /// How `host` sees the source of a datagram; counted.
+    #[inline]
     pub(crate) fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
         let (from, is_mapped) = self.addresses.seen_by(host, from);
         if is_mapped {

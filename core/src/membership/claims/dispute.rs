@@ -11,9 +11,8 @@ impl Claims {
     /// Whether a claim is about another run than the one that is held, or puts that run elsewhere.
     #[inline]
     pub(super) fn is_disputed(&self, slot: Slot, update: &Update<'_>) -> bool {
-        update.details.as_ref().is_some_and(|details| {
-            update.epoch != self.table.get(slot).epoch || details.addr != self.table.addr(slot)
-        })
+        let Some(details) = &update.details else { return false };
+        update.epoch != self.table.get(slot).epoch || details.addr != self.table.addr(slot)
     }
 
     /// The claim beside what is held, for the rule of §4.9.

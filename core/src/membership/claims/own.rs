@@ -19,6 +19,7 @@ const HOMES_KEPT: usize = 8;
 impl Claims {
     /// Whether `update` is an accusation of this node: its own word, that it is in quarantine, is
     /// none.
+    #[inline]
     pub(crate) fn is_accusation(&self, update: &Update<'_>) -> bool {
         let own = self.table.local();
         update.id == own.id && update.state != State::Alive && rank(update) != own.rank()

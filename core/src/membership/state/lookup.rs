@@ -1,5 +1,7 @@
 //! What the parts of the machine ask the [`Table`] for, beside its records.
 
+use core::ops::Range;
+
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
@@ -16,21 +18,25 @@ const AHEAD_MAX: usize = 16;
 /// Live members up to which a table stays in the caches, so that looking ahead gains nothing.
 const CACHED_MAX: usize = 128;
 
-/// Where the subjects of the next claims of a payload probably are, the last one first.
+/// Where the subjects of the next claims of a payload probably are.
 #[derive(Default)]
-pub(crate) struct Lookahead(SmallVec<[Slot; AHEAD_MAX]>);
+pub(crate) struct Lookahead {
+    slots: [Slot; AHEAD_MAX],
+    /// The part of `slots` that has not been asked for.
+    left: Range<usize>,
+}
 
 impl Lookahead {
     /// The guess for the claim at the front of `payload`. Ask once for each claim.
     #[inline]
     pub(crate) fn next(&mut self, table: &Table, payload: Reader<'_>) -> Option<Slot> {
-        if self.0.is_empty() && table.live_count() > CACHED_MAX {
-            let ids: SmallVec<[NodeId; AHEAD_MAX]> = update_ids(payload).take(AHEAD_MAX).collect();
-            self.0.resize(ids.len(), LOCAL);
-            table.guess_all(&ids, &mut self.0);
-            self.0.reverse();
+        if self.left.is_empty() && table.live_count() > CACHED_MAX {
+            let mut ids = [NodeId::new(0); AHEAD_MAX];
+            let filled = ids.iter_mut().zip(update_ids(payload)).map(|(place, id)| *place = id);
+            self.left = 0..filled.count();
+            table.guess_all(&ids[self.left.clone()], &mut self.slots);
         }
-        self.0.pop()
+        self.slots.get(self.left.next()?).copied()
     }
 }
 
@@ -53,7 +59,13 @@ impl Table {
 
     /// The slot of `run`, if it is held and live, and not the local node.
     pub(crate) fn find_live(&self, run: Run) -> Option<Slot> {
-        let slot = self.find(run.id).filter(|&slot| slot != LOCAL)?;
+        self.find_live_from(None, run)
+    }
+
+    /// [`find_live`](Self::find_live), with a guess of where the record is.
+    #[inline]
+    pub(crate) fn find_live_from(&self, guess: Option<Slot>, run: Run) -> Option<Slot> {
+        let slot = self.find_from(guess, run.id).filter(|&slot| slot != LOCAL)?;
         let record = self.get(slot);
         (record.epoch == run.epoch && record.state.is_live()).then_some(slot)
     }

@@ -262,7 +262,7 @@ impl Outbox {
         self.events.push_back(event);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next_event(&mut self) -> Option<Event> {
         if self.lost > 0 {
             return Some(Event::Lost(core::mem::take(&mut self.lost)));

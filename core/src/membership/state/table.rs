@@ -159,6 +159,7 @@ impl Table {
     }
 
     /// The record in a slot that is known to be taken.
+    #[inline]
     pub(crate) fn get(&self, slot: Slot) -> &Record {
         self.try_get(slot)
             .expect("slots in rings, queues and timers are withdrawn before a record is forgotten")
