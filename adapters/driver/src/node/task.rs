@@ -194,7 +194,9 @@ impl NodeTask {
         let machine_at = endpoint(&self.shared).poll_timeout();
         let own = [machine_at, self.accept_at, self.review_at];
         let deadline = own.into_iter().flatten().min();
-        if self.alarm.poll_at(cx, now.mono, deadline).is_pending() {
+        // A timer may round up to the next millisecond, and what is due is to be done at once.
+        let is_due = deadline.is_some_and(|at| at <= now.mono);
+        if self.alarm.poll_at(cx, now.mono, deadline).is_pending() && !is_due {
             return false;
         }
         if self.review_at.is_some_and(|at| at <= now.mono) {

@@ -5,6 +5,7 @@ mod common;
 mod cut;
 mod encrypted;
 mod golden;
+mod late;
 mod layouts;
 mod load;
 mod macros;

@@ -129,16 +129,18 @@ fn removing_a_service_removes_that_service() {
 /// Nodes whose runtime is dropped before them, and a node that is aborted.
 mod endings {
     use std::sync::Arc;
+    use std::time::Duration;
 
     use chinwag_conformance::probe::{Echo, Hang, PATIENCE, Probe, sees};
     use chinwag_tokio::node_runtime::JoinError;
     use chinwag_tokio::protocol::rpc;
     use chinwag_tokio::{
-        AddServiceError, Cause, Event, Guest, LeaveError, Node, Status, WaitError,
+        AddServiceError, Cause, Config, Event, Guest, LeaveError, Status, Tokio, WaitError,
     };
-    use tokio::runtime::{Builder, Runtime};
+    use tokio::runtime::{Builder, Handle, Runtime};
 
-    use crate::common::{in_time, start};
+    use crate::common::{in_time, start, start_on};
+    use crate::late::Late;
 
     fn runtime(threads: usize) -> Runtime {
         let runtime = match threads {
@@ -195,12 +197,24 @@ mod endings {
 
     #[test]
     fn an_aborted_node_is_found_dead_by_its_refusals() {
+        abort_right_after_the_join(Duration::ZERO);
+    }
+
+    /// §4.15.1: a node finds out at once whom it observes, and does not wait for a timer.
+    #[test]
+    fn it_is_found_so_with_late_timers_too() {
+        abort_right_after_the_join(Duration::from_millis(50));
+    }
+
+    fn abort_right_after_the_join(timers_late_by: Duration) {
         runtime(0).block_on(in_time(async {
-            let mut nodes: Vec<Node> = Vec::new();
+            let mut nodes = Vec::new();
             for id in 1..=3 {
-                let seeds = nodes.iter().map(|node| node.local_addr().to_string());
-                let node = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seeds);
-                nodes.push(node.start().await.expect("starts"));
+                let runtime = Arc::new(Late(Tokio::new(Handle::current()), timers_late_by));
+                // A node that a busy host has paused would drop its evidence.
+                let config = Config { pause_guard: false, ..Config::lan() };
+                let seeds = Vec::from_iter(&nodes);
+                nodes.push(start_on(runtime, config, id, &seeds, rpc::Config::default()).await);
             }
             nodes[2].add_service(Probe::default()).expect("added");
             let echo = Echo { text: "hello".into() };

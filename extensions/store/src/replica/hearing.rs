@@ -136,7 +136,7 @@ impl Replica {
     /// Remembers that a node has left (docs/protocol.md §6.5.5). If the storage fails, it counts as
     /// one that is away.
     pub(crate) async fn note_left(&self, node: NodeId) -> Result<(), StorageError> {
-        // No short cut by `self.roster()`: a meeting with the node may be on its way to the storage.
+        // No short cut by `self.roster()`: the first meeting may be on its way to the storage.
         self.amend(|roster| roster.record(node, Change::Left)).await
     }
 
