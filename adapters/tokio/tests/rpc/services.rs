@@ -202,7 +202,7 @@ mod endings {
 
     /// §4.15.1: a node finds out at once whom it observes, and does not wait for a timer.
     #[test]
-    fn it_is_found_so_with_late_timers_too() {
+    fn late_timers_do_not_hide_an_abort_right_after_the_join() {
         abort_right_after_the_join(Duration::from_millis(50));
     }
 

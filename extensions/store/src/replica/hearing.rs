@@ -136,7 +136,7 @@ impl Replica {
     /// Remembers that a node has left (docs/protocol.md §6.5.5). If the storage fails, it counts as
     /// one that is away.
     pub(crate) async fn note_left(&self, node: NodeId) -> Result<(), StorageError> {
-        // No short cut by `self.roster()`: the first meeting may be on its way to the storage.
+        // Only `amend` sees a node whose entry is still being saved.
         self.amend(|roster| roster.record(node, Change::Left)).await
     }
 
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leave_is_noted_while_the_first_meeting_is_not_saved_yet() {
+    fn a_leave_is_noted_while_the_roster_entry_is_still_being_saved() {
         check(0..1, |world| async move {
             let (store, nodes) = store_and_others(&world, 1).await;
             let (replica, peer) = (&store.shared.replica, nodes[1].id());
