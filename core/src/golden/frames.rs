@@ -13,16 +13,24 @@ use bytes::Bytes;
 use super::{CLUSTER, Golden, START, after};
 use crate::clock::SharedHlc;
 use crate::id::{Epoch, NodeId, fnv1a};
+use crate::layout::LayoutHash;
 use crate::rpc::{
-    Body, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello, InboundId,
-    MAGIC, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
+    Body, CallPart, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello,
+    InboundId, LayoutHashes, MAGIC, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
 };
 use crate::time::Now;
 
 /// The kind of frame that grants credit. When it is sent is the sender's choice.
 const CREDIT: u8 = 18;
+/// The kind of frame that reports released budget and settled one-way messages.
+const ROOM: u8 = 19;
 /// The flag of a message whose body follows in further frames.
 const IN_FRAGMENTS: u8 = 0x10;
+/// The flags of a hello that a release has: a guest, and reports of room.
+const HELLO_FLAGS: u8 = 1 | 2;
+
+const PARTS: [CallPart; 5] =
+    [CallPart::Request, CallPart::Reply, CallPart::In, CallPart::Out, CallPart::Error];
 
 /// One side of the conversation.
 struct End {
@@ -41,6 +49,7 @@ impl End {
             headers_len_max: 4_096,
             methods_max: 100,
             request_budget: 8 << 20,
+            stream_reserve_max: 4 << 20,
             response_window: 1 << 20,
             fragment_len: 16 * 1024,
             keepalive_idle: Duration::from_secs(30),
@@ -93,7 +102,10 @@ impl End {
     fn describe(&mut self, now: Now, event: Event) -> Option<String> {
         let method = |id| {
             let name = self.machine.method(id).expect("a known method");
-            format!("{}.{} {:x}", name.service, name.method, name.fingerprint.get())
+            let layouts = self.machine.method_layouts(id);
+            let hashes = PARTS.iter().filter_map(|&part| layouts.get(part));
+            let hashes: String = hashes.map(|hash| format!(" {hash}")).collect();
+            format!("{}.{} {:x}{hashes}", name.service, name.method, name.fingerprint.get())
         };
         Some(match event {
             Event::Connected(peer) => format!(
@@ -161,7 +173,7 @@ fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     if bytes.starts_with(&MAGIC) {
         let hello = &bytes[16..];
         let name = &hello[80..80 + CLUSTER.len()];
-        parts.push([&hello[..68], &[hello[68] & 1], &hello[72..76], name].concat());
+        parts.push([&hello[..68], &[hello[68] & HELLO_FLAGS], &hello[72..80], name].concat());
         bytes = &hello[padded(number(&bytes[8..12]))..];
     }
     while !bytes.is_empty() {
@@ -186,6 +198,16 @@ struct Conversation {
 }
 
 impl Conversation {
+    fn new(file: &'static str) -> Self {
+        Self {
+            golden: Golden::open(file),
+            caller: End::new(Side::Dialer, 1),
+            callee: End::new(Side::Acceptor, 2),
+            now: START,
+            kinds: BTreeSet::new(),
+        }
+    }
+
     /// Compares what each side writes, gives the other side the recorded bytes, and compares the
     /// events of that side. It does so twice, for frames that the machines answer by themselves.
     fn step(&mut self, name: &str) {
@@ -277,13 +299,7 @@ fn a_stream(talk: &mut Conversation) {
 
 #[test]
 fn each_kind_of_frame() {
-    let mut talk = Conversation {
-        golden: Golden::open("f48584e1/frames.txt"),
-        caller: End::new(Side::Dialer, 1),
-        callee: End::new(Side::Acceptor, 2),
-        now: START,
-        kinds: BTreeSet::new(),
-    };
+    let mut talk = Conversation::new("f48584e1/frames.txt");
     talk.step("hello");
     unary_calls(&mut talk);
     a_stream(&mut talk);
@@ -296,6 +312,35 @@ fn each_kind_of_frame() {
     talk.callee.machine.go_away(talk.now);
     talk.step("go-away");
     assert_eq!(talk.kinds, (1..=9).chain([16, 17]).collect());
+}
+
+#[test]
+fn layout_hashes_and_reports_of_room() {
+    let mut talk = Conversation::new("344bef83/frames.txt");
+    talk.caller.machine.report_room();
+    talk.callee.machine.report_room();
+    talk.step("hello");
+    assert!(talk.caller.machine.has_reports() && talk.callee.machine.has_reports());
+
+    let layouts = PARTS.into_iter().fold(LayoutHashes::NONE, |layouts, part| {
+        layouts.with(part, LayoutHash::from_bytes(&[part as u8, 2, 3, 4]).expect("not zero"))
+    });
+    let large = request(&[b'a'; 40_000]);
+    let large = Request { fingerprint: large.fingerprint.with_layouts(layouts), ..large };
+    talk.caller.machine.request(START, large).expect("taken");
+    talk.step("large call");
+    talk.answer(Ok(b"sold".into()));
+    talk.step("answer");
+
+    for _ in 0..3 {
+        talk.caller.machine.one_way(START, request(b"thanks")).expect("taken");
+    }
+    talk.step("one-way");
+    talk.callee.machine.settle_one_ways(START, 2, 1);
+    talk.step("two begun, one dropped");
+    let mailbox = talk.caller.machine.mailbox();
+    assert_eq!((mailbox.settled, mailbox.lost), (3, 1));
+    assert!(talk.kinds.contains(&ROOM));
 }
 
 #[test]

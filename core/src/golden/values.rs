@@ -5,6 +5,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Golden, START};
@@ -54,8 +56,8 @@ fn numbers_of_status_codes() {
 }
 
 /// Asserts that the recorded settings are read, and are written again with each key and value.
-fn assert_settings<C: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> C {
-    let recorded: Value = serde_json::from_str(Golden::open(FILE).value(name)).expect("JSON");
+fn assert_settings<C: Serialize + DeserializeOwned>(golden: &Golden, name: &str) -> C {
+    let recorded: Value = serde_json::from_str(golden.value(name)).expect("JSON");
     let config: C = serde_json::from_value(recorded.clone()).expect("read");
     let written = serde_json::to_value(&config).expect("written");
     for (key, value) in recorded.as_object().expect("an object") {
@@ -66,8 +68,10 @@ fn assert_settings<C: serde::Serialize + serde::de::DeserializeOwned>(name: &str
 
 #[test]
 fn settings() {
-    let config: membership::Config = assert_settings("settings of membership");
-    assert_eq!((config.validate(), config.probe_interval), (Ok(()), Duration::from_secs(5)));
-    let config: rpc::Config = assert_settings("settings of rpc");
-    assert_eq!((config.validate(), config.in_flight_max), (Ok(()), 77));
+    for golden in [FILE, "344bef83/settings.txt"].map(Golden::open) {
+        let config: membership::Config = assert_settings(&golden, "settings of membership");
+        assert_eq!((config.validate(), config.probe_interval), (Ok(()), Duration::from_secs(5)));
+        let config: rpc::Config = assert_settings(&golden, "settings of rpc");
+        assert_eq!((config.validate(), config.in_flight_max), (Ok(()), 77));
+    }
 }

@@ -11,15 +11,17 @@ use chinwag_store::{Bytes, Consistency, MemoryStorage, RedbStorage, Storage, Sto
 use chinwag_tokio::{Config, Node, View};
 use tempfile::TempDir;
 
-const RELEASES: [&str; 2] = ["f4f2c7d", "f48584e1"];
+const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The flag of a replica that has left.
 const LEFT: u8 = 1;
 /// With [`LEFT`], the flag of a replica that is removed.
 const LOST: u8 = 2;
+/// With [`LEFT`], the flag of a replica that is not removed yet. 344bef83 added it.
+const WAITING: u8 = 4;
 
-/// The mark `roster` as f48584e1 reads it.
+/// The mark `roster` as f48584e1 and 344bef83 read it.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Roster {
     /// The id, generation, horizon and flags of each replica.
@@ -57,10 +59,11 @@ async fn roster(storage: &RedbStorage) -> Bytes {
     storage.load_mark("roster").await.expect("read").expect("a roster")
 }
 
-/// Returns the id of each replica in the roster, and the flags that f48584e1 reads.
+/// Returns the id of each replica in the roster, and the flags that the releases read.
 async fn standings(storage: &RedbStorage) -> Vec<(u64, u8)> {
     let roster = View::<Roster>::new(roster(storage).await).expect("the layout of f48584e1");
-    roster.members.iter().map(|member| (member.0.to_native(), member.3 & (LEFT | LOST))).collect()
+    let known = LEFT | LOST | WAITING;
+    roster.members.iter().map(|member| (member.0.to_native(), member.3 & known)).collect()
 }
 
 async fn documents(storage: &RedbStorage) -> String {
@@ -109,12 +112,24 @@ async fn the_roster_is_kept_in_the_layout_of_the_release() {
         other.add_extension(replica(MemoryStorage::new())).await.expect("it opens");
         until_listed(&storage, (5, 0)).await;
         other.leave().await.expect("it leaves");
-        until_listed(&storage, (5, LEFT)).await;
+        until_listed(&storage, (5, LEFT | WAITING)).await;
         // docs/protocol.md §6.3.12: whoever had left before the upgrade is removed.
         expected.iter_mut().filter(|(_, flags)| *flags == LEFT).for_each(|it| it.1 |= LOST);
-        expected.push((5, LEFT));
+        expected.push((5, LEFT | WAITING));
         assert_eq!(standings(&storage).await, expected, "{release}");
+        let phase = storage.load_mark("v1.join").await.expect("read");
+        assert_eq!(phase, Some("1".into()), "{release}: the replica votes");
     }
+}
+
+/// In the recorded roster, replica 2 runs, 3 was forgotten, and 4 has left and is not removed yet.
+#[tokio::test]
+async fn the_marks_of_344bef83_keep_their_meaning() {
+    let ((_folder, storage), node) = (open("344bef83").await, start(1, None).await);
+    assert_eq!(standings(&storage).await, [(2, 0), (3, LEFT | LOST), (4, LEFT | WAITING)]);
+    let store = node.add_extension(replica(storage)).await.expect("it opens");
+    let recorded = fs::read_to_string(golden("344bef83", "roster.txt")).expect("golden");
+    assert_eq!(format!("{:?}\nmissing {:?}\n", store.roster(), store.missing()), recorded);
 }
 
 async fn until_listed(storage: &RedbStorage, standing: (u64, u8)) {
