@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_types, reason = "the messages of users hold a `HashMap`")]
 
 mod bodies;
+mod golden;
 mod layers;
 
 use std::collections::HashMap;
