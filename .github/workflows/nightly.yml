@@ -27,15 +27,15 @@ jobs:
       - name: The store under the swarm, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: cargo test --locked --release -p chinwag-store --test store swarm
+        run: cargo test --locked --release -p chinwag-tests --test store swarm
       - name: The store while replicas come and go, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: "cargo test --locked --release -p chinwag-store --test store operations::"
+        run: "cargo test --locked --release -p chinwag-tests --test store operations::"
       - name: Well-behaved programs, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
-        run: "cargo test --locked --release -p chinwag-sim --test stories pressure::programs::"
+        run: "cargo test --locked --release -p chinwag-tests --test stories pressure::programs::"
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal
       - name: Without any one rule of credit, a story gets stuck

@@ -8,7 +8,7 @@
 ///
 /// A layer imports only those below it. Users need `check`, `disk`, `fault` and `history`; the
 /// others are hidden from the documentation. `protocol`, `search`, `lab` and the workload of `node`
-/// are built only with the feature `lab`, which `cli` turns on.
+/// are built only with the default feature `lab`.
 ///
 /// ```text
 ///   cli             the program
@@ -36,8 +36,8 @@ mod lab;
 #[cfg(feature = "lab")]
 mod search;
 
-// Public for the program, and for the tests and benchmarks of chinwag itself. They are hidden
-// because nothing about them is promised.
+// Public for the program, and for the tests and benchmarks of chinwag itself. Tests of services do
+// not need them, so they are hidden.
 #[doc(hidden)]
 pub mod checker;
 #[doc(hidden)]

@@ -10,7 +10,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, S
 use crate::common::{ANY_PORT, Cluster, ask, within};
 
 /// Every agent calls every other one, and nobody has died. (That nobody is even suspected is shown
-/// in simulated time, where no process waits for a core: `sim/tests/stories/rollout.rs`.)
+/// in simulated time, where no process waits for a core: `tests/stories/rollout.rs`.)
 async fn all_is_well(cluster: &mut Cluster) {
     cluster.converges().await;
     let ids: Vec<u64> = cluster.iter().map(Agent::id).collect();

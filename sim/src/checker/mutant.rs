@@ -2,7 +2,7 @@
 //! what goes into a machine and what comes out of it is altered on the way, as a defect inside
 //! would.
 //!
-//! `sim/tests/stories/mutants` runs each and names the oracle that catches it.
+//! `tests/whole/mutants` runs each and names the oracle that catches it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -148,6 +148,6 @@ async fn islands_that_names_have_made_become_one() {
     }
     let began = tokio::time::Instant::now();
     all.converges().await;
-    // For `--nocapture`. The bound is tested in simulated time: `sim/tests/stories/seeds.rs`.
+    // For `--nocapture`. The bound is tested in simulated time: `tests/stories/seeds.rs`.
     println!("the islands became one after {:?}", began.elapsed());
 }

@@ -33,7 +33,7 @@ struct Roster {
 }
 
 fn golden(release: &str, file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden").join(release).join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden").join(release).join(file)
 }
 
 /// Opens a copy of the release's file.

@@ -6,7 +6,7 @@ use std::io;
 use chinwag::Bytes;
 use chinwag_store::{Document, Entry, Key, Storage, Version};
 
-use crate::cluster::Disk;
+use super::cluster::Disk;
 
 /// How an operation fails.
 #[derive(Clone, Copy, PartialEq, Eq)]

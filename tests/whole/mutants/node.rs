@@ -117,7 +117,7 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
 /// one by one in `sim/src/node/ledger/tests.rs`.
 #[test]
 fn every_oracle_of_the_node_level_has_a_mutant() {
-    let of_books = include_str!("../../../src/node/ledger/tests.rs");
+    let of_books = include_str!("../../../sim/src/node/ledger/tests.rs");
     for oracle in ORACLES.split_whitespace() {
         let is_broken = CASES.iter().any(|case| case.3 == oracle)
             || of_books.contains(&format!("\"{oracle}\""));

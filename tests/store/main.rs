@@ -1,19 +1,15 @@
-//! The store in the simulator: stories, catching up by the byte, and swarms of faults with an
-//! oracle that is shown to detect defects.
+//! The store in the simulator: stories, and swarms of faults with an oracle.
 
-mod catch_up;
 mod cluster;
 mod datacake;
 mod failing;
 mod fleet;
-#[cfg(feature = "redb")]
 mod golden;
 mod growing;
 mod joining;
 mod leaks;
 mod levels;
 mod looking;
-mod mutants;
 mod on_disk;
 mod operations;
 mod oracle;

@@ -12,8 +12,8 @@ use chinwag::{Bytes, WeakNode};
 use chinwag_sim::{World, check, millis};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
 
-use crate::cluster::{Disk, contents};
-use crate::swarm::{Scene, power_failure, swarm, users_write_and_things_go_wrong};
+use super::cluster::{Disk, contents};
+use super::swarm::{Scene, power_failure, swarm, users_write_and_things_go_wrong};
 
 /// What is wrong.
 #[derive(Clone, Copy, PartialEq, Eq)]

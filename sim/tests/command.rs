@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use chinwag_sim::run::{Faults, Level, Scenario, run};
 use serde_json::Value;
 
 fn sim(args: &[&str]) -> Output {
@@ -98,8 +99,8 @@ fn the_node_level_is_explored_and_replayed_alike() {
 
 #[test]
 fn a_tape_and_a_token_are_replayed() {
-    let tape =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tapes/seeds_away_starve_exchanges.json");
+    let tape = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../tests/tapes/seeds_away_starve_exchanges.json");
     for what in
         [tape.to_str().expect("a plain path"), "v1.lan.5.42.20000.all", "v1.lan.3.7.20000.none"]
     {
@@ -164,4 +165,15 @@ fn a_replay_says_that_another_release_wrote_the_tape() {
     let tape = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden/f4f2c7d/tapes/minimised.json");
     let said = String::from_utf8(sim(&["replay", tape, "--json"]).stderr).expect("text");
     assert!(said.contains("written by an earlier release"), "{said}");
+}
+
+#[test]
+fn another_process_runs_a_seed_alike() {
+    let span = 20_000_000_000;
+    let usual = Scenario { level: Level::Node, seed: 4, span, ..Scenario::default() };
+    let odd = Scenario { faults: Faults::Odd(None), ..usual.clone() };
+    for (version, scenario) in [("n1", usual), ("n1o", odd)] {
+        let report = json(&sim(&["replay", &format!("{version}.lan.5.4.20000.all"), "--json"]));
+        assert_eq!(report["trace_hash"], run(&scenario).hash.to_string(), "{version}");
+    }
 }

@@ -23,7 +23,7 @@ pub(crate) const FOR_USERS: [(&str, &str); 12] = [
     ("tools/chinwag-cli", "chinwag-cli"),
 ];
 /// Directories of the other members, which no registry gets.
-const PRIVATE: [&str; 4] = ["fuzz", "examples", "examples/agent", "benches"];
+const PRIVATE: [&str; 5] = ["tests", "fuzz", "examples", "examples/agent", "benches"];
 const LICENCES: [&str; 2] = ["LICENSE-MIT", "LICENSE-APACHE"];
 /// What crates.io takes.
 const KEYWORDS_MAX: usize = 5;

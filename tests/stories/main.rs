@@ -4,9 +4,7 @@
 mod attacks;
 mod calls;
 mod check;
-mod command;
 mod encrypted;
-mod endings;
 mod frames;
 mod guests;
 mod head_of_line;
@@ -15,7 +13,6 @@ mod hosts;
 mod identity;
 mod kinds;
 mod mistakes;
-mod mutants;
 mod node;
 mod pace;
 mod pressure;

@@ -168,7 +168,6 @@ fn a_store_is_closed_and_opened_again() {
 
 /// The same with a real file and real sockets, while the program still holds the store, and a read
 /// that it has polled once.
-#[cfg(feature = "redb")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_free_when_shutdown_returns() {
     let folder = tempfile::tempdir().expect("a folder");

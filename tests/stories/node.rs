@@ -1,7 +1,6 @@
 //! The node level as users of the crate meet it: determinism, a slice of the swarm, and runs whose
 //! outcome is known.
 
-use std::process::Command;
 use std::time::Duration;
 
 use chinwag_sim::args::parse_token;
@@ -54,19 +53,6 @@ fn a_seed_is_a_run_and_another_seed_another() {
     let of = |seed| run(&swarm(seed, 20)).hash.to_string();
     assert_eq!(of(7), of(7));
     assert_ne!(of(7), of(8));
-}
-
-#[test]
-fn another_process_runs_a_seed_alike() {
-    let usual = swarm(4, 20);
-    let odd = Scenario { faults: Faults::Odd(None), ..usual.clone() };
-    for (version, scenario) in [("n1", usual), ("n1o", odd)] {
-        let args = ["replay", &format!("{version}.lan.5.4.20000.all"), "--json"];
-        let program = env!("CARGO_BIN_EXE_chinwag-sim");
-        let output = Command::new(program).args(args).output().expect("it is built");
-        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-        assert_eq!(report["trace_hash"], run(&scenario).hash.to_string(), "{version}");
-    }
 }
 
 #[test]

@@ -17,7 +17,7 @@
 //! | a stream waits for the room of one that has ended | `core/src/rpc/tests/freed.rs` |
 //! | a user's `Drop` or waker calls the node | `adapters/tokio/tests/reentrant.rs` |
 //! | a handler computes before it first waits | `adapters/tokio/tests/rpc/pace.rs` |
-//! | a long message is validated | `sim/tests/stories/pace.rs` |
+//! | a long message is validated | `tests/stories/pace.rs` |
 //! | a node leaves under load | `s5_9_5_a_leave_under_load_loses_no_call` |
 //! | a peer cannot be reached, and is called again and again | `a_peer_that_…` in `calls.rs` |
 //! | watches that have ended stay registered | `adapters/driver/src/base/watch/tests.rs` |

@@ -9,10 +9,11 @@ use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
+use chinwag_tests::seeds;
 
-use crate::cluster::{Disk, Disks, Stores, alike_within, quick};
-use crate::failing::{DiskFault, Failing};
-use crate::oracle::{Past, UserLog};
+use super::cluster::{Disk, Disks, Stores, alike_within, quick};
+use super::failing::{DiskFault, Failing};
+use super::oracle::{Past, UserLog};
 
 const HOSTS: usize = 5;
 const KEYS: u32 = 6;
@@ -240,7 +241,7 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
 #[test]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
     let all = Mutex::new(Vec::new());
-    check(0..36, |world| {
+    check(seeds!(quick: 2, whole: 36), |world| {
         let all = &all;
         async move {
             let loses_disks = world.seed() % 2 == 1;
@@ -272,7 +273,7 @@ fn nothing_acknowledged_is_lost_and_all_become_equal() {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_fails() {
-    check(0..8, |world| async move {
+    check(seeds!(quick: 1, whole: 8), |world| async move {
         let scene = Scene::new(power_failure, |disk| disk);
         let met = users_write_and_things_go_wrong(&world, scene).await;
         assert!(met.writes[0] > 500, "{met:?}");
@@ -284,7 +285,7 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
 #[test]
 fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let all = Mutex::new((0, 0, 0));
-    check(0..12, |world| {
+    check(seeds!(quick: 2, whole: 12), |world| {
         let all = &all;
         async move {
             let scene = Scene { forgets: true, ..Scene::new(restarts, |disk| disk) };
@@ -316,7 +317,7 @@ fn now_and_then(below: Disk) -> Failing {
 /// docs/protocol.md §6.1.3.
 #[test]
 fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {
-    check(0..6, |world| async move {
+    check(seeds!(quick: 1, whole: 6), |world| async move {
         users_write_and_things_go_wrong(&world, Scene::new(swarm, now_and_then)).await;
     });
 }

@@ -24,7 +24,7 @@ const UNSAFE_HOMES: [&str; 2] =
     ["adapters/driver/src/message/view.rs", "fuzz/fuzz_targets/counters.rs"];
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("core lies in the repository")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the repository")
 }
 
 fn read(path: &Path) -> String {

@@ -1,6 +1,6 @@
 //! Catching up moves what differs, and not much more.
 
-use crate::cluster::{Disks, Stores, equal_within, id, quick};
+use super::cluster::{Disks, Stores, equal_within, id, quick};
 use chinwag::{Bytes, Timestamp};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Document, Key, MemoryStorage, Storage, Version};
