@@ -17,7 +17,7 @@ use crate::base::runtime::BoxFuture;
 use crate::call::client::{outbound, receive};
 use crate::call::options::call_options;
 use crate::call::target::{OutboundRequest, Target};
-use crate::link::handle::Call;
+use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
 use crate::message::method::{Message, Method, Received};
 use crate::serve::service::{Handler, Service};

@@ -18,7 +18,7 @@ use crate::base::limits::{CALL_ATTEMPTS_MAX, MAILBOX_STALL_MAX};
 use crate::base::milestone::Milestone;
 use crate::base::runtime::Alarm;
 use crate::link::handle::Link;
-use crate::link::mail::Posted;
+use crate::link::state::mail::Posted;
 use crate::serve::mailbox::{Mailbox, Place};
 use crate::serve::one_way::MailboxTask;
 

@@ -14,7 +14,8 @@ use chinwag_core::time::{Instant, Now};
 use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
 use crate::call::source::Source;
 use crate::call::target::{Local, OutboundRequest, Streams, Target};
-use crate::link::handle::{Call, Ended};
+use crate::link::call::Call;
+use crate::link::state::Ended;
 use crate::message::answer::ReplyParts;
 use crate::stats::meter::Measured;
 

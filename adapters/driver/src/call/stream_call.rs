@@ -14,10 +14,11 @@ use chinwag_core::time::Instant;
 
 use crate::call::client::{Reply, receive};
 use crate::call::target::{OutboundRequest, Streams, Target};
-use crate::link::handle::Call;
+use crate::link::call::Call;
 use crate::link::local::{LocalCall, LocalEnd};
+use crate::link::state::ports::Port;
 use crate::link::stream_halves::{Chunk, End, Incoming, Outgoing};
-use crate::link::streams::{Port, RemoteEnd};
+use crate::link::streams::RemoteEnd;
 use crate::message::answer::{ReplyParts, Response};
 use crate::message::method::{Method, Received, Streaming};
 use crate::serve::shared::SharedRef;

@@ -3,42 +3,32 @@
 //! Callers lock the machine, put a request in, ring the task's bell and leave a waker in a table:
 //! no channel, no timer and no task per call. The task owns the stream, and reads and writes.
 
-use std::collections::VecDeque;
-use std::future::Future;
-use std::mem::{replace, take};
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::Waker;
 
-use bytes::Bytes;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
-use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{
-    Body, CallId, Code, Connection, Event, GossipError, Held, InboundId, MethodName, PeerHello,
-    Receiver, Request, RequestError, RespondError, Side, Stats, Status, StreamRef,
+    CallId, Connection, Fingerprint, GossipError, Held, InboundId, MethodName, PeerHello, Receiver,
+    Request, RequestError, RespondError, Side, Stats, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
+use super::gate::Gate;
+use super::state::State;
+use super::state::guarded::Guarded;
+use super::state::ports::Port;
 use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
 use crate::base::milestone::Milestone;
-use crate::base::pipe::Arrival;
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
 use crate::base::sync::{Bell, lock};
 use crate::message::answer::Response;
 
-use super::calls::Calls;
-use super::gate::Gate;
-use super::mail::Mail;
-use super::serve::PeerMethod;
-use super::state::Guarded;
-use super::streams::{Port, Ports};
-use super::table::Retired;
-
-/// How a call ended, and when its connection heard of it.
-pub(crate) type Ended = (Instant, Response);
+/// Links that have stopped taking calls since the table was last used. A link adds itself, also
+/// under its own lock, where it could not take the table's.
+pub(super) type Retired = Arc<Mutex<Vec<ConnectionId>>>;
 
 /// The half of a connection that everybody shares.
 pub(crate) struct Link {
@@ -60,133 +50,6 @@ pub(crate) struct Link {
     pub(crate) settled: Milestone,
 }
 
-pub(super) struct State {
-    pub(super) machine: Connection,
-    /// Whom the connection was dialled for; `None` if it was accepted.
-    pub(super) target: Option<Destination>,
-    /// What went wrong with the stream, in the system's words: why it was not made, or was lost.
-    pub(super) trouble: Option<String>,
-    pub(super) calls: Calls,
-    pub(super) ports: Ports,
-    /// The last time a call or gossip went over it, either way.
-    pub(super) used_at: Instant,
-    /// A call over it has succeeded (docs/protocol.md §5.9.7).
-    pub(super) is_answered: bool,
-    /// To go away right after the peer's hello, which has not come yet.
-    pub(super) is_to_go_away: bool,
-    /// The stream is open: the peer may have this side's hello.
-    pub(super) has_stream: bool,
-    /// Bytes that the machine gave out are not written yet.
-    pub(super) has_unwritten: bool,
-    /// Gossip was queued after everything queued had last been written.
-    pub(super) is_gossip_unflushed: bool,
-    /// `None` until it is given a one-way message.
-    pub(super) mail: Option<Mail>,
-    /// The peer's hello has come, and offers no flow control for one-way messages.
-    pub(super) lacks_mailbox: bool,
-    /// The peer is another run than the one that was dialled for, so only gossip goes to it.
-    pub(super) refuses_calls: bool,
-}
-
-impl State {
-    /// Takes the machine's events. Responses and what belongs to a stream go where they are waited
-    /// for; their shells may stay in the queue. Returns whether there was any event.
-    pub(super) fn take_events(
-        &mut self,
-        now: Now,
-        events: &mut VecDeque<Event>,
-        wakers: &mut Vec<Waker>,
-    ) -> bool {
-        self.machine.take_events(events);
-        let has_any = !events.is_empty();
-        let ending = match events.back() {
-            Some(Event::Closed(reason)) => Some(reason.clone()),
-            _ => None,
-        };
-        // Where a connection only calls, these are all, and nobody else has to look at them.
-        while let Some(Event::Response { result: Ok(_), .. }) = events.front() {
-            if let Some(Event::Response { call, headers, result, attachments, held }) =
-                events.pop_front()
-            {
-                self.answered(now, call, Response { headers, attachments, result }, held, wakers);
-            }
-        }
-        for event in events {
-            match event {
-                Event::Response { call, headers, result, attachments, held } => {
-                    if let Err(status) = result {
-                        self.explain(status, ending.as_ref());
-                    }
-                    let response = Response {
-                        headers: take(headers),
-                        attachments: take(attachments),
-                        result: replace(result, Ok(Bytes::new())),
-                    };
-                    self.answered(now, *call, response, replace(held, Held::NOTHING), wakers);
-                }
-                Event::Chunk { stream, body, attachments, held } => {
-                    let (body, attachments) = (take(body), take(attachments));
-                    let arrival = Arrival { body, attachments, held: replace(held, Held::NOTHING) };
-                    if let Err(held) = self.ports.push(*stream, arrival, wakers) {
-                        self.machine.release(now, held);
-                    }
-                }
-                Event::Connected(_) => self.connected(now),
-                Event::Finished(stream) => self.ports.finished(*stream, wakers),
-                Event::Sendable(stream) => self.ports.sendable(*stream, wakers),
-                Event::Request { id, shape, .. } if shape.is_streaming() => self.open_inbound(*id),
-                Event::Cancelled(id) => {
-                    let cancelled = Status::new(Code::Cancelled, "the caller gave up");
-                    self.end_stream(now, StreamRef::Inbound(*id), Some(&cancelled), wakers);
-                }
-                Event::Closed(_) => self.ports.end_theirs(wakers),
-                _ => {}
-            }
-        }
-        has_any
-    }
-
-    /// Hands the end of a call to its future.
-    #[inline(always)]
-    fn answered(
-        &mut self,
-        now: Now,
-        call: CallId,
-        response: Response,
-        held: Held,
-        wakers: &mut Vec<Waker>,
-    ) {
-        self.is_answered |= response.result.is_ok();
-        self.end_stream(now, StreamRef::Call(call), response.result.as_ref().err(), wakers);
-        match self.calls.end(call, (now.mono, response), held) {
-            Ok(Some(waker)) => wakers.push(waker),
-            Ok(None) => {}
-            // Its future was dropped.
-            Err(held) => self.machine.release(now, held),
-        }
-    }
-
-    /// Answers a call of the peer. The answer stays with whoever gave it, and is dropped where
-    /// nothing is locked; a short one is copied anyway. Returns why it was not sent.
-    #[inline(always)]
-    fn respond(
-        &mut self,
-        now: Now,
-        id: InboundId,
-        answered: &Response,
-        wakers: &mut Vec<Waker>,
-    ) -> Option<RespondError> {
-        self.end_stream(now, StreamRef::Inbound(id), None, wakers);
-        let Response { headers, attachments, result } = answered;
-        let result = match result {
-            Ok(body) if body.len() <= COPY_LEN_MAX => Ok(Body::Borrowed(body)),
-            Ok(body) => Ok(Body::Owned(body.clone())),
-            Err(status) => Err(status.clone()),
-        };
-        self.machine.respond_with(now, id, headers, attachments, result).err()
-    }
-}
-
 impl Link {
     /// A link, and the half of its machine that reads the stream: its task's.
     pub(super) fn new(
@@ -201,23 +64,6 @@ impl Link {
             Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now);
         machine.draw_on(&node.budget);
         machine.report_room();
-        let state = State {
-            machine,
-            target,
-            trouble: None,
-            calls: Calls::default(),
-            ports: Ports::default(),
-            used_at: now.mono,
-            is_answered: false,
-            is_to_go_away: false,
-            // Whoever accepts has one.
-            has_stream: target.is_none(),
-            has_unwritten: false,
-            is_gossip_unflushed: false,
-            mail: None,
-            lacks_mailbox: false,
-            refuses_calls: false,
-        };
         let link = Arc::new(Self {
             key,
             target,
@@ -226,7 +72,7 @@ impl Link {
             runtime: node.runtime.clone(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
-            state: Guarded::new(state),
+            state: Guarded::new(State::new(machine, target, now)),
             gate: Gate::default(),
             sent: Milestone::default(),
             settled: Milestone::default(),
@@ -436,6 +282,29 @@ impl Link {
         (is_quiet && is_ours).then(|| state.used_at + limit)
     }
 
+    /// Refuses calls and one-way messages from now on. Returns whether some were accepted before.
+    /// Both happen under one lock, because another thread may have found the link a moment ago.
+    pub(super) fn refuse_calls(&self) -> bool {
+        let mut state = self.state.lock();
+        state.refuses_calls = true;
+        state.machine.calls_open() > 0 || state.machine.mailbox().accepted > 0
+    }
+
+    /// Accepts calls again: membership holds the peer's run now.
+    pub(super) fn accept_calls(&self) {
+        self.state.lock().refuses_calls = false;
+    }
+
+    /// Returns when anything last came from the peer.
+    pub(crate) fn last_received(&self) -> Instant {
+        self.state.lock().machine.last_received()
+    }
+
+    /// Returns since when it has carried neither call nor gossip, or `None` while it is busy.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        (!self.is_busy(false)).then(|| self.state.lock().used_at)
+    }
+
     pub(crate) fn stats(&self) -> Stats {
         self.state.lock().machine.stats()
     }
@@ -445,122 +314,23 @@ fn log_unsent(error: RespondError) {
     tracing::debug!(target: "chinwag::call", %error, "an answer was not sent");
 }
 
-/// A call that was begun. Dropping it cancels, and the handler feels it.
-pub(crate) struct Call {
-    pub(super) link: Arc<Link>,
-    pub(super) id: CallId,
-    /// `None` once the outcome is taken.
-    entry: Option<u32>,
-    /// Whether it may have had to wait for room when it was begun.
-    pub(crate) may_wait: bool,
-}
-
-/// What [`Link::begin`] began: to be made a [`Call`] at once.
+/// What [`Link::begin`] began: to be made a [`Call`](super::call::Call) at once.
 pub(crate) struct Begun {
-    id: CallId,
-    entry: u32,
-    may_wait: bool,
+    pub(super) id: CallId,
+    pub(super) entry: u32,
+    pub(super) may_wait: bool,
 }
 
-impl Future for Call {
-    type Output = Ended;
-
-    #[inline(always)]
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
-        let entry = self.entry.expect("a finished call is not polled again");
-        let mut will_wake = false;
-        let ended = self.link.state.with_calls(|calls| {
-            calls.take(entry).or_else(|| {
-                will_wake = calls.will_wake(entry, cx.waker());
-                None
-            })
-        });
-        match ended {
-            Some(ended) => {
-                self.entry = None;
-                Poll::Ready(ended)
-            }
-            None if will_wake => Poll::Pending,
-            None => self.poll_with_new_waker(entry, cx.waker().clone()),
-        }
-    }
+/// A method as the peer names it.
+pub(crate) struct PeerMethod {
+    service: String,
+    method: String,
+    fingerprint: Fingerprint,
 }
 
-impl Call {
-    /// The call that [`Link::begin`] began.
-    pub(crate) fn new(link: Arc<Link>, Begun { id, entry, may_wait }: Begun) -> Self {
-        Self { link, id, entry: Some(entry), may_wait }
-    }
-
-    /// Looks again, since the call may have ended while the waker was cloned under no lock.
-    fn poll_with_new_waker(&mut self, entry: u32, waker: Waker) -> Poll<Ended> {
-        let mut waker = Some(waker);
-        let ended = self.link.state.with_calls(|calls| {
-            calls.take(entry).or_else(|| {
-                calls.swap_waker(entry, &mut waker);
-                None
-            })
-        });
-        let Some(ended) = ended else { return Poll::Pending };
-        self.entry = None;
-        Poll::Ready(ended)
-    }
-
-    /// The connection it was made on.
-    pub(crate) fn link(&self) -> &Link {
-        &self.link
-    }
-
-    /// Nobody waits for it any more: it ends if too many such calls wait for room.
-    pub(crate) fn detach(&self) {
-        let now = self.link.runtime.now();
-        self.link.state.lock().machine.detach(now, self.id);
-        self.link.bell.ring();
-    }
-
-    /// Ends it as never sent if it still waits for room. Returns whether it did.
-    pub(crate) fn withdraw(&self) -> bool {
-        let now = self.link.runtime.now();
-        let is_withdrawn = { self.link.state.lock().machine.withdraw(now, self.id) };
-        self.link.bell.ring();
-        is_withdrawn
-    }
-
-    /// Whether it still waits for room.
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.link.state.lock().machine.number_of(self.id).is_none()
-    }
-
-    /// Whether the connection it was made on takes no more calls.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.link.is_leaving()
-    }
-
-    /// Gives up a call whose outcome was not taken.
-    fn abandon(&self, entry: u32) {
-        let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
-        let _released = {
-            let mut state = self.link.state.lock();
-            let mut released = state.calls.release(entry);
-            if let Some(call) = released.call {
-                state.machine.cancel(now, call);
-                let cancelled = Status::new(Code::Cancelled, "the call was dropped");
-                state.end_stream(now, StreamRef::Call(call), Some(&cancelled), &mut wakers);
-                state.used_at = now.mono;
-            }
-            state.machine.release(now, replace(&mut released.held, Held::NOTHING));
-            released
-        };
-        wakers.into_iter().for_each(Waker::wake);
-        self.link.bell.ring();
-    }
-}
-
-impl Drop for Call {
-    #[inline]
-    fn drop(&mut self) {
-        if let Some(entry) = self.entry {
-            self.abandon(entry);
-        }
+impl PeerMethod {
+    pub(crate) fn name(&self) -> MethodName<'_> {
+        let Self { service, method, fingerprint } = self;
+        MethodName { service, method, fingerprint: *fingerprint }
     }
 }

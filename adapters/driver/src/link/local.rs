@@ -18,7 +18,7 @@ use crate::base::pipe::{Arrival, Pipe, too_large};
 use crate::base::runtime::Alarm;
 use crate::base::state::NodeState;
 use crate::base::sync::{Bell, lock};
-use crate::link::handle::Ended;
+use crate::link::state::Ended;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::stats::meter::Meter;
 

@@ -8,8 +8,8 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{MailboxProgress, Request, RequestError};
 use chinwag_core::time::{Instant, Now};
 
-use super::handle::{Link, State};
-use crate::base::losses::Losses;
+use super::handle::Link;
+use super::state::mail::{Mail, MailNews, Posted};
 use crate::base::sync::lock;
 
 /// The links that carry one-way messages to each member, oldest first. Only the first sends, and
@@ -22,35 +22,6 @@ struct Carriers {
     links: VecDeque<Arc<Link>>,
     /// When one of them was last done.
     moved_at: Instant,
-}
-
-/// What a link keeps once it has been given a one-way message.
-pub(super) struct Mail {
-    peer: NodeId,
-    /// Whether a later link has taken its place.
-    is_replaced: bool,
-    /// Whether it has no more messages to send, and is out of the order.
-    is_done: bool,
-    /// What waiting senders have been told.
-    told: MailboxProgress,
-}
-
-/// What has changed about the messages of a link, to be acted on while nothing is locked.
-pub(super) struct MailNews {
-    peer: NodeId,
-    sent: u64,
-    settled: u64,
-    is_done: bool,
-}
-
-/// A message that a link has taken.
-pub(crate) enum Posted {
-    /// Its sender has nothing to wait for.
-    Accepted,
-    /// It waits under this number.
-    Waiting(u64),
-    /// The peer has no mailbox, so there is nothing to wait on. The message was not taken.
-    NoMailbox,
 }
 
 impl MailOrder {
@@ -149,51 +120,6 @@ impl MailOrder {
 
     fn carriers(&self, peer: NodeId) -> Carriers {
         lock(&self.0).get(&peer).cloned().unwrap_or_default()
-    }
-}
-
-impl State {
-    fn post(
-        &mut self,
-        now: Now,
-        request: Request<'_>,
-        is_awaited: bool,
-    ) -> Result<Posted, RequestError> {
-        self.admit_call()?;
-        if self.mail.as_ref().is_some_and(|mail| mail.is_replaced) {
-            return Err(RequestError::GoingAway);
-        }
-        let posted = if !is_awaited {
-            self.machine.one_way(now, request).map(|()| Posted::Accepted)?
-        } else if self.machine.peer().is_some() && !self.machine.has_reports() {
-            return Ok(Posted::NoMailbox);
-        } else {
-            let number = self.machine.await_one_way(now, request)?;
-            let is_sent = self.machine.mailbox().sent > number;
-            if is_sent { Posted::Accepted } else { Posted::Waiting(number) }
-        };
-        self.used_at = now.mono;
-        Ok(posted)
-    }
-
-    /// Returns what has become of the link's messages since the last time, and records losses. So
-    /// whoever learns that a message is settled also finds its loss.
-    #[inline]
-    pub(super) fn mail_news(&mut self, now: Now, losses: &Losses) -> Option<MailNews> {
-        let mail = self.mail.as_mut().filter(|mail| !mail.is_done)?;
-        let progress = self.machine.mailbox();
-        let told = std::mem::replace(&mut mail.told, progress);
-        if let Some(why) = progress.loss.filter(|_| progress.lost > told.lost) {
-            losses.add(mail.peer, progress.lost - told.lost, why);
-        }
-        let MailboxProgress { accepted, sent, settled, .. } = progress;
-        if settled != told.settled {
-            self.used_at = now.mono;
-        }
-        mail.is_done = self.machine.is_closed() || mail.is_replaced && settled == accepted;
-        let (peer, is_done) = (mail.peer, mail.is_done);
-        let sent = if is_done { u64::MAX } else { sent };
-        (is_done || progress != told).then_some(MailNews { peer, sent, settled, is_done })
     }
 }
 

@@ -1,7 +1,14 @@
-//! Connections: the half that callers share, its task, its streams, and the table of all of them.
+//! Connections. Each module imports only those before it in this list:
+//!
+//! | module | holds |
+//! |---|---|
+//! | `state` | what the lock of a link guards |
+//! | `gate`, `handle` | the link that callers and its task share |
+//! | `call`, `mail`, `local`, `streams`, `stream_halves` | calls, messages and streams |
+//! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
+//! | `task` | the task that reads and writes |
 
-pub(crate) mod calls;
-mod ending;
+pub(crate) mod call;
 pub(crate) mod gate;
 pub(crate) mod handle;
 pub(crate) mod local;
@@ -12,8 +19,6 @@ pub(crate) mod stream_halves;
 pub(crate) mod streams;
 pub(crate) mod table;
 pub(crate) mod task;
-mod trust;
-pub(crate) mod writing;
 
 #[cfg(test)]
 pub(crate) mod tests;

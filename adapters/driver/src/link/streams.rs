@@ -1,149 +1,19 @@
-//! The streams of one connection: which [`Port`] a chunk belongs to, and what the ends of streams
-//! do to the machine.
+//! [`RemoteEnd`]: one end of a stream over a link, and what it does to the machine.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Body, Code, Held, InboundId, Status, StreamError, StreamRef};
-use chinwag_core::time::Now;
 
-use super::handle::{Call, Link, State};
-use crate::base::pipe::{Arrival, Pipe, over, too_large};
+use super::call::Call;
+use super::handle::Link;
+use super::state::ports::Port;
+use crate::base::pipe::{over, too_large};
 use crate::base::sync::lock;
 use crate::message::answer::Response;
-
-/// One streaming call as its connection sees it.
-#[derive(Default)]
-pub(crate) struct Port {
-    /// What the peer sends.
-    pub(crate) incoming: Pipe,
-    /// Who waits to send.
-    writer: Mutex<Option<Waker>>,
-    /// How the call ended, for who still wants to send.
-    failure: Mutex<Option<Status>>,
-    /// [`RemoteEnd`]s that are left. When the last goes, so does what nobody can take any more.
-    ends: AtomicUsize,
-}
-
-impl Port {
-    fn end(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
-        *lock(&self.failure) = status.cloned();
-        self.incoming.end(status, wakers);
-        wakers.extend(lock(&self.writer).take());
-    }
-}
-
-/// Ports by the slots of their calls. Unary calls have none.
-#[derive(Default)]
-pub(super) struct Ports {
-    ours: Slots,
-    theirs: Slots,
-    /// Of calls whose end is in the machine's queue while another call has their slot.
-    displaced: BTreeMap<StreamRef, Arc<Port>>,
-}
-
-type Slots = Vec<Option<(StreamRef, Arc<Port>)>>;
-
-impl Ports {
-    fn place(&mut self, of: StreamRef) -> (&mut Slots, usize) {
-        match of {
-            StreamRef::Call(call) => (&mut self.ours, call.slot()),
-            StreamRef::Inbound(id) => (&mut self.theirs, id.slot()),
-        }
-    }
-
-    pub(super) fn open(&mut self, of: StreamRef, port: Arc<Port>) {
-        let (table, slot) = self.place(of);
-        if table.len() <= slot {
-            table.resize(slot + 1, None);
-        }
-        let displaced = table[slot].replace((of, port));
-        self.displaced.extend(displaced);
-    }
-
-    pub(super) fn get(&self, of: StreamRef) -> Option<&Arc<Port>> {
-        let Self { ours, theirs, displaced } = self;
-        let latest = match of {
-            StreamRef::Call(call) => ours.get(call.slot()),
-            StreamRef::Inbound(id) => theirs.get(id.slot()),
-        };
-        match latest {
-            Some(Some((known, port))) if *known == of => Some(port),
-            _ => displaced.get(&of),
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.ours.is_empty() && self.theirs.is_empty() && self.displaced.is_empty()
-    }
-
-    fn remove(&mut self, of: StreamRef) -> Option<Arc<Port>> {
-        let (table, slot) = self.place(of);
-        let latest =
-            table.get_mut(slot).and_then(|latest| latest.take_if(|(known, _)| *known == of));
-        latest.map(|(_, port)| port).or_else(|| self.displaced.remove(&of))
-    }
-
-    /// The call is over. What came for a handler that never was is held by nobody: it is given
-    /// back.
-    #[must_use]
-    pub(super) fn end(
-        &mut self,
-        of: StreamRef,
-        status: Option<&Status>,
-        wakers: &mut Vec<Waker>,
-    ) -> Vec<Held> {
-        let Some(port) = self.remove(of) else { return Vec::new() };
-        port.end(status, wakers);
-        // The caller's own end may be about to be made; its drop gives back what is left.
-        let is_unclaimed =
-            matches!(of, StreamRef::Inbound(_)) && port.ends.load(Ordering::SeqCst) == 0;
-        if is_unclaimed { port.incoming.abandon() } else { Vec::new() }
-    }
-
-    /// The connection is over, and with it the peer's calls.
-    pub(super) fn end_theirs(&mut self, wakers: &mut Vec<Waker>) {
-        let lost = Status::new(Code::ConnectionLost, "the connection ended");
-        self.theirs.drain(..).flatten().for_each(|(_, port)| port.end(Some(&lost), wakers));
-        self.displaced.retain(|of, port| {
-            let is_theirs = matches!(of, StreamRef::Inbound(_));
-            if is_theirs {
-                port.end(Some(&lost), wakers);
-            }
-            !is_theirs
-        });
-    }
-
-    /// A chunk, to whom it belongs; or what it holds, if to nobody. Its bytes are the connection's
-    /// own, so that they may be dropped here.
-    pub(super) fn push(
-        &mut self,
-        of: StreamRef,
-        arrival: Arrival,
-        wakers: &mut Vec<Waker>,
-    ) -> Result<(), Held> {
-        match self.get(of) {
-            Some(port) => port.incoming.push(arrival, wakers).map_err(|arrival| arrival.held),
-            None => Err(arrival.held),
-        }
-    }
-
-    pub(super) fn finished(&mut self, of: StreamRef, wakers: &mut Vec<Waker>) {
-        if let Some(port) = self.get(of) {
-            port.incoming.finish(wakers);
-        }
-    }
-
-    pub(super) fn sendable(&mut self, of: StreamRef, wakers: &mut Vec<Waker>) {
-        if let Some(port) = self.get(of) {
-            wakers.extend(lock(&port.writer).take());
-        }
-    }
-}
 
 /// One end of a stream over a connection.
 pub(crate) struct RemoteEnd {
@@ -253,40 +123,6 @@ impl Drop for RemoteEnd {
         if self.port.ends.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.port.incoming.abandon().into_iter().for_each(|held| self.link.release(held));
         }
-    }
-}
-
-impl State {
-    /// The call is over, and its stream with it.
-    #[inline(always)]
-    pub(super) fn end_stream(
-        &mut self,
-        now: Now,
-        of: StreamRef,
-        status: Option<&Status>,
-        wakers: &mut Vec<Waker>,
-    ) {
-        // Most connections have unary calls alone.
-        if !self.ports.is_empty() {
-            self.end_port(now, of, status, wakers);
-        }
-    }
-
-    fn end_port(
-        &mut self,
-        now: Now,
-        of: StreamRef,
-        status: Option<&Status>,
-        wakers: &mut Vec<Waker>,
-    ) {
-        for held in self.ports.end(of, status, wakers) {
-            self.machine.release(now, held);
-        }
-    }
-
-    /// What a call of the peer brought is to be had from now on.
-    pub(super) fn open_inbound(&mut self, id: InboundId) {
-        self.ports.open(StreamRef::Inbound(id), Arc::default());
     }
 }
 

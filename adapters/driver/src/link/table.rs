@@ -22,10 +22,9 @@ use crate::base::runtime::{Alarm, Stream};
 use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
-use crate::link::handle::Link;
+use crate::link::handle::{Link, Retired};
 use crate::link::mail::MailOrder;
 use crate::link::serve::Serve;
-use crate::link::task::{LinkTask, Origin};
 use crate::stats::counters::Counters;
 
 pub(crate) struct Links {
@@ -38,6 +37,7 @@ pub(crate) struct Links {
     pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
     serve: Weak<dyn Serve>,
+    spawn: Spawn,
     locked: Mutex<Locked>,
     /// Whether [`Locked::deferred`] has anything.
     has_deferred: AtomicBool,
@@ -48,9 +48,16 @@ pub(crate) struct Links {
     batches: AtomicU64,
 }
 
-/// Links that have stopped taking calls since the table was last used. A link adds itself, also
-/// under its own lock, where it could not take the table's.
-pub(super) type Retired = Arc<Mutex<Vec<ConnectionId>>>;
+/// Starts the task of a new link. The task uses the table, so the table is given this function.
+pub(crate) type Spawn = fn(&Arc<Links>, Arc<dyn Serve>, Arc<Link>, Receiver, Origin);
+
+/// Where the stream comes from.
+pub(crate) enum Origin {
+    /// Dial the link's target, not before this.
+    Dial(Instant),
+    /// A peer dialled.
+    Accepted(Box<dyn Stream>),
+}
 
 struct Locked {
     table: Table,
@@ -78,6 +85,7 @@ impl Links {
     pub(crate) fn new(
         node: Arc<NodeState>,
         serve: Weak<dyn Serve>,
+        spawn: Spawn,
         seed: u64,
         connections_max: usize,
     ) -> Self {
@@ -89,6 +97,7 @@ impl Links {
             mail: MailOrder::default(),
             warned: Mutex::default(),
             serve,
+            spawn,
             locked: Mutex::new(Locked { table, links: BTreeMap::new(), deferred: VecDeque::new() }),
             has_deferred: AtomicBool::new(false),
             retired: Retired::default(),
@@ -175,7 +184,7 @@ impl Links {
                     };
                     let (key, addr, id) = (link.key, to.addr, to.id);
                     tracing::debug!(target: "chinwag::link", link = key, %addr, ?id, "dialling");
-                    LinkTask::spawn(self, serve, link, *receiver, Origin::Dial(not_before));
+                    (self.spawn)(self, serve, link, *receiver, Origin::Dial(not_before));
                 }
                 Deferred::Close(link, Close::Superseded) => link.retire(),
                 Deferred::Close(link, Close::Left) => link.go_away(self.node.runtime.now()),
@@ -283,7 +292,7 @@ impl Links {
         match added {
             Ok((link, receiver)) => {
                 self.counters.accepted.add(1);
-                LinkTask::spawn(self, serve, link, receiver, Origin::Accepted(stream));
+                (self.spawn)(self, serve, link, receiver, Origin::Accepted(stream));
             }
             Err(NoConnection::TooMany) => self.counters.connections_refused.add(1),
             Err(NoConnection::Closed) => {}

@@ -18,10 +18,13 @@ use chinwag_core::rpc::{
 };
 use chinwag_core::time::Now;
 
-use super::handle::{Call, Link};
+use super::call::Call;
+use super::handle::Link;
 use super::serve::{Inbound, Serve};
-use super::streams::{Port, Ports, RemoteEnd};
+use super::state::ports::{Port, Ports};
+use super::streams::RemoteEnd;
 use super::table::Links;
+use super::task::LinkTask;
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Runtime;
 use crate::base::runtime::fake::FakeRuntime;
@@ -135,7 +138,8 @@ impl Pair {
             let answerer = Arc::new(Answerer { runtime: runtime.clone(), ..Answerer::default() });
             let serve: Arc<dyn Serve> = answerer.clone();
             let node = Arc::new(NodeState::new(parts));
-            let links = Arc::new(Links::new(node, Arc::downgrade(&serve), id, CONNECTIONS_MAX));
+            let serve = Arc::downgrade(&serve);
+            let links = Arc::new(Links::new(node, serve, LinkTask::spawn, id, CONNECTIONS_MAX));
             Side { links, answerer }
         });
         Self { runtime, sides }

@@ -21,6 +21,7 @@ use crate::base::state::{NodeParts, NodeState};
 use crate::base::sync::{Registration, lock};
 use crate::base::watch::Board;
 use crate::link::table::{Links, SharedTable};
+use crate::link::task::LinkTask;
 use crate::serve::guests::Guests;
 use crate::serve::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
@@ -143,7 +144,9 @@ impl Shared {
             registry.add(Guests).expect("it is the first service");
         }
         Arc::new_cyclic(|this: &Weak<Self>| {
-            let links = Arc::new(Links::new(node.clone(), this.clone(), seed, connections_max));
+            let links =
+                Links::new(node.clone(), this.clone(), LinkTask::spawn, seed, connections_max);
+            let links = Arc::new(links);
             let (seal, table) = (node.security.clone().map(SharedSeal), SharedTable(links.clone()));
             Self {
                 endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),

@@ -5,6 +5,10 @@
 //! the run queue is the machine's decision. The machine is locked for what it does with a batch,
 //! never while the system reads or writes.
 
+mod log;
+mod trust;
+mod writing;
+
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::future::Future;
@@ -18,40 +22,33 @@ use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{CloseReason, Event, PeerHello, Receiver, Transmit};
 use chinwag_core::time::{Instant, Now};
 
-use super::ending::log_end;
-use super::handle::{Link, State};
-use super::trust::TrustCheck;
-use super::writing::write;
+use self::log::log_end;
+use self::trust::TrustCheck;
+use self::writing::write;
+use super::handle::Link;
+use super::serve::{Inbound, Serve};
+use super::state::State;
+use super::table::{Links, Origin};
 use crate::base::inbox::DialFailure;
 use crate::base::life::Alive;
 use crate::base::limits::{TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
 use crate::base::state::NodeState;
-use crate::link::serve::{Inbound, Serve};
-use crate::link::table::Links;
-
-/// Where the stream comes from.
-pub(crate) enum Origin {
-    /// Dial the link's target, not before this.
-    Dial(Instant),
-    /// A peer dialled.
-    Accepted(Box<dyn Stream>),
-}
 
 pub(crate) struct LinkTask {
-    pub(super) io: Io,
-    pub(super) link: Arc<Link>,
+    io: Io,
+    link: Arc<Link>,
     node: Arc<NodeState>,
     links: Arc<Links>,
     receiver: Receiver,
     trust: Option<TrustCheck>,
     /// What the machine gave out and is not written yet.
-    pub(super) out: Transmit,
-    pub(super) turn: FlushTurn,
+    out: Transmit,
+    turn: FlushTurn,
     /// The stream holds nothing of what it has taken.
-    pub(super) is_flushed: bool,
+    is_flushed: bool,
     /// The machine may have something to say.
-    pub(super) is_due: bool,
+    is_due: bool,
     /// Callers that were woken in this poll.
     woken: usize,
     /// The number of the last batch of answers, among those of all the node's connections.
@@ -75,7 +72,7 @@ pub(crate) struct LinkTask {
     _alive: Alive,
 }
 
-pub(super) enum Io {
+enum Io {
     /// Until the peer's last failure is long enough ago.
     Waiting(Instant),
     Dialing(BoxFuture<std::io::Result<Box<dyn Stream>>>),
@@ -85,7 +82,7 @@ pub(super) enum Io {
 /// Where a write stands that lets the run queue turn once, so that callers who are about to add to
 /// it can.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum FlushTurn {
+enum FlushTurn {
     Idle,
     /// The task has woken itself.
     Asked,
@@ -173,7 +170,7 @@ impl LinkTask {
     }
 
     /// The stream is of no more use, because of `error`.
-    pub(super) fn fail(&mut self, now: Now, error: &dyn Display) {
+    fn fail(&mut self, now: Now, error: &dyn Display) {
         self.is_broken = self.link.peer().is_some() && !self.link.is_leaving();
         // User code may put it into words, and record it: nothing is locked then.
         let error = error.to_string();

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use chinwag_core::rpc::{Flush, SLICES_MAX, Transmit};
 use chinwag_core::time::Now;
 
-use super::task::{FlushTurn, Io, LinkTask};
+use super::{FlushTurn, Io, LinkTask};
 use crate::base::runtime::Stream;
 
 /// What there is to write now.

@@ -6,14 +6,14 @@ use std::task::Waker;
 
 use chinwag_core::rpc::{CallId, Held};
 
-use super::handle::Ended;
+use super::Ended;
 
 /// An entry for each call that somebody waits for. It outlives the machine's slot in both
 /// directions: the waiter may not have looked yet when the slot goes to the next call; and the
 /// machine may give the slot away while its word of how the call ended is still in its queue of
 /// events.
 #[derive(Default)]
-pub(super) struct Calls {
+pub(in crate::link) struct Calls {
     entries: Vec<Entry>,
     free: Vec<u32>,
     /// The entry of the latest call in each of the machine's slots.
@@ -25,12 +25,12 @@ pub(super) struct Calls {
 
 /// A call that waits has `call`, one that has ended has `ended`, and a free entry has neither.
 /// Fields are written one by one: replacing all of it would move more than a hundred bytes.
-pub(super) struct Entry {
-    pub(super) call: Option<CallId>,
+pub(in crate::link) struct Entry {
+    pub(in crate::link) call: Option<CallId>,
     waker: Option<Waker>,
     ended: Option<Ended>,
     /// What the answer holds until it is taken.
-    pub(super) held: Held,
+    pub(in crate::link) held: Held,
 }
 
 impl Entry {
@@ -39,7 +39,7 @@ impl Entry {
 
 impl Calls {
     #[inline(always)]
-    pub(super) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
+    pub(in crate::link) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
         let entry = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry::FREE);
             u32::try_from(self.entries.len() - 1)
@@ -62,7 +62,7 @@ impl Calls {
 
     /// Takes the end of a call, if it has come, and frees its entry and what the answer held.
     #[inline(always)]
-    pub(super) fn take(&mut self, entry: u32) -> Option<Ended> {
+    pub(in crate::link) fn take(&mut self, entry: u32) -> Option<Ended> {
         let Entry { ended, held, .. } = &mut self.entries[entry as usize];
         if ended.is_some() {
             if !held.is_nothing() {
@@ -74,20 +74,20 @@ impl Calls {
     }
 
     /// Whether the end of this call, which waits, wakes `waker`.
-    pub(super) fn will_wake(&self, entry: u32, waker: &Waker) -> bool {
+    pub(in crate::link) fn will_wake(&self, entry: u32, waker: &Waker) -> bool {
         self.entries[entry as usize].waker.as_ref().is_some_and(|known| known.will_wake(waker))
     }
 
     /// Has the end of this call, which waits, wake `waker`, and puts the old one in its place.
     /// Wakers are user code, and are neither cloned nor dropped here.
-    pub(super) fn swap_waker(&mut self, entry: u32, waker: &mut Option<Waker>) {
+    pub(in crate::link) fn swap_waker(&mut self, entry: u32, waker: &mut Option<Waker>) {
         swap(&mut self.entries[entry as usize].waker, waker);
     }
 
     /// Keeps the end for the call's future, and gives its waker; or gives back what is held, if
     /// nobody waits.
     #[inline(always)]
-    pub(super) fn end(
+    pub(in crate::link) fn end(
         &mut self,
         of: CallId,
         ended: Ended,
@@ -118,7 +118,7 @@ impl Calls {
 
     /// What the entry was, to be dropped where nothing is locked: its waker is user code.
     #[must_use]
-    pub(super) fn release(&mut self, entry: u32) -> Entry {
+    pub(in crate::link) fn release(&mut self, entry: u32) -> Entry {
         self.free.push(entry);
         replace(&mut self.entries[entry as usize], Entry::FREE)
     }

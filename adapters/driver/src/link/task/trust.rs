@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use chinwag_core::time::{Instant, Now};
 
-use super::handle::Link;
 use crate::base::runtime::Stream;
 use crate::base::secure::Security;
+use crate::link::handle::Link;
 
 /// The time after which a peer is checked again although nothing has changed, since certificates
 /// expire. A check takes about 0.1 ms, and an idle connection carries a keepalive this often.

@@ -1,0 +1,67 @@
+//! [`Guarded`]: a link's state behind its lock, in a way that drops nothing of a user's under it.
+//!
+//! The drop of bytes that a user gave, of their owner that is, may do anything: call this node over
+//! this very link too. So the machine drops none of them, and hands them out with the lock.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::{Mutex, MutexGuard};
+
+use super::State;
+use super::calls::Calls;
+use crate::base::sync::lock;
+
+/// A link's state. The machine is only reached through [`Guarded::lock`].
+pub(in crate::link) struct Guarded(Mutex<State>);
+
+/// The state, locked. Where it is dropped, what the machine has done with is dropped too, after the
+/// lock has been released.
+pub(in crate::link) struct Locked<'a>(Option<MutexGuard<'a, State>>);
+
+impl Guarded {
+    pub(in crate::link) fn new(state: State) -> Self {
+        Self(Mutex::new(state))
+    }
+
+    #[inline]
+    pub(in crate::link) fn lock(&self) -> Locked<'_> {
+        Locked(Some(lock(&self.0)))
+    }
+
+    /// Runs `change` on the table of calls, under the lock. The machine is not touched, so there is
+    /// no trash to look for, which would cost a cache miss.
+    #[inline(always)]
+    pub(in crate::link) fn with_calls<T>(&self, change: impl FnOnce(&mut Calls) -> T) -> T {
+        change(&mut lock(&self.0).calls)
+    }
+}
+
+impl Deref for Locked<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        self.0.as_deref().expect("it is locked until it is dropped")
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        self.0.as_deref_mut().expect("it is locked until it is dropped")
+    }
+}
+
+impl Drop for Locked<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.machine.has_trash() {
+            self.drop_trash();
+        }
+    }
+}
+
+impl Locked<'_> {
+    #[inline(never)]
+    fn drop_trash(&mut self) {
+        let _trash = self.machine.take_trash();
+        self.0 = None;
+    }
+}

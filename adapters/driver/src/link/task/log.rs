@@ -1,0 +1,44 @@
+//! The log's line for the end of a connection.
+
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+use chinwag_core::rpc::CloseReason;
+
+use crate::base::sync::lock;
+use crate::base::warned::Warned;
+use crate::link::handle::Link;
+
+/// Logs the end of a connection. `ended` is `None` if the connection was dropped while open.
+pub(super) fn log_end(
+    link: &Link,
+    remote: Option<SocketAddr>,
+    ended: Option<&CloseReason>,
+    warned: &Mutex<Warned>,
+) {
+    // The panic may be the log's own, and a second one would abort the process.
+    if std::thread::panicking() {
+        return;
+    }
+    let is_mismatch =
+        |it: &&CloseReason| matches!(it, CloseReason::Version { .. } | CloseReason::Format { .. });
+    if let Some(reason) = ended.filter(is_mismatch).map(ToString::to_string) {
+        let now = link.runtime.now().mono;
+        let repeats = lock(warned).admit(now, &reason);
+        if let Some(repeats) = repeats {
+            let addr = remote.map(|addr| addr.to_string()).unwrap_or_default();
+            return tracing::warn!(
+                target: "chinwag::link",
+                link = link.key, "cannot talk to the node at {addr}: {reason}{repeats}"
+            );
+        }
+    }
+    let (link, peer) = (link.key, link.peer().map(|peer| peer.id.get()));
+    match ended {
+        // Of a foreign cluster membership says so, once.
+        Some(reason) => {
+            tracing::debug!(target: "chinwag::link", link, ?peer, %reason, "connection closed");
+        }
+        None => tracing::debug!(target: "chinwag::link", link, ?peer, "connection dropped"),
+    }
+}
