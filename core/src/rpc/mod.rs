@@ -9,104 +9,53 @@
 //!               \---- flows <----------------------/
 //! ```
 //!
-//! [`Connection`] is the machine. Its chapters are `connection`, which a driver calls, `verbs`,
-//! `one_way`, `dispatch`, `fast_path`, `arrivals`, `outbound` and `close`. They ask its parts, and
-//! carry out what those decide. A part owns its state and knows no connection, so it can be read
-//! and tested by itself:
+//! [`Connection`] is the machine. Its parts own their state and know no connection, so each can be
+//! read and tested alone. Every folder imports only those above it in this table:
 //!
-//! | part | what it has, and decides |
+//! | folder | contents |
 //! |---|---|
-//! | `calls`, `inbound` | the open calls of either side |
-//! | `shares` | what each depth may hold at the peer, and whether one more call may begin |
-//! | `room`, `wait_queue` | calls that wait until they may begin, and whose turn it is |
-//! | `mailbox` | one-way messages until the peer has begun them, and their window |
-//! | `reports` | what each side has released, as the other is told |
-//! | `deadlines` | which call runs out next |
-//! | `methods`, `limits` | the names that both sides have given, and what a message may be |
-//! | `stream` | the halves of streams, their windows and budgets, and which wait for room |
-//! | `answers`, `charges` | the memory of large answers, the budget of large requests |
-//! | `outbox`, `flows` | what is written next, and what lets small messages go before it |
-//! | `pings`, `go_away`, `stamps` | whether the peer is there, who takes no new calls, the clock |
-//!
-//! `receive` is apart, so that reading needs no lock: it has the slab, small bodies in the `arena`,
-//! large ones in buffers of the `pool`, and `lanes`, which put fragments together. `transmit` is
-//! what the driver writes, long bodies in it uncopied. `hello` and `frame` are the bytes on the
-//! wire; `credit` counts a window, `budget` what many hold together.
+//! | `types` | ids, requests, statuses, headers, errors and [`config`] |
+//! | `wire` | the hello, frames, names of methods, and the outbox of encoded bytes |
+//! | `flow` | budgets, windows, the shares of each depth, and reports of room |
+//! | `send` | this side's open calls, its one-way messages, and turns for long messages |
+//! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
+//! | `stream` | the halves of streams, their windows, and [`Event`] |
+//! | `connection` | the machine, its timers, and its queues of calls that wait for room |
 //!
 //! Not here: opening and reconnecting streams, choosing a peer, retries, encoding messages. Those
 //! are the driver's.
 
-pub mod config;
-
-mod answers;
-mod app_error;
-mod arena;
-mod arrivals;
-mod body;
-mod budget;
-mod calls;
-mod charges;
-mod close;
 mod connection;
-mod content;
-mod credit;
-mod deadlines;
-mod dispatch;
-mod event;
-mod fast_path;
-mod fingerprint;
-mod flows;
-mod frame;
-mod go_away;
-mod headers;
-mod hello;
-mod inbound;
-mod lanes;
-mod limits;
-mod mailbox;
-mod methods;
-mod one_way;
-mod outbound;
-mod outbox;
-mod pings;
-mod pool;
-mod receive;
-mod reports;
-mod room;
-#[cfg(feature = "fuzzing")]
-mod search;
-mod shares;
-mod stamps;
-mod stats;
-mod status;
+mod flow;
+mod recv;
+mod send;
 mod stream;
-mod transmit;
-mod trash;
-mod verbs;
-mod wait_queue;
-mod waiting_call;
+mod types;
+mod wire;
 
-pub use app_error::AppError;
-pub use body::Body;
-pub use budget::Budget;
-pub use config::{Config, ConfigError};
 pub use connection::{Connection, Side};
-pub use event::{
-    CallId, CloseReason, Event, Fingerprint, Flush, GossipError, InboundId, Request, RequestError,
-    RespondError,
-};
-pub use fingerprint::{CallPart, LayoutHashes};
-pub use go_away::Distrust;
-pub use headers::{Headers, HeadersError};
-pub use hello::{Hello, MAGIC, PeerHello, STREAM_VERSION_MAX, STREAM_VERSION_MIN, archive_format};
-pub use mailbox::{Loss, MailboxProgress};
-pub use methods::MethodName;
-pub use receive::Receiver;
-pub use stats::Stats;
-pub use status::{Code, Status};
-pub use stream::{Held, Shape, StreamError, StreamRef};
-pub use transmit::{SLICES_MAX, Transmit};
-pub use trash::Trash;
+pub use flow::budget::Budget;
+pub use recv::receive::Receiver;
+pub use send::mailbox::{Loss, MailboxProgress};
+pub use stream::Held;
+pub use stream::event::{Event, Flush};
+pub use types::body::Body;
+pub use types::config::{self, Config, ConfigError};
+pub use types::distrust::Distrust;
+pub use types::errors::{CloseReason, GossipError, RequestError, RespondError, StreamError};
+pub use types::fingerprint::{CallPart, Fingerprint, LayoutHashes};
+pub use types::headers::{Headers, HeadersError};
+pub use types::ids::{CallId, InboundId, StreamRef};
+pub use types::request::Request;
+pub use types::shape::Shape;
+pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};
+pub use types::stats::Stats;
+pub use types::status::{Code, Status};
+pub use types::trash::Trash;
+pub use wire::app_error::AppError;
+pub use wire::hello::{Hello, MAGIC, PeerHello, archive_format};
+pub use wire::methods::MethodName;
+pub use wire::transmit::{SLICES_MAX, Transmit};
 
 #[cfg(test)]
 mod tests;

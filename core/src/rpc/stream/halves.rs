@@ -3,11 +3,13 @@
 
 use alloc::sync::Arc;
 
-use super::types::{StreamError, StreamRef};
-use crate::rpc::budget::{ALL_OF_IT, Charge, HALF_OF_IT};
-use crate::rpc::config::{ATTACHMENTS_MAX, CHUNK_LEN_DEFAULT, RESERVE_LEN_MIN};
-use crate::rpc::credit::{Inflow, Outflow, TakenBack, charge_of};
-use crate::rpc::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
+use crate::rpc::flow::budget::{ALL_OF_IT, Charge, HALF_OF_IT};
+use crate::rpc::flow::credit::{Inflow, Outflow, TakenBack};
+use crate::rpc::types::config::{ATTACHMENTS_MAX, RESERVE_LEN_MIN};
+use crate::rpc::types::errors::StreamError;
+use crate::rpc::types::ids::StreamRef;
+use crate::rpc::types::sizes::{charge_of, chunk_len_max};
+use crate::rpc::wire::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
 
 /// The half that sends, as the table of §5.11.3 has it. Its fifth state, ended, is that the call
 /// has no entry any more.
@@ -28,8 +30,8 @@ pub(super) enum Sending {
 
 /// The half that receives.
 #[derive(Debug)]
-pub(in crate::rpc) struct Reader {
-    pub(in crate::rpc) inflow: Inflow,
+pub(crate) struct Reader {
+    pub(crate) inflow: Inflow,
     pub(super) state: Reading,
     pub(super) window: Arc<WindowCharge>,
     /// It is in the list of those whose grant is due.
@@ -50,7 +52,7 @@ pub(super) enum Reading {
 /// What the window of a direction is charged, by its receiver (§5.12.5, §5.12.6). It is given back
 /// when the direction has ended and no chunk of it is held.
 #[derive(Debug)]
-pub(in crate::rpc) struct WindowCharge {
+pub(crate) struct WindowCharge {
     pub(super) _reserve: Charge,
     /// What the window is beyond the reserve.
     pub(super) pool: Charge,
@@ -88,7 +90,7 @@ impl Reader {
 }
 
 #[derive(Debug)]
-pub(in crate::rpc) struct Stream {
+pub(crate) struct Stream {
     pub(super) of: StreamRef,
     /// The number of its call on the wire; 0 until that has one.
     pub(super) number: u32,
@@ -171,7 +173,7 @@ impl Stream {
     }
 
     /// Sends no more chunks: the header of the frame that says so, if the request has begun.
-    pub(in crate::rpc) fn finish(&mut self) -> Result<Option<FrameHeader>, StreamError> {
+    pub(crate) fn finish(&mut self) -> Result<Option<FrameHeader>, StreamError> {
         match &mut self.sending {
             Sending::Held { finishes } if !*finishes => {
                 *finishes = true;
@@ -186,7 +188,7 @@ impl Stream {
     }
 
     /// The request has begun, and chunks may go; or the end, whose header this returns.
-    pub(in crate::rpc) fn open_sending(&mut self) -> Option<FrameHeader> {
+    pub(crate) fn open_sending(&mut self) -> Option<FrameHeader> {
         match self.sending {
             Sending::Held { finishes: true } => {
                 self.sending = Sending::Finished;
@@ -201,7 +203,7 @@ impl Stream {
     }
 
     /// The peer takes this many bytes of chunks in all.
-    pub(in crate::rpc) fn raise(&mut self, total: u64) -> Result<(), &'static str> {
+    pub(crate) fn raise(&mut self, total: u64) -> Result<(), &'static str> {
         match &mut self.sending {
             Sending::Open(outflow) => outflow.raise(total).map_err(|TakenBack| TakenBack::RULE),
             Sending::Finished => Ok(()),
@@ -221,13 +223,8 @@ impl Stream {
     }
 }
 
-/// The largest chunk of a call that declares this one (§5.12.5).
-pub(in crate::rpc) const fn chunk_len_max(declared: u32) -> u32 {
-    if declared == 0 { CHUNK_LEN_DEFAULT } else { declared }
-}
-
 /// What a direction is promised whose chunks have at most this many bytes (§5.12.5).
-pub(in crate::rpc) fn reserve_of(chunk_len_max: u32) -> u32 {
+pub(crate) fn reserve_of(chunk_len_max: u32) -> u32 {
     charge_of(chunk_len_max as usize).max(RESERVE_LEN_MIN)
 }
 

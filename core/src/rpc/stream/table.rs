@@ -7,21 +7,25 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::event::Event;
 use super::halves::{Reader, Reading, Sending, Stream, WindowCharge, reserve_of};
-use super::types::{Held, HeldKind, Shape, StreamError, StreamRef};
-use crate::rpc::budget::{ALL_OF_IT, Budget};
-use crate::rpc::charges::charge_of_message;
-use crate::rpc::config::Config;
-use crate::rpc::credit::{Inflow, Outflow, Overdrawn};
-use crate::rpc::event::{CallId, Event, InboundId};
-use crate::rpc::flows::Flows;
-use crate::rpc::frame::{FrameHeader, Kind, LANES};
-use crate::rpc::outbox::Outbox;
+use super::held::{Held, HeldKind};
+use crate::rpc::flow::budget::{ALL_OF_IT, Budget};
+use crate::rpc::flow::charges::charge_of_message;
+use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
+use crate::rpc::send::flows::Flows;
+use crate::rpc::types::config::Config;
+use crate::rpc::types::errors::StreamError;
+use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::shape::Shape;
+use crate::rpc::types::sizes::LANES;
+use crate::rpc::wire::frame::{FrameHeader, Kind};
+use crate::rpc::wire::outbox::Outbox;
 use crate::slots::Slots;
 use crate::time::Instant;
 
 /// A rule of §5.11.4.
-pub(in crate::rpc) const ORDER: &str =
+pub(crate) const ORDER: &str =
     "chunks come one after the other, in a direction that the call has, before its end";
 
 /// The least that counts as a round trip for a window below `stream_window`. On a short path the
@@ -37,22 +41,22 @@ struct Table {
 
 /// The open streams of a connection.
 #[derive(Debug)]
-pub(in crate::rpc) struct Streams {
+pub(crate) struct Streams {
     table: Table,
     /// Those that were refused because of what waits for the socket, oldest first; some may be
     /// gone, or notified already. Those that wait for credit alone are not here: they are notified
     /// when it comes, and cost nothing at each write until then.
-    pub(in crate::rpc) blocked: VecDeque<StreamRef>,
+    pub(crate) blocked: VecDeque<StreamRef>,
     /// Those whose grant is due; some may be gone.
     due: Vec<StreamRef>,
     /// Whose chunk comes in on each lane: its call's id may name another call by the time it is
     /// whole.
     arriving: [Option<StreamRef>; LANES as usize],
     /// What the directions of the peer's calls are promised, and those of this side's calls.
-    pub(in crate::rpc) reserves: Arc<Budget>,
-    pub(in crate::rpc) own_reserves: Arc<Budget>,
+    pub(crate) reserves: Arc<Budget>,
+    pub(crate) own_reserves: Arc<Budget>,
     /// What their windows may have beyond that, and the overflow of the node.
-    pub(in crate::rpc) pool: Arc<Budget>,
+    pub(crate) pool: Arc<Budget>,
     overflow: Option<Arc<Budget>>,
     /// What a window grows to once it is used, and what it may grow to (§5.12.6).
     window: u32,
@@ -79,7 +83,7 @@ impl Table {
 }
 
 impl Streams {
-    pub(in crate::rpc) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
+    pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let budget = |max: u32| Budget::within(max as usize, node.cloned());
         let most = config.stream_pool_max / 4;
         Self {
@@ -97,7 +101,7 @@ impl Streams {
     }
 
     /// A streaming call of ours was made. Its halves open when its request begins.
-    pub(in crate::rpc) fn make(&mut self, call: CallId, shape: Shape, declared: u32) {
+    pub(crate) fn make(&mut self, call: CallId, shape: Shape, declared: u32) {
         let sending =
             if shape.streams_in { Sending::Held { finishes: false } } else { Sending::None };
         self.table.put(Stream::new(StreamRef::Call(call), declared, sending, shape.streams_out));
@@ -105,7 +109,7 @@ impl Streams {
 
     /// A streaming call of the peer opens. `false`: there is no room for its reserve, and it does
     /// not.
-    pub(in crate::rpc) fn accept(
+    pub(crate) fn accept(
         &mut self,
         id: InboundId,
         shape: Shape,
@@ -129,7 +133,7 @@ impl Streams {
 
     /// Draws the reserve of the receiving half, if there is one and it has none. Whether it has
     /// room.
-    pub(in crate::rpc) fn reserve(&mut self, of: StreamRef) -> bool {
+    pub(crate) fn reserve(&mut self, of: StreamRef) -> bool {
         let Some(stream) = self.table.get(of).filter(|stream| stream.reads) else { return true };
         if stream.reserved.is_none() {
             let amount = reserve_of(stream.chunk_len_max) as usize;
@@ -141,7 +145,7 @@ impl Streams {
     }
 
     /// The call has this number on the wire: the receiving half opens, which has been reserved for.
-    pub(in crate::rpc) fn begin(&mut self, of: StreamRef, number: u32, now: Instant) {
+    pub(crate) fn begin(&mut self, of: StreamRef, number: u32, now: Instant) {
         let Some(stream) = self.table.get(of) else { return };
         stream.number = number;
         let Some(reserve) = stream.reserved.take() else { return };
@@ -152,16 +156,16 @@ impl Streams {
         stream.reader = Some(Reader { inflow, state: Reading::Open, window, is_due: false });
     }
 
-    pub(in crate::rpc) fn get(&mut self, of: StreamRef) -> Option<&mut Stream> {
+    pub(crate) fn get(&mut self, of: StreamRef) -> Option<&mut Stream> {
         self.table.get(of)
     }
 
-    pub(in crate::rpc) fn reader(&mut self, of: StreamRef) -> Option<&mut Reader> {
+    pub(crate) fn reader(&mut self, of: StreamRef) -> Option<&mut Reader> {
         self.table.get(of)?.reader.as_mut()
     }
 
     /// The call is over.
-    pub(in crate::rpc) fn end(&mut self, of: StreamRef) {
+    pub(crate) fn end(&mut self, of: StreamRef) {
         let (slots, slot) = self.table.slots(of);
         slots.take_if(slot, |stream| stream.of == of);
         // Streams that are refused, or have a grant due, and end, over and over while nothing can
@@ -174,7 +178,7 @@ impl Streams {
     }
 
     /// Every call is over.
-    pub(in crate::rpc) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.table = Table::default();
         (self.blocked, self.due) = Default::default();
     }
@@ -183,7 +187,7 @@ impl Streams {
 
     /// The header of a chunk of `len` bytes, if it may be sent now. `has_room` says whether it may
     /// as far as the socket is concerned.
-    pub(in crate::rpc) fn begin_sending(
+    pub(crate) fn begin_sending(
         &mut self,
         of: StreamRef,
         len: usize,
@@ -209,7 +213,7 @@ impl Streams {
     /// Notifies the streams that wait for the socket and may try again. One that waits for credit
     /// leaves the list, and is notified when that comes.
     #[inline(always)]
-    pub(in crate::rpc) fn notify_all(
+    pub(crate) fn notify_all(
         &mut self,
         flows: &Flows,
         outbox: &Outbox,
@@ -234,7 +238,7 @@ impl Streams {
     }
 
     /// Notifies this stream, if it was refused and may try again (§5.11.5).
-    pub(in crate::rpc) fn notify(
+    pub(crate) fn notify(
         &mut self,
         of: StreamRef,
         flows: &Flows,
@@ -255,7 +259,7 @@ impl Streams {
 
     /// A chunk begins: all of it fits into what its sender was granted. Once half of the reserve is
     /// outstanding, the window grows into the pool (§5.12.6).
-    pub(in crate::rpc) fn begin_chunk(
+    pub(crate) fn begin_chunk(
         &mut self,
         of: StreamRef,
         header: FrameHeader,
@@ -283,14 +287,14 @@ impl Streams {
     }
 
     /// The chunk on this lane is whole: whose it is, or `None` if its call is over by now.
-    pub(in crate::rpc) fn end_chunk(&mut self, lane: usize) -> Option<StreamRef> {
+    pub(crate) fn end_chunk(&mut self, lane: usize) -> Option<StreamRef> {
         let of = self.arriving[lane].take()?;
         self.reader(of)?.state = Reading::Open;
         Some(of)
     }
 
     /// No more comes of the chunk on this lane.
-    pub(in crate::rpc) fn abort_chunk(&mut self, lane: usize) {
+    pub(crate) fn abort_chunk(&mut self, lane: usize) {
         if let Some(of) = self.arriving[lane].take()
             && let Some(reader) = self.reader(of)
         {
@@ -299,21 +303,21 @@ impl Streams {
     }
 
     /// The peer has sent its last chunk.
-    pub(in crate::rpc) fn end_reading(&mut self, of: StreamRef) -> Result<(), &'static str> {
+    pub(crate) fn end_reading(&mut self, of: StreamRef) -> Result<(), &'static str> {
         let reader = self.reader(of).filter(|reader| reader.state == Reading::Open);
         reader.ok_or(ORDER)?.state = Reading::Finished;
         Ok(())
     }
 
     /// What the application holds of a chunk until it takes it.
-    pub(in crate::rpc) fn hold(&mut self, stream: StreamRef, charge: u32) -> Option<Held> {
+    pub(crate) fn hold(&mut self, stream: StreamRef, charge: u32) -> Option<Held> {
         let window = self.reader(stream)?.window.clone();
         Some(Held(HeldKind::Chunk { stream, charge, _window: window }))
     }
 
     /// A chunk has been taken: its sender may send as much again. A window that is used up fast is
     /// doubled, as far as it may (§5.12.6).
-    pub(in crate::rpc) fn release(
+    pub(crate) fn release(
         &mut self,
         of: StreamRef,
         charge: u32,
@@ -339,12 +343,12 @@ impl Streams {
         }
     }
 
-    pub(in crate::rpc) fn is_grant_due(&self) -> bool {
+    pub(crate) fn is_grant_due(&self) -> bool {
         !self.due.is_empty()
     }
 
     /// Sends the grants that are due. Returns whether any was.
-    pub(in crate::rpc) fn send_grants(&mut self, outbox: &mut Outbox) -> bool {
+    pub(crate) fn send_grants(&mut self, outbox: &mut Outbox) -> bool {
         let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
             if let Some(stream) = self.table.get(of)

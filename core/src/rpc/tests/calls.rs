@@ -1,7 +1,7 @@
 //! §5.4, §5.5, §5.6.
 
 use super::*;
-use crate::rpc::frame::NO_TIMEOUT;
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 #[test]
 fn a_call_goes_there_and_back_both_ways_at_once() {

@@ -1,7 +1,7 @@
 //! §5.5.4, §5.8, §5.9.
 
 use super::*;
-use crate::rpc::frame::NO_TIMEOUT;
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 #[test]
 fn s5_5_4_the_end_says_which_requests_had_left() {

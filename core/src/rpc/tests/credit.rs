@@ -3,8 +3,8 @@
 use super::halves::{Half, WINDOW, data, first, fragment, grant};
 use super::*;
 use crate::rpc::connection::Phase;
-use crate::rpc::credit::charge_of;
-use crate::rpc::frame::{FLAG_ABORT, NO_TIMEOUT};
+use crate::rpc::types::sizes::charge_of;
+use crate::rpc::wire::frame::{FLAG_ABORT, NO_TIMEOUT};
 
 fn tight() -> Config {
     Config {

@@ -2,7 +2,7 @@
 
 use super::halves::{Half, data, first, fragment};
 use super::*;
-use crate::rpc::frame::{FLAG_ABORT, FLAG_END, FLAG_MORE, NO_TIMEOUT};
+use crate::rpc::wire::frame::{FLAG_ABORT, FLAG_END, FLAG_MORE, NO_TIMEOUT};
 
 fn bytes(len: usize, salt: usize) -> Bytes {
     (0..len).map(|at| u8::try_from((at * 7 + salt) % 251).expect("small")).collect()

@@ -1,7 +1,7 @@
 //! §5.2, §5.3: frames, extensions, and the same events however the stream is split.
 
 use super::*;
-use crate::rpc::frame::{FLAG_ESSENTIAL, FLAG_NEVER_RAN, NO_TIMEOUT, headers_len};
+use crate::rpc::wire::frame::{FLAG_ESSENTIAL, FLAG_NEVER_RAN, NO_TIMEOUT, headers_len};
 
 #[test]
 fn s5_2_1_headers_are_as_specified_and_round_trip() {

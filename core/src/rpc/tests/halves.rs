@@ -1,7 +1,7 @@
 //! §5.11.3, §5.11.4: the state table of a stream's halves, cell by cell, at both ends.
 
 use super::*;
-use crate::rpc::frame::{
+use crate::rpc::wire::frame::{
     FLAG_ABORT, FLAG_END, FLAG_FROM_CALLEE, FLAG_MORE, NO_TIMEOUT, lane_flags,
 };
 

@@ -3,8 +3,8 @@
 use super::halves::{Half, first, fragment};
 use super::*;
 use crate::rng::Rng;
-use crate::rpc::config::OWED_LEN_MAX;
-use crate::rpc::frame::NO_TIMEOUT;
+use crate::rpc::types::config::OWED_LEN_MAX;
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 /// Random frames with plausible headers, and random bytes: no panic, no call ended twice, nothing
 /// unbounded.

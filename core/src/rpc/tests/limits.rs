@@ -1,8 +1,8 @@
 //! §5.7.
 
 use super::*;
-use crate::rpc::config::{GOSSIP_LEN_MAX, OWED_LEN_MAX, SKIP_LEN_MAX};
-use crate::rpc::frame::NO_TIMEOUT;
+use crate::rpc::types::config::{GOSSIP_LEN_MAX, OWED_LEN_MAX, SKIP_LEN_MAX};
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 fn tight() -> Config {
     Config { message_len_max: 10_000, headers_len_max: 256, ..Config::default() }

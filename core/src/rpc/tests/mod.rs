@@ -33,10 +33,11 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::frame::{Extension, FrameHeader, Kind, padded};
 use super::*;
 use crate::clock::{SharedHlc, Timestamp};
 use crate::id::{Epoch, NodeId};
+use crate::rpc::types::sizes::padded;
+use crate::rpc::wire::frame::{Extension, FrameHeader, Kind};
 use crate::time::{Instant, Now, WallTime};
 
 /// The number on the wire of the first call of a connection; the next calls have the next ones.

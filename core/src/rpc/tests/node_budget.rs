@@ -2,7 +2,7 @@
 
 use super::halves::data;
 use super::*;
-use crate::rpc::frame::NO_TIMEOUT;
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 const PEERS: usize = 12;
 

@@ -1,10 +1,10 @@
 //! §5.6, §5.12.11: one-way messages and large requests between two sides that report their room.
 
 use super::*;
-use crate::rpc::config::MAILBOX_WINDOW;
-use crate::rpc::credit::charge_of;
-use crate::rpc::frame::NO_TIMEOUT;
-use crate::rpc::reports::Report;
+use crate::rpc::flow::reports::Report;
+use crate::rpc::types::config::MAILBOX_WINDOW;
+use crate::rpc::types::sizes::charge_of;
+use crate::rpc::wire::frame::NO_TIMEOUT;
 
 fn tight() -> Config {
     Config { message_len_max: 100_000, request_budget: 500_000, ..Config::default() }

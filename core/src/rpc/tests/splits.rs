@@ -3,7 +3,7 @@
 
 use super::halves::{data, first, fragment, grant};
 use super::*;
-use crate::rpc::frame::{FLAG_ABORT, FLAG_END, FLAG_FROM_CALLEE, NO_TIMEOUT};
+use crate::rpc::wire::frame::{FLAG_ABORT, FLAG_END, FLAG_FROM_CALLEE, NO_TIMEOUT};
 
 const SHAPES: [Shape; 4] =
     [Shape::UNARY, Shape::CLIENT_STREAMING, Shape::SERVER_STREAMING, Shape::BIDIRECTIONAL];

@@ -2,7 +2,7 @@
 
 use super::halves::{Half, grant};
 use super::*;
-use crate::rpc::frame::FLAG_FROM_CALLEE;
+use crate::rpc::wire::frame::FLAG_FROM_CALLEE;
 
 const SHAPES: [Shape; 4] =
     [Shape::UNARY, Shape::CLIENT_STREAMING, Shape::SERVER_STREAMING, Shape::BIDIRECTIONAL];

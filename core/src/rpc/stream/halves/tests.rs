@@ -1,7 +1,7 @@
 //! The half that sends, without a connection around it.
 
 use super::*;
-use crate::rpc::event::CallId;
+use crate::rpc::types::ids::CallId;
 
 #[test]
 fn s5_11_3_the_half_that_sends_does_what_its_table_says() {

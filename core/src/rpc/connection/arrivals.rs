@@ -1,0 +1,341 @@
+//! What frames do that have arrived whole (`docs/protocol.md` §5.3 to §5.7, §5.11, §5.12).
+
+use alloc::format;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::Connection;
+use crate::clock::Timestamp;
+use crate::rpc::flow::answers::ANSWERS;
+use crate::rpc::flow::budget::charged;
+use crate::rpc::flow::charges::{charge_of_message, depth_of};
+use crate::rpc::recv::inbound::Ends;
+use crate::rpc::recv::receive::Frame;
+use crate::rpc::send::flows::Owner;
+use crate::rpc::stream::event::Event;
+use crate::rpc::stream::{Held, HeldKind, ORDER};
+use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
+use crate::rpc::types::errors::CloseReason;
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::ids::StreamRef;
+use crate::rpc::types::shape::Shape;
+use crate::rpc::types::status::{Code, Status};
+use crate::rpc::wire::frame::{
+    Extension, FLAG_FROM_CALLEE, FLAG_NEVER_RAN, FrameHeader, Kind, split,
+};
+use crate::time::{Instant, Now};
+
+/// §5.3.5.
+const BAD_PARTS: CloseReason = CloseReason::Protocol("a body and its attachments add up");
+
+/// A request beside its contents.
+#[derive(Clone, Copy)]
+pub(crate) struct InboundRequest {
+    pub(crate) stamp: Timestamp,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) shape: Shape,
+    /// As it is declared: 0 if it is not.
+    pub(crate) chunk_len_max: u32,
+}
+
+impl Connection {
+    /// Why a request in this slot is not run, whatever it says (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
+    #[inline(always)]
+    pub(crate) fn refusal(&self, call: u32) -> Option<(Code, &'static str)> {
+        if self.away.refuses() {
+            Some((Code::Unavailable, "the called node takes no more calls on this connection"))
+        } else if !self.inbound.has_room(call) {
+            let why =
+                "the called node takes no more calls of this caller at once (`in_flight_max`)";
+            Some((Code::Overloaded, why))
+        } else if self.outbox.len() >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR) {
+            Some((Code::Overloaded, "the caller does not read its answers (`outbound_len_max`)"))
+        } else if self.flows.inbound_count() > self.config.in_flight_max {
+            // A caller keeps a slot until it has the answer, or has cancelled.
+            Some((Code::Overloaded, "the caller does not wait for its answers (`in_flight_max`)"))
+        } else if self.has_events_full() {
+            Some((Code::Overloaded, "the called node is behind with its work (`events_max`)"))
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn has_events_full(&self) -> bool {
+        self.events.len() >= self.config.events_max
+    }
+
+    /// Rejects a message that nobody will see. A request is answered before whatever else waits, a
+    /// one-way message is dropped, and an answer ends its call with this status.
+    pub(crate) fn reject(
+        &mut self,
+        now: Now,
+        header: FrameHeader,
+        code: Code,
+        why: &str,
+    ) -> Result<(), CloseReason> {
+        match header.kind {
+            Kind::Request => {
+                self.stats.refused += 1;
+                let status = Status::never_ran(code, why);
+                self.outbox.refuse(header.call, self.stamps.next(now), &status)?;
+            }
+            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            _ => {
+                let result = Err(Status::new(code, why));
+                let (held, headers) = (Held::NOTHING, Headers::new());
+                self.on_response(now, header.call, held, headers, Vec::new(), result);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_request(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        let charge = self.charges.take(frame.header);
+        let Frame { header, extension, body, since } = frame;
+        let Extension { stamp, timeout, headers, parts, chunk_len_max } = extension;
+        self.stamps.observe(now, stamp);
+        if let Some((code, why)) = self.refusal(header.call) {
+            return self.reject(now, header, code, why);
+        }
+        let deadline = timeout.map(|micros| since + Duration::from_micros(micros));
+        // `docs/protocol.md` §5.4.6
+        if deadline.is_some_and(|at| at <= now.mono) {
+            let why = "the deadline passed on the way";
+            return self.reject(now, header, Code::DeadlineExceeded, why);
+        }
+        let shape = Shape::of(header.flags);
+        let (body, attachments) = split(charged(body, charge), &parts).ok_or(BAD_PARTS)?;
+        let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
+        if chunk_len_max > self.config.message_len_max {
+            let len_max = self.config.message_len_max;
+            let why = format!("chunks may have {chunk_len_max} bytes, and {len_max} are accepted");
+            return self.reject(now, header, Code::TooLarge, &why);
+        }
+        if !self.open_request(now, header, request, headers, body, attachments) {
+            let why =
+                "the called node keeps no more for streams (`stream_reserve_max`, `held_max`)";
+            return self.reject(now, header, Code::Overloaded, why);
+        }
+        Ok(())
+    }
+
+    /// A request that nothing is to be said against, in a method that has been defined. `false`:
+    /// its stream has no room.
+    #[inline(always)]
+    pub(crate) fn open_request(
+        &mut self,
+        now: Now,
+        header: FrameHeader,
+        request: InboundRequest,
+        headers: Headers,
+        body: Bytes,
+        attachments: Vec<Bytes>,
+    ) -> bool {
+        let InboundRequest { stamp, deadline, shape, chunk_len_max } = request;
+        debug_assert!(
+            self.methods.has(header.method),
+            "methods are looked for before a request is waited for"
+        );
+        let ends = Ends { has_deadline: deadline.is_some(), is_streaming: shape.is_streaming() };
+        let id = self.inbound.open(header.call, ends);
+        if ends.is_streaming && !self.streams.accept(id, shape, chunk_len_max, now.mono) {
+            self.inbound.end(id);
+            return false;
+        }
+        if let Some(at) = deadline {
+            self.deadlines.insert(at, StreamRef::Inbound(id));
+        }
+        self.stats.calls_in += 1;
+        self.events.push_back(Event::Request {
+            id,
+            method_id: header.method,
+            headers,
+            deadline,
+            stamp,
+            body,
+            attachments,
+            shape,
+            depth: depth_of(header),
+        });
+        true
+    }
+
+    pub(crate) fn on_one_way(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        let charge = self.charges.take(frame.header);
+        let Frame { header, extension, body, since } = frame;
+        self.stamps.observe(now, extension.stamp);
+        let deadline = extension.timeout.map(|micros| since + Duration::from_micros(micros));
+        let is_late = deadline.is_some_and(|at| at <= now.mono);
+        let (body, attachments) =
+            split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
+        if is_late || self.away.refuses() || self.has_events_full() {
+            self.reports.drop_one_way(&mut self.stats);
+            return Ok(());
+        }
+        self.reports.deliver();
+        let (method_id, Extension { stamp, headers, .. }) = (header.method, extension);
+        self.events.push_back(Event::OneWay {
+            method_id,
+            headers,
+            deadline,
+            stamp,
+            body,
+            attachments,
+            depth: depth_of(header),
+        });
+        Ok(())
+    }
+
+    pub(crate) fn on_answer(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        self.stamps.observe(now, frame.extension.stamp);
+        let Frame { header, extension, body, .. } = frame;
+        let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
+        let drawn = self.charges.take(header).filter(|_| header.code == 0);
+        let held = drawn.map_or(Held::NOTHING, |drawn| {
+            Held(HeldKind::Answer { charge: charge_of_message(header), _drawn: drawn })
+        });
+        let result = match header.code {
+            0 => Ok(body),
+            code => Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body)),
+        };
+        self.on_response(now, header.call, held, extension.headers, attachments, result);
+        Ok(())
+    }
+
+    /// An answer to the call of this number.
+    #[inline(always)]
+    pub(crate) fn on_response(
+        &mut self,
+        now: Now,
+        number: u32,
+        held: Held,
+        headers: Headers,
+        attachments: Vec<Bytes>,
+        result: Result<Bytes, Status>,
+    ) {
+        let Some(call) = self.calls.find(number) else {
+            self.stats.late_replies += 1;
+            return;
+        };
+        let Some(open) = self.calls.end(call) else { return };
+        self.close_call(call, &open);
+        self.events.push_back(Event::Response { call, headers, result, attachments, held });
+        // At once, and not when all that has come has been read: so it does not matter how the
+        // stream is split (§5.2).
+        self.begin_waiting(now);
+    }
+
+    pub(crate) fn on_cancel(&mut self, now: Now, call: u32) {
+        // Also of a call that was answered: the answer may wait, and nobody waits for it.
+        self.drop_queued(Owner::Inbound(call));
+        if let Some((id, _)) = self.inbound.find(call) {
+            self.close_inbound(id);
+            self.events.push_back(Event::Cancelled(id));
+        } else {
+            // `docs/protocol.md` §5.4.4
+            self.stats.late_cancels += 1;
+        }
+        // Own calls may wait for the room of what was queued, or for what a stream was promised.
+        self.begin_waiting(now);
+    }
+
+    // ---- streams ----
+
+    /// The stream that a `Data` or a `Credit` is about, or `None` if its call is over.
+    pub(crate) fn stream_of(
+        &mut self,
+        header: FrameHeader,
+    ) -> Result<Option<StreamRef>, &'static str> {
+        let found = if header.flags & FLAG_FROM_CALLEE != 0 {
+            let found = self.calls.find_streaming(header.call);
+            found.map(|(call, is_streaming)| (StreamRef::Call(call), is_streaming))
+        } else {
+            let found = self.inbound.find(header.call);
+            found.map(|(id, is_streaming)| (StreamRef::Inbound(id), is_streaming))
+        };
+        match found {
+            Some((of, true)) => Ok(Some(of)),
+            Some((_, false)) => Err(ORDER),
+            None => {
+                self.stats.late_chunks += 1;
+                Ok(None)
+            }
+        }
+    }
+
+    /// A `Data` is whole.
+    pub(crate) fn on_data(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        let Frame { header, extension, body, .. } = frame;
+        let of = if header.is_fragmented() {
+            let of = self.streams.end_chunk(header.lane());
+            self.stats.late_chunks += u64::from(of.is_none());
+            of
+        } else {
+            self.stream_of(header).map_err(CloseReason::Protocol)?
+        };
+        if let Some(of) = of
+            && !header.is_fragmented()
+            && header.body_len as usize <= COPY_LEN_MAX
+        {
+            self.streams.begin_chunk(of, header).map_err(CloseReason::Protocol)?;
+        }
+        let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
+        let Some(stream) = of else { return Ok(()) };
+        let Some(held) = self.streams.hold(stream, charge_of_message(header)) else {
+            return Ok(());
+        };
+        if let StreamRef::Call(call) = stream
+            && !self.has_reports()
+            && self.calls.uncharge(call)
+        {
+            self.begin_waiting(now);
+        }
+        self.stats.chunks_in += 1;
+        self.events.push_back(Event::Chunk { stream, body, attachments, held });
+        Ok(())
+    }
+
+    /// The peer goes no further with a message that was under way (§5.10.3).
+    pub(crate) fn on_abort(&mut self, aborted: Option<FrameHeader>) -> Result<(), CloseReason> {
+        self.stats.frames_in += 1;
+        let Some(header) = aborted else {
+            return Ok(());
+        };
+        drop(self.charges.take(header));
+        match header.kind {
+            Kind::Response if self.calls.find(header.call).is_some() => {
+                return Err(CloseReason::Protocol("an answer that has begun is finished"));
+            }
+            Kind::Data => self.streams.abort_chunk(header.lane()),
+            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The peer grants more (§5.12.8).
+    pub(crate) fn on_credit(
+        &mut self,
+        header: FrameHeader,
+        body: &[u8],
+    ) -> Result<(), CloseReason> {
+        let Some(&total) = body.first_chunk::<8>() else {
+            return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
+        };
+        let total = u64::from_le_bytes(total);
+        match header.code {
+            0 => {
+                if let Some(of) = self.stream_of(header).map_err(CloseReason::Protocol)? {
+                    let stream = self.streams.get(of).ok_or(CloseReason::Protocol(ORDER))?;
+                    stream.raise(total).map_err(CloseReason::Protocol)?;
+                    self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
+                }
+                Ok(())
+            }
+            ANSWERS => self.flows.grant_answers(total).map_err(CloseReason::Protocol),
+            _ => Err(CloseReason::Protocol("a grant is of a stream, or of the answers")),
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! How what has arrived is read, and what is decided on a frame by its header
+//! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
+
+use super::{Connection, Phase};
+use crate::rpc::flow::charges::{charge_of_message, is_large};
+use crate::rpc::flow::reports::Report;
+use crate::rpc::recv::receive::{Frame, Receiver};
+use crate::rpc::stream::event::Event;
+use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
+use crate::rpc::types::errors::CloseReason;
+use crate::rpc::types::status::{Code, UNTAKEN};
+use crate::rpc::wire::frame::{
+    FLAG_ABORT, FLAG_END, FLAG_ESSENTIAL, FrameHeader, Kind, headers_len,
+};
+use crate::rpc::wire::hello::{Accepted, Offer, PeerHello};
+use crate::rpc::wire::limits::{Limits, exceeds};
+use crate::time::Now;
+
+/// What to do with a frame whose header is in.
+enum Verdict {
+    /// Wait for all of it. If it comes in fragments, keep them.
+    Take,
+    /// It is a `Fragment`.
+    Piece,
+    /// It is a `Fragment` that aborts.
+    Abort,
+    /// Wait for its extension.
+    Wait,
+    /// It was dealt with, or is to be ignored: pass over it.
+    Skip,
+}
+
+impl Connection {
+    /// Reads all that has arrived.
+    pub(crate) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
+        if let Phase::Greeting { hello, .. } = &self.phase {
+            let accepted = hello.accept(&self.config, receiver.waiting())?;
+            let Some(Accepted { peer, offer, len }) = accepted else {
+                return Ok(());
+            };
+            receiver.skip(len);
+            receiver.open();
+            self.connected(now, peer, offer);
+        }
+        loop {
+            self.read_plain(now, receiver);
+            let frame = match receiver.header() {
+                Some(header) => match self.judge(now, receiver, header)? {
+                    Verdict::Take if header.is_fragmented() => {
+                        receiver.begin(header, now.mono)?;
+                        continue;
+                    }
+                    Verdict::Take => receiver.take(header, now.mono)?,
+                    Verdict::Piece => match receiver.piece(header)? {
+                        Some(frame) => Some(frame),
+                        None if receiver.has_more() => continue,
+                        None => None,
+                    },
+                    Verdict::Abort => {
+                        self.on_abort(receiver.abort(header)?)?;
+                        continue;
+                    }
+                    Verdict::Wait => return Ok(()),
+                    Verdict::Skip => {
+                        receiver.pass_over(header);
+                        continue;
+                    }
+                },
+                None => receiver.finished(),
+            };
+            let Some(frame) = frame else {
+                return Ok(());
+            };
+            self.stats.frames_in += 1;
+            self.dispatch(now, frame)?;
+        }
+    }
+
+    /// The peer's hello is accepted: what waited for it goes out (§5.1.1).
+    fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
+        self.events.push_back(Event::Connected(peer.clone()));
+        self.flows.open_answers(peer.response_window);
+        self.phase = Phase::Open(peer);
+        self.reports.agreed = offer.filter(|_| self.reports.is_offered);
+        if self.has_reports() {
+            self.charges.trust_shares(&self.config);
+        } else {
+            self.mailbox.withdraw_awaited(&mut self.outbox.trash);
+        }
+        self.room.take_gossip().iter().for_each(|payload| self.outbox.gossip(payload));
+        self.send_letters(now);
+        self.begin_waiting(now);
+        self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
+        self.send_owed_go_away();
+    }
+
+    /// Decides on a frame by its header, and deals with those that are nothing but a header. One
+    /// that can be neither passed over nor read ends the connection.
+    fn judge(
+        &mut self,
+        now: Now,
+        receiver: &Receiver,
+        header: FrameHeader,
+    ) -> Result<Verdict, CloseReason> {
+        let body_len = header.body_len as usize;
+        if body_len > SKIP_LEN_MAX {
+            return Err(CloseReason::Protocol("a body has at most 256 MiB"));
+        }
+        match header.kind {
+            Kind::Request | Kind::OneWay | Kind::Response => {
+                return self.judge_message(now, receiver, header);
+            }
+            Kind::Intern if body_len > COPY_LEN_MAX || !receiver.is_extension_fitting(header) => {
+                return Err(CloseReason::Protocol("a method's definition is small"));
+            }
+            Kind::Intern => return Ok(Verdict::Take),
+            Kind::Gossip if body_len > GOSSIP_LEN_MAX || !receiver.is_extension_fitting(header) => {
+                self.stats.gossip_dropped += 1;
+                return Ok(Verdict::Skip);
+            }
+            Kind::Gossip => return Ok(Verdict::Take),
+            Kind::Room if self.has_reports() => {
+                let is_fitting = receiver.is_extension_fitting(header);
+                if !is_fitting || !(Report::LEN..=COPY_LEN_MAX).contains(&body_len) {
+                    return Err(CloseReason::Protocol("a report of room has three numbers"));
+                }
+                return Ok(Verdict::Take);
+            }
+            Kind::Unknown(_) | Kind::Room if header.flags & FLAG_ESSENTIAL != 0 => {
+                return Err(CloseReason::Protocol(
+                    "an essential frame is of a kind this version has not",
+                ));
+            }
+            Kind::Unknown(_) | Kind::Room => {
+                self.stats.unknown_frames += 1;
+                return Ok(Verdict::Skip);
+            }
+            Kind::Data => return self.judge_data(receiver, header).map_err(CloseReason::Protocol),
+            Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(Verdict::Abort),
+            Kind::Fragment => return Ok(Verdict::Piece),
+            Kind::Credit if body_len != 8 || !receiver.is_extension_fitting(header) => {
+                return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
+            }
+            Kind::Credit => return Ok(Verdict::Take),
+            Kind::Cancel => self.on_cancel(now, header.call),
+            Kind::Ping | Kind::Pong => {
+                // A keepalive while no call is open: a time to give back what busier ones needed.
+                self.pings.is_resting = self.open() == 0;
+                if self.pings.is_resting {
+                    self.outbox.rest();
+                }
+                if header.kind == Kind::Pong {
+                    self.pings.measured(now.mono, header.call);
+                } else if !self.outbox.pong(header.call)? {
+                    self.stats.pings_merged += 1;
+                }
+            }
+            Kind::GoAway => {
+                self.reports.has_peer_gone = true;
+                self.away.hear(now.mono, header, &mut self.events);
+                self.give_way(now);
+            }
+        }
+        self.stats.frames_in += 1;
+        Ok(Verdict::Skip)
+    }
+
+    /// Decides on a message: it is waited for only if it will be wanted (§5.7.2).
+    fn judge_message(
+        &mut self,
+        now: Now,
+        receiver: &Receiver,
+        header: FrameHeader,
+    ) -> Result<Verdict, CloseReason> {
+        if header.kind != Kind::Response && !self.methods.has(header.method) {
+            return Err(CloseReason::Protocol("a method is defined before it is used"));
+        }
+        receiver.check_fragmented(header).map_err(CloseReason::Protocol)?;
+        let mut is_too_large = exceeds(header.body_len as usize, self.config.message_len_max);
+        if !receiver.is_extension_fitting(header) {
+            is_too_large = true;
+        } else if !is_too_large {
+            let Some(extension) = receiver.extension(header) else {
+                return Ok(Verdict::Wait);
+            };
+            is_too_large = exceeds(headers_len(extension), self.config.headers_len_max);
+        }
+        let is_large = is_large(header);
+        match header.kind {
+            Kind::Response if is_large => self.answers.begin(),
+            Kind::Request | Kind::OneWay if is_large => {
+                self.reports.arrived += u64::from(charge_of_message(header));
+            }
+            _ => {}
+        }
+        // Whether its body comes apart from its header.
+        let is_apart = is_large || header.is_fragmented();
+        if header.kind == Kind::Request
+            && (is_too_large || is_apart)
+            && let Some((code, why)) = self.refusal(header.call)
+        {
+            self.reject(now, header, code, why)?;
+            return Ok(Verdict::Skip);
+        }
+        match header.kind {
+            _ if is_too_large => {
+                let why = Limits::of_config(&self.config).exceeded_by(header);
+                self.reject(now, header, Code::TooLarge, &why)?;
+            }
+            Kind::Response if is_apart && self.calls.find(header.call).is_none() => {
+                self.stats.late_replies += 1;
+            }
+            Kind::OneWay if is_apart && self.away.refuses() => {
+                self.reports.drop_one_way(&mut self.stats);
+            }
+            // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
+            _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
+            Kind::Response => {
+                self.stats.answers_dropped += 1;
+                self.reject(now, header, Code::Overloaded, UNTAKEN)?;
+            }
+            _ => self.reject(now, header, Code::Overloaded, self.charges.refusal(header))?,
+        }
+        Ok(Verdict::Skip)
+    }
+
+    /// Decides on a `Data`, or says which rule it breaks. One whose body comes apart from its
+    /// header begins here; others begin when they are whole (§5.11.2).
+    fn judge_data(
+        &mut self,
+        receiver: &Receiver,
+        header: FrameHeader,
+    ) -> Result<Verdict, &'static str> {
+        if header.flags & FLAG_END != 0 {
+            if header.is_fragmented() {
+                return Err("the end of a stream is one frame");
+            }
+            self.stats.frames_in += 1;
+            if let Some(of) = self.stream_of(header)? {
+                self.streams.end_reading(of)?;
+                self.stats.chunks_in += 1;
+                self.events.push_back(Event::Finished(of));
+            }
+            return Ok(Verdict::Skip);
+        }
+        receiver.check_fragmented(header)?;
+        if exceeds(header.body_len as usize, self.config.message_len_max)
+            || !receiver.is_extension_fitting(header)
+        {
+            return Err("a chunk is within the limits of its reader");
+        }
+        if !header.is_fragmented() && header.body_len as usize <= COPY_LEN_MAX {
+            return Ok(Verdict::Take);
+        }
+        if receiver.extension(header).is_none() {
+            return Ok(Verdict::Wait);
+        }
+        let Some(of) = self.stream_of(header)? else {
+            return Ok(Verdict::Skip);
+        };
+        self.streams.begin_chunk(of, header)?;
+        Ok(Verdict::Take)
+    }
+
+    fn dispatch(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
+        let Frame { header, body, .. } = &frame;
+        match header.kind {
+            Kind::Request => self.on_request(now, frame),
+            Kind::OneWay => self.on_one_way(now, frame),
+            Kind::Response => self.on_answer(now, frame),
+            Kind::Data => self.on_data(now, frame),
+            Kind::Credit => self.on_credit(*header, body),
+            Kind::Room => {
+                let more = self.reports.hear(body).map_err(CloseReason::Protocol)?;
+                if more.settled > 0 {
+                    self.mailbox.settle(now.mono, more).map_err(CloseReason::Protocol)?;
+                    self.away.prolong(now.mono);
+                }
+                self.begin_waiting(now);
+                Ok(())
+            }
+            Kind::Intern => {
+                let defined = self.methods.define(header.method, body, self.config.methods_max);
+                defined.map_err(CloseReason::Protocol)
+            }
+            Kind::Gossip => {
+                if self.has_events_full() || self.away.is_shut_out {
+                    self.stats.gossip_dropped += 1;
+                } else {
+                    self.events.push_back(Event::Gossip(frame.body));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The usual frame, read and written the short way: a small request or answer, whole, with neither
+//! headers nor attachments.
+//!
+//! Whatever is unusual about it is left to the long way in `dispatch` and `verbs`, which gives the
+//! same result; this one only takes fewer steps. A frame that could be refused is unusual, and so
+//! is a call that may have to wait.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::arrivals::InboundRequest;
+use super::{Connection, Phase};
+use crate::rpc::flow::shares::Class;
+use crate::rpc::recv::plain::Plain;
+use crate::rpc::recv::receive::Receiver;
+use crate::rpc::send::flows::Owner;
+use crate::rpc::stream::Held;
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::shape::Shape;
+use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
+use crate::rpc::wire::limits::exceeds;
+use crate::rpc::wire::methods::MethodName;
+use crate::time::Now;
+
+impl Connection {
+    /// Handles the frames at the front for as long as they are plain and there is nothing to say
+    /// against them.
+    pub(crate) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
+        let mut run = Bytes::new();
+        while let Some(plain @ Plain { header, stamp, timeout }) = receiver.plain()
+            && !exceeds(header.body_len as usize, self.config.message_len_max)
+        {
+            match header.kind {
+                Kind::Request => {
+                    let is_known = self.methods.has(header.method);
+                    if timeout == 0 || !is_known || self.refusal(header.call).is_some() {
+                        return;
+                    }
+                    let body = receiver.take_plain(plain, &mut run);
+                    self.stamps.observe(now, stamp);
+                    let deadline =
+                        (timeout != NO_TIMEOUT).then(|| now.mono + Duration::from_micros(timeout));
+                    let (shape, chunk_len_max) = (Shape::UNARY, 0);
+                    let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
+                    self.open_request(now, header, request, Headers::new(), body, Vec::new());
+                }
+                _ => {
+                    let body = receiver.take_plain(plain, &mut run);
+                    self.stamps.observe(now, stamp);
+                    let (held, headers) = (Held::NOTHING, Headers::new());
+                    self.on_response(now, header.call, held, headers, Vec::new(), Ok(body));
+                }
+            }
+            self.stats.frames_in += 1;
+        }
+    }
+
+    /// Sends a unary request whose body is small, if its method is known and it can begin at once.
+    /// Otherwise nothing changes.
+    pub(crate) fn request_plain(
+        &mut self,
+        now: Now,
+        name: &MethodName<'_>,
+        body: &[u8],
+        deadline: Option<Duration>,
+        depth: u8,
+    ) -> Option<CallId> {
+        let timeout = deadline.map_or(NO_TIMEOUT, micros);
+        let Phase::Open(peer) = &self.phase else { return None };
+        if timeout == 0
+            || exceeds(body.len(), peer.message_len_max)
+            || self.is_going_away()
+            || self.room.has_calls()
+        {
+            return None;
+        }
+        let method = self.methods.known_id(name)?;
+        let (class, limits) = (Class { depth, ..Class::default() }, self.call_limits()?);
+        let position = Some(self.outbox.position());
+        let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
+        let header = FrameHeader::new(Kind::Request, number);
+        let header = FrameHeader { method, code: depth.into(), ..header };
+        self.outbox.bare_message(header, self.stamps.next(now), timeout, body);
+        self.share(now);
+        self.stats.calls_out += 1;
+        if let Some(timeout) = deadline {
+            self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
+        }
+        Some(call)
+    }
+
+    /// Answers an open call with a small body, if no chunk of the call waits. Returns whether it
+    /// did; otherwise nothing changes.
+    pub(crate) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
+        let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
+        if !is_taken || self.flows.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {
+            return false;
+        }
+        let header = FrameHeader::new(Kind::Response, id.call);
+        self.outbox.bare_message(header, self.stamps.next(now), NO_TIMEOUT, body);
+        self.share(now);
+        self.close_if_drained();
+        true
+    }
+}

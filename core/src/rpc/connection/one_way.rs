@@ -1,0 +1,146 @@
+//! The verbs of one-way messages, and how those that wait in the mailbox are sent
+//! (`docs/protocol.md` §5.6).
+
+use super::Connection;
+use super::outbound::is_expired;
+use crate::rpc::send::mailbox::{Loss, MailboxProgress, part_of_window};
+use crate::rpc::send::waiting_call::WaitingCall;
+use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::request::Request;
+use crate::rpc::types::shape::Shape;
+use crate::rpc::types::status::Code;
+use crate::rpc::wire::content::content_len;
+use crate::time::Now;
+
+impl Connection {
+    /// Sends a message that wants no answer. Messages wait for room at the peer, and arrive in the
+    /// order in which they were accepted (`docs/protocol.md` §5.6.1).
+    /// [`mailbox`](Self::mailbox) says what has become of them.
+    ///
+    /// # Errors
+    /// See [`RequestError`]; nothing changed. `Full`: `request_budget` bytes of such messages
+    /// wait, or `waiting_len_max` of all. A deadline that has passed is no error: the message is
+    /// dropped and counted.
+    pub fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
+        self.post(now, request, false).map(drop)
+    }
+
+    /// [`one_way`](Self::one_way) for a sender that waits until the message is
+    /// [sent](MailboxProgress::sent), so that `waiting_len_max` alone bounds the queue. Returns the
+    /// number of the message. If it is never sent, it does not count as lost. It is withdrawn if
+    /// the peer's hello is yet to come, and offers no [reports](Self::has_reports).
+    ///
+    /// # Errors
+    /// As [`one_way`](Self::one_way).
+    pub fn await_one_way(&mut self, now: Now, request: Request<'_>) -> Result<u64, RequestError> {
+        self.post(now, request, true)
+    }
+
+    /// Takes back the message of this number. Returns `false` if it does not wait any more.
+    pub fn withdraw_one_way(&mut self, now: Now, number: u64) -> bool {
+        let Some(message) = self.mailbox.take(number) else { return false };
+        message.discard(&mut self.outbox.trash);
+        self.send_letters(now);
+        true
+    }
+
+    /// Lets an awaited message go on without its sender, as if it had been given to
+    /// [`one_way`](Self::one_way). Returns `false`, and changes nothing, if it does not wait or if
+    /// `one_way` would refuse it.
+    pub fn detach_one_way(&mut self, number: u64) -> bool {
+        self.mailbox.detach(number, self.config.request_budget as usize)
+    }
+
+    /// Sends no one-way message until [`resume_one_ways`](Self::resume_one_ways). It keeps their
+    /// order while another connection to the same peer still has earlier ones.
+    pub fn pause_one_ways(&mut self) {
+        self.mailbox.is_paused = true;
+    }
+
+    /// Ends [`pause_one_ways`](Self::pause_one_ways).
+    pub fn resume_one_ways(&mut self, now: Now) {
+        self.mailbox.is_paused = false;
+        self.send_letters(now);
+    }
+
+    /// The handlers of `begun` one-way messages of the peer have begun, and `dropped` ones will
+    /// never run. A driver that [reports its room](Self::report_room) must settle each
+    /// [`Event::OneWay`](crate::rpc::Event::OneWay) once, or the peer stops sending.
+    pub fn settle_one_ways(&mut self, now: Now, begun: u64, dropped: u64) {
+        self.reports.settle(begun, dropped);
+        self.away.prolong(now.mono);
+    }
+
+    /// Returns how far this side's one-way messages have got.
+    pub fn mailbox(&self) -> MailboxProgress {
+        self.mailbox.progress()
+    }
+
+    /// Whether a one-way message of either side is not settled.
+    pub fn has_one_ways(&self) -> bool {
+        !self.mailbox.is_settled() || self.reports.owes() && !self.is_closed()
+    }
+
+    fn post(
+        &mut self,
+        now: Now,
+        request: Request<'_>,
+        is_awaited: bool,
+    ) -> Result<u64, RequestError> {
+        let request = Request { shape: Shape::UNARY, ..request };
+        let number = self.mailbox.accepted;
+        let method = match self.admit(&request) {
+            Ok(method) => method,
+            Err(error) => {
+                self.outbox.trash.put_body(request.body);
+                return Err(error);
+            }
+        };
+        if self.mailbox.is_settled() {
+            self.mailbox.moved_at = Some(now.mono);
+        }
+        let len = content_len(request.body.len(), request.attachments);
+        let part = part_of_window(len, &request.headers);
+        if is_expired(&request) {
+            self.outbox.trash.put_body(request.body);
+            self.mailbox.lose_unsent(1, Loss::Expired);
+        } else if let Some(method) = method
+            && !self.mailbox.has_waiting()
+            && self.mailbox.has_room(self.call_limits(), len, part)
+            && self.flows.takes_one_way(&self.outbox)
+        {
+            self.mailbox.begin(number, part, self.has_reports());
+            self.send_request(now, None, method, request);
+        } else {
+            let message = WaitingCall::new(now, request);
+            if !self.mailbox.keep(message, is_awaited, &self.config, &mut self.outbox.trash) {
+                return Err(RequestError::Full);
+            }
+            self.reports.want(now.mono, self.mailbox.lacks_budget || self.room.lacks_budget());
+        }
+        self.mailbox.accepted += 1;
+        Ok(number)
+    }
+
+    /// Sends the messages that wait and have room now.
+    pub(crate) fn send_letters(&mut self, now: Now) {
+        self.mailbox.lacks_budget = false;
+        while let Some((number, len, part)) = self.mailbox.first() {
+            let is_unfit = self.peer().is_some_and(|peer| len > peer.message_len_max as usize);
+            let is_next = is_unfit
+                || self.mailbox.has_room(self.call_limits(), len, part)
+                    && self.flows.takes_one_way(&self.outbox);
+            if !is_next {
+                break;
+            }
+            let Some(message) = self.mailbox.take(number) else { break };
+            match self.send_waiting(now, None, message) {
+                Ok(()) => self.mailbox.begin(number, part, self.has_reports()),
+                Err((Code::DeadlineExceeded, _)) => self.mailbox.lose_unsent(1, Loss::Expired),
+                Err(_) => self.mailbox.lose_unsent(1, Loss::Unfit),
+            }
+        }
+        self.send_owed_go_away();
+        self.reports.want(now.mono, self.mailbox.lacks_budget || self.room.lacks_budget());
+    }
+}

@@ -1,0 +1,278 @@
+//! How calls, messages and answers are sent, and what begins when there is room for it
+//! (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
+
+use alloc::string::{String, ToString};
+
+use bytes::Bytes;
+
+use super::{Connection, Phase};
+use crate::clock::Timestamp;
+use crate::rpc::flow::charges::charge_of_request;
+use crate::rpc::flow::shares::{CallLimits, Reported};
+use crate::rpc::send::flows::{Outgoing, Owner};
+use crate::rpc::send::waiting_call::WaitingCall;
+use crate::rpc::types::body::Body;
+use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::ids::{CallId, StreamRef};
+use crate::rpc::types::request::Request;
+use crate::rpc::types::sizes::charge_of;
+use crate::rpc::types::status::{Code, Status};
+use crate::rpc::wire::content::content_len;
+use crate::rpc::wire::frame::{FrameHeader, Kind, failed, micros};
+use crate::rpc::wire::limits::Limits;
+use crate::time::Now;
+
+impl Connection {
+    // ---- whether there is room ----
+
+    /// What the calls made here may have now; `None` before the peer's hello.
+    ///
+    /// A small request waits for nothing but other small ones, and a large one may always begin if
+    /// it need not wait for a lane: whoever sends one large message holds up nobody else's calls
+    /// (§5.12.2).
+    #[inline(always)]
+    pub(crate) fn call_limits(&self) -> Option<CallLimits> {
+        let peer = self.peer()?;
+        Some(CallLimits {
+            in_flight_max: self.config.in_flight_max.min(peer.in_flight_max),
+            request_budget: peer.request_budget,
+            reported: self.reports.agreed.map(|offer| Reported {
+                held: self.reports.held(),
+                charge_max: charge_of(peer.message_len_max as usize),
+                reserve_max: offer.reserve_max,
+            }),
+            holds_small: self.outbox.len() >= self.config.outbound_len_max,
+            holds_large: self.flows.is_socket_behind(&self.outbox) && self.flows.are_lanes_wanted(),
+        })
+    }
+
+    /// Begins the calls and one-way messages that wait and have room now, the deepest first.
+    #[inline(always)]
+    pub(crate) fn begin_waiting(&mut self, now: Now) {
+        if self.room.has_calls() || self.mailbox.has_waiting() {
+            self.begin_by_level(now);
+            self.send_letters(now);
+        }
+    }
+
+    fn begin_by_level(&mut self, now: Now) {
+        for level in (0..self.room.levels()).rev() {
+            while let Some(limits) = self.call_limits()
+                && let Some((call, number, waited)) =
+                    self.room.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
+            {
+                let is_streaming = waited.shape.is_streaming();
+                match self.send_waiting(now, Some((call, number)), *waited) {
+                    Ok(()) if is_streaming => {
+                        // The peer's chunks may come from now on, and ours go once the request has
+                        // begun.
+                        self.streams.begin(StreamRef::Call(call), number, now.mono);
+                        self.open_sender(now, call);
+                    }
+                    Ok(()) => {}
+                    Err((code, why)) => self.end_call(call, code, &why),
+                }
+            }
+        }
+    }
+
+    // ---- what is sent ----
+
+    /// Checks that a request or one-way message may be sent, now or later (§5.7.1, §5.7.4). Returns
+    /// the id of its method, defined to the peer if it is new (§5.2.5); `None` before the peer's
+    /// hello, and if the deadline has passed.
+    #[inline]
+    pub(crate) fn admit(&mut self, request: &Request<'_>) -> Result<Option<u16>, RequestError> {
+        match &self.phase {
+            Phase::Closed => Err(RequestError::Closed),
+            _ if self.is_going_away() => Err(RequestError::GoingAway),
+            Phase::Greeting { .. } => Limits::of_config(&self.config).check(request).map(|()| None),
+            Phase::Open(peer) => {
+                Limits::of(peer).check(request)?;
+                if is_expired(request) {
+                    return Ok(None);
+                }
+                self.methods.id_of(request, peer.methods_max, &mut self.outbox).map(Some)
+            }
+        }
+    }
+
+    /// Sends a `Request`, given its call and the call's number on the wire, or a `OneWay`.
+    pub(crate) fn send_request(
+        &mut self,
+        now: Now,
+        call: Option<(CallId, u32)>,
+        method: u16,
+        request: Request<'_>,
+    ) {
+        let Request { ref headers, body, attachments, shape, depth, deadline, .. } = request;
+        let (owner, header) = match call {
+            Some((call, number)) => (Owner::Call(call), FrameHeader::new(Kind::Request, number)),
+            None => (Owner::Mailbox, FrameHeader::new(Kind::OneWay, 0)),
+        };
+        let flags = if call.is_some() { shape.flags() } else { 0 };
+        let is_next = call.is_some() || !self.flows.has(owner);
+        self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
+        let message = Outgoing {
+            owner,
+            header: FrameHeader { flags, method, code: depth.into(), ..header },
+            stamp: self.stamps.next(now),
+            timeout: deadline.map(micros),
+            headers,
+            body,
+            attachments,
+            chunk_len_max: if flags == 0 { 0 } else { request.chunk_len_max },
+        };
+        let position = self.flows.send(now.mono, &mut self.outbox, message, is_next);
+        if let Some(position) = position {
+            if let Some((call, _)) = call {
+                self.calls.set_position(call, position);
+            }
+            self.share(now);
+        }
+    }
+
+    /// Sends what was asked for before the peer's limits, or room for it, were known, or says why
+    /// not.
+    pub(crate) fn send_waiting(
+        &mut self,
+        now: Now,
+        call: Option<(CallId, u32)>,
+        mut waited: WaitingCall,
+    ) -> Result<(), (Code, String)> {
+        let request = waited.take_request(now.mono);
+        let method = match &self.phase {
+            Phase::Open(peer) if !is_expired(&request) => match Limits::of(peer).check(&request) {
+                Ok(()) => {
+                    let id = self.methods.id_of(&request, peer.methods_max, &mut self.outbox);
+                    let why = "the peer's table of methods is full (`methods_max`)";
+                    id.map_err(|_| (Code::Overloaded, why.into()))
+                }
+                Err(error) => Err((Code::TooLarge, error.to_string())),
+            },
+            // Nothing has room unless the connection is open.
+            _ => Err((Code::DeadlineExceeded, "the deadline passed before there was room".into())),
+        };
+        let sent = match method {
+            Ok(method) => {
+                self.send_request(now, call, method, request);
+                Ok(())
+            }
+            Err(unsent) => {
+                self.outbox.trash.put_body(request.body);
+                Err(unsent)
+            }
+        };
+        self.outbox.trash.extend(waited.attachments);
+        sent
+    }
+
+    /// Sends a `Response`.
+    pub(crate) fn send_response(
+        &mut self,
+        now: Now,
+        call: u32,
+        headers: &Headers,
+        attachments: &[Bytes],
+        result: Result<Body<'_>, Status>,
+    ) {
+        let owner = Owner::Inbound(call);
+        let (stamp, is_next) = (self.stamps.next(now), !self.flows.has(owner));
+        let answer = Outgoing {
+            owner,
+            header: FrameHeader::new(Kind::Response, call),
+            stamp,
+            timeout: None,
+            headers,
+            body: Body::EMPTY,
+            attachments: &[],
+            chunk_len_max: 0,
+        };
+        let position = match result {
+            Ok(body) => {
+                let answer = Outgoing { body, attachments, ..answer };
+                self.flows.send(now.mono, &mut self.outbox, answer, is_next)
+            }
+            Err(status) => {
+                let (header, message) = (failed(call, &status), status.wire_message());
+                let answer = Outgoing { header, body: message.as_bytes().into(), ..answer };
+                self.flows.send(now.mono, &mut self.outbox, answer, is_next)
+            }
+        };
+        if position.is_some() {
+            self.share(now);
+        }
+    }
+
+    /// Sends a chunk, or the end, of a stream.
+    pub(crate) fn send_chunk(
+        &mut self,
+        now: Now,
+        of: StreamRef,
+        header: FrameHeader,
+        body: Body<'_>,
+        attachments: &[Bytes],
+    ) {
+        self.stats.chunks_out += 1;
+        let owner = of.into();
+        // A little of what streams send may go among the small messages; more than that waits its
+        // turn.
+        let is_next = self.outbox.len() < self.config.fragment_len && !self.flows.has(owner);
+        let chunk = Outgoing {
+            owner,
+            header,
+            stamp: Timestamp::default(),
+            timeout: None,
+            headers: &Headers::new(),
+            body,
+            attachments,
+            chunk_len_max: 0,
+        };
+        if self.flows.send(now.mono, &mut self.outbox, chunk, is_next).is_some() {
+            self.share(now);
+        }
+    }
+
+    /// The request of this call has begun, if it was not before: its chunks may follow, and who
+    /// waits to send one is notified, also if the stream has been finished since (§5.11.3).
+    fn open_sender(&mut self, now: Now, call: CallId) {
+        let of = StreamRef::Call(call);
+        if self.calls.get(call).is_none_or(|open| open.position().is_none()) {
+            return;
+        }
+        let Some(stream) = self.streams.get(of) else { return };
+        if let Some(end) = stream.open_sending() {
+            self.send_chunk(now, of, end, Body::EMPTY, &[]);
+        }
+        self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
+    }
+
+    // ---- turns of what waits behind small messages (§5.10.6) ----
+
+    /// A small message was queued: one turn of what waits behind small ones, if it is time.
+    #[inline(always)]
+    pub(crate) fn share(&mut self, now: Now) {
+        if self.flows.is_overdue(self.outbox.position()) {
+            self.turn(now, self.config.fragment_len);
+        }
+    }
+
+    /// Lets the next flow have its turn. Returns whether any could.
+    pub(crate) fn turn(&mut self, now: Now, len_max: usize) -> bool {
+        let Some(turn) = self.flows.turn(now.mono, &mut self.outbox, len_max) else {
+            return false;
+        };
+        if let Some((call, position)) = turn.began {
+            self.calls.set_position(call, position);
+            self.open_sender(now, call);
+        }
+        self.send_owed_go_away();
+        true
+    }
+}
+
+/// Whether the time that a call may take has passed when it is made.
+pub(crate) fn is_expired(request: &Request<'_>) -> bool {
+    request.deadline.is_some_and(|timeout| micros(timeout) == 0)
+}

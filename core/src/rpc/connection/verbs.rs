@@ -1,0 +1,370 @@
+//! The verbs of a connection: what the user commands (`docs/protocol.md` §5.4, §5.6, §5.9, §5.11).
+
+use alloc::sync::Arc;
+
+use bytes::Bytes;
+
+use super::outbound::is_expired;
+use super::room::Room;
+use super::{Connection, Phase};
+use crate::rpc::flow::answers::Answers;
+use crate::rpc::flow::budget::Budget;
+use crate::rpc::flow::charges::{Charges, charge_of_request};
+use crate::rpc::flow::shares::Class;
+use crate::rpc::stream::{Held, HeldKind, Streams, reserve_of};
+use crate::rpc::types::body::Body;
+use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, GOSSIP_OUT_LEN_MAX};
+use crate::rpc::types::errors::{GossipError, RequestError, RespondError, StreamError};
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
+use crate::rpc::types::request::Request;
+use crate::rpc::types::sizes::chunk_len_max;
+use crate::rpc::types::status::{Code, Status};
+use crate::rpc::types::trash::Trash;
+use crate::rpc::wire::content::content_len;
+use crate::rpc::wire::hello::Offer;
+use crate::rpc::wire::limits::Limits;
+use crate::rpc::wire::methods::MethodName;
+use crate::rpc::wire::outbox::Outbox;
+use crate::time::Now;
+
+impl Connection {
+    // ---- calls ----
+
+    /// Calls the peer. The call's one [`Response`](crate::rpc::Event::Response) follows, unless it is
+    /// cancelled.
+    ///
+    /// # Errors
+    /// See [`RequestError`]; nothing changed.
+    #[inline(always)]
+    pub fn request(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
+        let Request { service, method, fingerprint, deadline, depth, .. } = request;
+        let name = MethodName { service, method, fingerprint };
+        if let Some(body) = request.body.plain(&request.headers, request.attachments)
+            && !request.shape.is_streaming()
+            && let Some(call) = self.request_plain(now, &name, body, deadline, depth)
+        {
+            return Ok(call);
+        }
+        self.request_any(now, request)
+    }
+
+    /// The long way of [`Connection::request`], which any request may take.
+    pub(crate) fn request_any(
+        &mut self,
+        now: Now,
+        request: Request<'_>,
+    ) -> Result<CallId, RequestError> {
+        let is_expired = is_expired(&request);
+        let method = match self.admit(&request) {
+            Ok(method) => method,
+            Err(error) => {
+                self.outbox.trash.put_body(request.body);
+                return Err(error);
+            }
+        };
+        let len = content_len(request.body.len(), request.attachments);
+        let (deadline, shape, declared) = (request.deadline, request.shape, request.chunk_len_max);
+        let class = Class {
+            is_streaming: shape.is_streaming(),
+            is_endless: shape.is_streaming() && deadline.is_none(),
+            depth: request.depth,
+            charge: charge_of_request(len),
+            reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },
+        };
+        // A stream has its reserve first, and those of its class that wait go before it.
+        let method = method.filter(|_| !class.is_streaming && !self.room.has_calls_of(class));
+        let begun = method.and_then(|method| {
+            let limits = self.call_limits()?;
+            Some((self.calls.open_begun(deadline.is_some(), class, limits, None)?, method))
+        });
+        let call = match begun {
+            Some((begun, method)) => {
+                self.send_request(now, Some(begun), method, request);
+                begun.0
+            }
+            None => {
+                let (calls, trash) = (&mut self.calls, &mut self.outbox.trash);
+                self.room.keep_call(now, class, request, calls, trash)?
+            }
+        };
+        self.stats.calls_out += 1;
+        if class.is_streaming {
+            self.streams.make(call, shape, declared);
+        }
+        if let Some(timeout) = deadline {
+            self.deadlines.insert(now.mono + timeout, StreamRef::Call(call));
+        }
+        if is_expired {
+            let why = "the deadline had passed when the call was made";
+            self.end_call(call, Code::DeadlineExceeded, why);
+        } else if begun.is_none() {
+            self.begin_waiting(now);
+            if class.depth > 0
+                && self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_nested(it))
+            {
+                let why = "calls of handlers that wait for room fill this node (`held_max`)";
+                self.end_call(call, Code::Overloaded, why);
+                self.begin_waiting(now);
+            }
+        }
+        Ok(call)
+    }
+
+    /// Nobody waits for this call any more, and it is to go on. Nothing holds back whoever makes
+    /// such calls, so it ends as `Overloaded` if it waits for room beside 16,384 others, or
+    /// 128 MiB (`docs/protocol.md` §5.12.2).
+    pub fn detach(&mut self, now: Now, call: CallId) {
+        if self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_detached(it)) {
+            let why = "too many detached calls wait for the peer (16,384 calls, or 128 MiB)";
+            self.end_call(call, Code::Overloaded, why);
+            self.begin_waiting(now);
+        }
+    }
+
+    /// Ends a call as `Overloaded`, never sent, if it still waits for room, so that it can be made
+    /// elsewhere. Returns whether it did.
+    pub fn withdraw(&mut self, now: Now, call: CallId) -> bool {
+        let is_waiting = self.calls.is_waiting(call);
+        if is_waiting {
+            self.end_call(
+                call,
+                Code::Overloaded,
+                "the call waited for room, and goes to another member",
+            );
+            self.begin_waiting(now);
+        }
+        is_waiting
+    }
+
+    /// Answers a call of the peer.
+    ///
+    /// # Errors
+    /// See [`RespondError`].
+    pub fn respond(
+        &mut self,
+        now: Now,
+        id: InboundId,
+        result: Result<Body<'_>, Status>,
+    ) -> Result<(), RespondError> {
+        self.respond_with(now, id, &Headers::new(), &[], result)
+    }
+
+    /// Answers a call of the peer, with headers, and with bytes beside the body of a success. It
+    /// ends the call in both directions; chunks sent before it arrive before it.
+    ///
+    /// # Errors
+    /// See [`RespondError`].
+    #[inline(always)]
+    pub fn respond_with(
+        &mut self,
+        now: Now,
+        id: InboundId,
+        headers: &Headers,
+        attachments: &[Bytes],
+        result: Result<Body<'_>, Status>,
+    ) -> Result<(), RespondError> {
+        let plain = result.as_ref().ok().and_then(|body| body.plain(headers, attachments));
+        if plain.is_some_and(|body| self.respond_plain(now, id, body)) {
+            return Ok(());
+        }
+        self.respond_any(now, id, headers, attachments, result)
+    }
+
+    /// The long way of [`Connection::respond_with`], which any answer may take.
+    pub(crate) fn respond_any(
+        &mut self,
+        now: Now,
+        id: InboundId,
+        headers: &Headers,
+        attachments: &[Bytes],
+        result: Result<Body<'_>, Status>,
+    ) -> Result<(), RespondError> {
+        let limits = self.peer().map(Limits::of);
+        let Some(limits) = limits.filter(|_| self.close_inbound(id)) else {
+            if let Ok(body) = result {
+                self.outbox.trash.put_body(body);
+            }
+            // `docs/protocol.md` §5.4.8
+            return Err(RespondError::Ended);
+        };
+        let (len, beside) = match &result {
+            Ok(body) => (content_len(body.len(), attachments), attachments),
+            Err(_) => (0, &[][..]),
+        };
+        let taken = if !limits.accept(len, beside, headers) {
+            Err(RespondError::TooLarge)
+        } else if len > COPY_LEN_MAX && !self.answers.queue(self.flows.answers_len() + len) {
+            // `docs/protocol.md` §5.12.7
+            Err(RespondError::Full)
+        } else {
+            Ok(())
+        };
+        match taken {
+            Ok(()) => self.send_response(now, id.call, headers, attachments, result),
+            Err(why) => {
+                if let Ok(body) = result {
+                    self.outbox.trash.put_body(body);
+                }
+                let status = limits.refused(why, len, headers).having_run();
+                self.send_response(now, id.call, &Headers::new(), &[], Err(status));
+            }
+        }
+        self.close_if_drained();
+        taken
+    }
+
+    /// Gives a call up; its handler is notified. No event follows but chunks that are in the
+    /// queue. Returns whether the call was open: if not, its
+    /// [`Response`](crate::rpc::Event::Response) is in the queue or was given out.
+    pub fn cancel(&mut self, now: Now, call: CallId) -> bool {
+        let Some(open) = self.calls.end(call) else {
+            return false;
+        };
+        self.give_up_call(call, open);
+        self.begin_waiting(now);
+        self.close_if_drained();
+        true
+    }
+
+    // ---- chunks ----
+
+    /// Sends a chunk. It is taken only when the peer has room for it, so nothing is queued without
+    /// bound; the order of a stream's chunks is kept.
+    ///
+    /// # Errors
+    /// See [`StreamError`]; nothing changed. After `Blocked` an
+    /// [`Event::Sendable`](crate::rpc::Event::Sendable) says when to try again.
+    pub fn send(
+        &mut self,
+        now: Now,
+        stream: StreamRef,
+        body: Body<'_>,
+        attachments: &[Bytes],
+    ) -> Result<(), StreamError> {
+        let header = if stream.is_open(&self.calls, &self.inbound) {
+            let len = content_len(body.len(), attachments);
+            let has_room = self.flows.takes_chunk(stream.into(), &self.outbox);
+            self.streams.begin_sending(stream, len, attachments.len(), has_room)
+        } else {
+            Err(StreamError::Ended)
+        };
+        match header {
+            Ok(header) => {
+                self.send_chunk(now, stream, header, body, attachments);
+                Ok(())
+            }
+            Err(error) => {
+                self.outbox.trash.put_body(body);
+                Err(error)
+            }
+        }
+    }
+
+    /// Sends no more chunks of this stream. The peer gets the end after the chunks sent before.
+    ///
+    /// # Errors
+    /// `Ended` and `Finished`, as [`StreamError`] has them.
+    pub fn finish(&mut self, now: Now, stream: StreamRef) -> Result<(), StreamError> {
+        if !stream.is_open(&self.calls, &self.inbound) {
+            return Err(StreamError::Ended);
+        }
+        if let Some(end) = self.streams.get(stream).ok_or(StreamError::Finished)?.finish()? {
+            self.send_chunk(now, stream, end, Body::EMPTY, &[]);
+            self.streams.notify(stream, &self.flows, &self.outbox, &mut self.events);
+        }
+        Ok(())
+    }
+
+    /// Gives back what a message held, so that the peer may send as much again.
+    pub fn release(&mut self, now: Now, held: Held) {
+        if self.is_closed() {
+            return;
+        }
+        let round_trip = self.pings.round_trip;
+        match held.0 {
+            HeldKind::Nothing | HeldKind::Answer { .. } => {}
+            HeldKind::Chunk { stream, charge, .. } => {
+                self.streams.release(stream, charge, now.mono, round_trip);
+                // With the last chunk of a stream that has ended goes what the stream was promised,
+                // which another one may wait for (§5.12.5).
+                drop(held);
+                self.begin_waiting(now);
+            }
+        }
+    }
+
+    // ---- gossip ----
+
+    /// Sends a gossip frame.
+    ///
+    /// # Errors
+    /// See [`GossipError`]; nothing changed.
+    /// Its body is opaque to the connection (`docs/protocol.md` §5.6.7).
+    pub fn gossip(&mut self, now: Now, payload: &[u8]) -> Result<(), GossipError> {
+        if payload.len() > GOSSIP_LEN_MAX {
+            return Err(GossipError::TooLarge);
+        }
+        match self.phase {
+            Phase::Closed => return Err(GossipError::Closed),
+            Phase::Open(_) => {
+                if self.outbox.gossip_len() + payload.len() > GOSSIP_OUT_LEN_MAX {
+                    return Err(GossipError::Full);
+                }
+                self.outbox.gossip(payload);
+                self.share(now);
+            }
+            Phase::Greeting { .. } => {
+                if !self.room.keep_gossip(payload) {
+                    return Err(GossipError::Full);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    // ---- the connection ----
+
+    /// Draws what this connection holds for its peer on the budget of its node, too
+    /// (`docs/protocol.md` §5.12.9). To be called before anything else.
+    pub fn draw_on(&mut self, node: &Arc<Budget>) {
+        let (config, node) = (&self.config, Some(node));
+        self.charges = Charges::new(config, node);
+        self.answers = Answers::new(config, node);
+        self.streams = Streams::new(config, node);
+        self.room = Room::new(config, node);
+    }
+
+    /// Offers the peer reports of this side's room (`docs/protocol.md` §5.12.11). If it offers them
+    /// too, each side waits until the other has room for its large requests and one-way messages.
+    /// The driver must then [settle](Self::settle_one_ways) every one-way message that it gets.
+    ///
+    /// It has no effect once a byte has been transmitted or received.
+    pub fn report_room(&mut self) {
+        if let Phase::Greeting { hello, .. } = &self.phase
+            && self.outbox.bytes_left() == 0
+        {
+            let offer = Offer { reserve_max: self.config.stream_reserve_max };
+            let trash = core::mem::take(&mut self.outbox.trash);
+            self.outbox = Outbox::default();
+            self.outbox.trash = trash;
+            self.outbox.raw(&hello.encode_with(&self.config, Some(offer)));
+            self.reports.is_offered = true;
+        }
+    }
+
+    /// Takes out what users gave and this machine has done with. It is to be dropped where no lock
+    /// is held: the drop of a user's bytes may do anything, call this connection too. The machine
+    /// drops none of them itself, but those that are still in it when it is dropped.
+    #[inline]
+    pub fn take_trash(&mut self) -> Trash {
+        core::mem::take(&mut self.outbox.trash)
+    }
+
+    /// Whether [`Connection::take_trash`] has anything to give. Unlike taking, asking writes
+    /// nothing, so cores can share the cache line.
+    #[inline]
+    pub fn has_trash(&self) -> bool {
+        !self.outbox.trash.is_empty()
+    }
+}

@@ -1,0 +1,259 @@
+//! [`Mailbox`]: the one-way messages of this side, from their acceptance until the peer has begun
+//! them (`docs/protocol.md` §5.6).
+//!
+//! ```text
+//!   accepted --> waiting --(window, request budget, socket)--> sent --(report)--> settled
+//! ```
+
+use alloc::collections::VecDeque;
+use core::fmt;
+
+use super::waiting_call::WaitingCall;
+use crate::rpc::flow::charges::charge_of_request;
+use crate::rpc::flow::reports::{Report, TOO_MUCH};
+use crate::rpc::flow::shares::CallLimits;
+use crate::rpc::types::config::{COPY_LEN_MAX, Config, MAILBOX_WINDOW};
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::sizes::MESSAGE_CHARGE;
+use crate::rpc::types::trash::Trash;
+use crate::time::Instant;
+
+/// How far the one-way messages of one side have got. They are numbered from 0, in the order in
+/// which they were accepted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MailboxProgress {
+    /// The number of the next message.
+    pub accepted: u64,
+    /// No message below this number waits any more. It stands still once nothing more is sent.
+    pub sent: u64,
+    /// All messages below this number have begun at the peer, are lost, or were withdrawn.
+    pub settled: u64,
+    /// Messages that were accepted and may not have begun.
+    pub lost: u64,
+    /// Why the last of them was lost.
+    pub loss: Option<Loss>,
+    /// Whether a message that was [detached](crate::rpc::Connection::detach_one_way) is not settled.
+    pub has_detached: bool,
+    /// When the peer last settled a message, or one was accepted while all others were settled.
+    pub moved_at: Option<Instant>,
+}
+
+/// Why a one-way message that was accepted may not have begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// Its deadline passed before it was sent.
+    Expired,
+    /// It is beyond a limit that the peer's hello named.
+    Unfit,
+    /// The peer dropped it.
+    Dropped,
+    /// The connection ended.
+    Closed,
+    /// The peer does not report what becomes of one-way messages.
+    Unconfirmed,
+}
+
+#[derive(Debug)]
+struct Letter {
+    number: u64,
+    /// Whether its sender still waits, and so has not been told that it is accepted.
+    is_awaited: bool,
+    message: WaitingCall,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Mailbox {
+    waiting: VecDeque<Letter>,
+    waiting_len: usize,
+    /// Bytes of those for which no sender waits.
+    unawaited_len: usize,
+    /// The messages that are sent and not settled: the number of each, and its part of the window.
+    in_flight: VecDeque<(u64, usize)>,
+    in_flight_len: usize,
+    pub(crate) accepted: u64,
+    lost: u64,
+    /// Those of the lost messages that never left.
+    pub(crate) never_sent: u64,
+    loss: Option<Loss>,
+    /// The first message that still waited when the connection ended, or shut its peer out.
+    unsent: Option<u64>,
+    /// The number after that of the last message that was detached.
+    detached_until: u64,
+    /// When a message was last settled, or was accepted while all others were.
+    pub(crate) moved_at: Option<Instant>,
+    pub(crate) is_paused: bool,
+    /// The first message waits for the peer's request budget.
+    pub(crate) lacks_budget: bool,
+}
+
+impl Mailbox {
+    /// Bytes that wait.
+    pub(crate) fn len(&self) -> usize {
+        self.waiting_len
+    }
+
+    #[inline]
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.waiting.is_empty() && self.in_flight.is_empty()
+    }
+
+    pub(crate) fn progress(&self) -> MailboxProgress {
+        let &Self { accepted, lost, loss, moved_at, .. } = self;
+        let sent = self.waiting.front().map_or(accepted, |letter| letter.number);
+        let settled = self.in_flight.front().map_or(sent, |&(number, _)| number);
+        let (sent, has_detached) = (self.unsent.unwrap_or(sent), settled < self.detached_until);
+        MailboxProgress { accepted, sent, settled, lost, loss, has_detached, moved_at }
+    }
+
+    /// Whether the window and the peer's request budget have room for the next message, which has
+    /// `len` bytes and this part of the window. There are no `limits` before the peer's hello.
+    pub(crate) fn has_room(&mut self, limits: Option<CallLimits>, len: usize, part: usize) -> bool {
+        let Some(limits) = limits else { return false };
+        let has_window = !self.is_paused && self.in_flight_len + part <= MAILBOX_WINDOW;
+        let has_budget = limits.fits_one_way(charge_of_request(len), self.in_flight_len == 0);
+        self.lacks_budget = has_window && !has_budget;
+        has_window && has_budget
+    }
+
+    /// Lets the next message wait. Returns `false`, and discards it, if too many bytes do.
+    pub(crate) fn keep(
+        &mut self,
+        message: WaitingCall,
+        is_awaited: bool,
+        config: &Config,
+        trash: &mut Trash,
+    ) -> bool {
+        let waiting_len = self.waiting_len + message.len();
+        let unawaited_len = self.unawaited_len + usize::from(!is_awaited) * message.len();
+        if waiting_len > config.waiting_len_max || unawaited_len > config.request_budget as usize {
+            message.discard(trash);
+            return false;
+        }
+        (self.waiting_len, self.unawaited_len) = (waiting_len, unawaited_len);
+        self.waiting.push_back(Letter { number: self.accepted, is_awaited, message });
+        true
+    }
+
+    /// The number of the first message that waits, its bytes, and its part of the window.
+    pub(crate) fn first(&self) -> Option<(u64, usize, usize)> {
+        let Letter { number, message, .. } = self.waiting.front()?;
+        let len = message.content_len();
+        Some((*number, len, part_of_window(len, &message.headers)))
+    }
+
+    /// Lets a message wait without its sender, if such messages then have at most `len_max` bytes.
+    pub(crate) fn detach(&mut self, number: u64, len_max: usize) -> bool {
+        let Some(at) = self.find(number) else { return false };
+        let Letter { is_awaited, message, .. } = &mut self.waiting[at];
+        if *is_awaited && self.unawaited_len + message.len() <= len_max {
+            *is_awaited = false;
+            self.unawaited_len += message.len();
+            self.detached_until = self.detached_until.max(number + 1);
+        }
+        !*is_awaited
+    }
+
+    fn find(&self, number: u64) -> Option<usize> {
+        self.waiting.binary_search_by_key(&number, |letter| letter.number).ok()
+    }
+
+    /// Takes out the message of this number, if it waits.
+    pub(crate) fn take(&mut self, number: u64) -> Option<WaitingCall> {
+        let letter = self.waiting.remove(self.find(number)?)?;
+        self.waiting_len -= letter.message.len();
+        self.unawaited_len -= usize::from(!letter.is_awaited) * letter.message.len();
+        if self.waiting.is_empty() {
+            // One burst must not be paid for for ever.
+            self.waiting = VecDeque::new();
+        }
+        Some(letter.message)
+    }
+
+    /// A message is sent.
+    pub(crate) fn begin(&mut self, number: u64, part: usize, is_reported: bool) {
+        if is_reported {
+            self.in_flight.push_back((number, part));
+            self.in_flight_len += part;
+        } else {
+            self.lose(1, Loss::Unconfirmed);
+        }
+    }
+
+    /// The oldest messages that were sent leave the window.
+    pub(crate) fn settle(&mut self, now: Instant, more: Report) -> Result<(), &'static str> {
+        let count =
+            usize::try_from(more.settled).ok().filter(|&count| count <= self.in_flight.len());
+        let settled = self.in_flight.drain(..count.ok_or(TOO_MUCH)?);
+        self.in_flight_len -= settled.map(|(_, part)| part).sum::<usize>();
+        self.lose(more.dropped, Loss::Dropped);
+        self.moved_at = Some(now);
+        Ok(())
+    }
+
+    pub(crate) fn lose_unsent(&mut self, count: u64, why: Loss) {
+        self.never_sent += count;
+        self.lose(count, why);
+    }
+
+    fn lose(&mut self, count: u64, why: Loss) {
+        if count > 0 {
+            (self.lost, self.loss) = (self.lost + count, Some(why));
+        }
+    }
+
+    /// Takes out the messages whose senders wait.
+    pub(crate) fn withdraw_awaited(&mut self, trash: &mut Trash) {
+        for letter in core::mem::take(&mut self.waiting) {
+            if letter.is_awaited {
+                self.waiting_len -= letter.message.len();
+                letter.message.discard(trash);
+            } else {
+                self.waiting.push_back(letter);
+            }
+        }
+    }
+
+    /// Nothing more is sent.
+    pub(crate) fn end_waiting(&mut self, trash: &mut Trash) {
+        self.unsent = self.unsent.or(self.waiting.front().map(|letter| letter.number));
+        self.withdraw_awaited(trash);
+        self.lose_unsent(self.waiting.len() as u64, Loss::Closed);
+        core::mem::take(&mut self.waiting).into_iter().for_each(|it| it.message.discard(trash));
+        (self.waiting_len, self.unawaited_len, self.lacks_budget) = (0, 0, false);
+    }
+
+    /// The connection has ended.
+    pub(crate) fn close(&mut self, trash: &mut Trash) {
+        self.lose(self.in_flight.len() as u64, Loss::Closed);
+        (self.in_flight, self.in_flight_len) = Default::default();
+        self.end_waiting(trash);
+    }
+}
+
+/// What a message of `len` bytes takes of the window. The request budget counts a large body.
+pub(crate) fn part_of_window(len: usize, headers: &Headers) -> usize {
+    headers.encoded_len() + len.min(COPY_LEN_MAX) + MESSAGE_CHARGE
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Expired => "its deadline passed while it waited",
+            Self::Unfit => {
+                "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
+            }
+            Self::Dropped => {
+                "the receiver dropped it, because its deadline had passed, or the receiver has no \
+                 such method, refuses it, is leaving, or is exhausted (`held_max`)"
+            }
+            Self::Closed => "the connection ended",
+            Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
+        })
+    }
+}

@@ -1,0 +1,201 @@
+//! Why a connection ended, and why one of its verbs failed.
+
+use alloc::string::String;
+use core::fmt;
+
+use super::distrust::Distrust;
+
+/// The reason why a connection ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CloseReason {
+    /// The stream ended or was reset.
+    Lost,
+    /// What the peer sent does not begin with the magic: not this protocol.
+    NotChinwag,
+    /// No version is spoken by both. Ranges as (lowest, highest).
+    Version {
+        /// The lowest and highest protocol version of this node.
+        ours: (u8, u8),
+        /// The lowest and highest protocol version of the peer.
+        theirs: (u8, u8),
+    },
+    /// The peer belongs to another cluster.
+    ForeignCluster {
+        /// The name of this node's cluster.
+        ours: String,
+        /// The peer's, as it says; at most 255 bytes.
+        theirs: String,
+    },
+    /// The peer archives messages in another rkyv format (endianness, pointer width, alignment).
+    Format {
+        /// This build's format byte (`docs/protocol.md` §5.1).
+        ours: u8,
+        /// The format that the peer uses.
+        theirs: u8,
+    },
+    /// The peer's hello did not come in time.
+    HelloTimeout,
+    /// A ping was not answered, and nothing else came, in time.
+    KeepaliveTimeout,
+    /// The peer broke a rule that leaves the stream unreadable; which one.
+    Protocol(&'static str),
+    /// The peer floods with frames that must be answered and does not read the answers.
+    Overrun,
+    /// Membership declared the peer dead or restarted.
+    PeerGone,
+    /// Both sides went away and every call ended.
+    Drained,
+    /// A go-away was given, and calls were still open when its time was over.
+    DrainTimeout,
+    /// The peer runs a release whose wire format no later one speaks (`docs/upgrading.md`).
+    TooOld,
+    /// This side no longer trusts the peer, and calls were still open when their time was over.
+    PeerUntrusted(Distrust),
+    /// The peer no longer trusts this side, and calls were still open when their time was over.
+    LocalUntrusted(Distrust),
+}
+
+impl fmt::Display for CloseReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lost => f.write_str("the connection was lost"),
+            Self::NotChinwag => f.write_str(
+                "the peer does not speak chinwag, or it encrypts and this node has no secret",
+            ),
+            Self::Version { ours, theirs } => write!(
+                f,
+                "no common version: this node speaks {} to {}, the peer {} to {}",
+                ours.0, ours.1, theirs.0, theirs.1
+            ),
+            Self::ForeignCluster { ours, theirs } => {
+                write!(f, "the peer is in cluster {theirs:?}, this node in {ours:?}")
+            }
+            Self::Format { ours, theirs } => {
+                write!(f, "the peer archives in format {theirs:#04x}, this node in {ours:#04x}")
+            }
+            Self::HelloTimeout => f.write_str("the peer sent no hello in time"),
+            Self::KeepaliveTimeout => f.write_str("the peer fell silent"),
+            Self::Protocol(rule) => write!(f, "the peer broke the protocol: {rule}"),
+            Self::Overrun => f.write_str("the peer floods and does not read"),
+            Self::PeerGone => f.write_str("the peer is gone"),
+            Self::Drained => f.write_str("drained after a go-away"),
+            Self::DrainTimeout => f.write_str("not drained in time after a go-away"),
+            Self::TooOld => f.write_str(
+                "the peer runs a release that is too old to form a cluster with this one: stop all \
+                 nodes of that release, and upgrade them",
+            ),
+            Self::PeerUntrusted(why) => write!(f, "the peer is no longer trusted: {why}"),
+            Self::LocalUntrusted(why) => write!(f, "the peer no longer trusts this node: {why}"),
+        }
+    }
+}
+
+/// Why a call or a one-way message was not taken. Nothing changed; nothing was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// Too many calls, or too many bytes of one-way messages, wait for room.
+    #[error("too many calls wait for the peer (`waiting_calls_max`, `waiting_len_max`)")]
+    Full,
+    /// The message is larger than the peer accepts (or, before its hello, than this side would), or
+    /// has more than 16 attachments.
+    #[error("the message has {len} bytes, and the peer accepts {len_max}")]
+    TooLarge {
+        /// Bytes of the message with its attachments.
+        len: usize,
+        /// Bytes that are accepted.
+        len_max: usize,
+    },
+    /// The headers are larger than the peer accepts (or, before its hello, than this side would).
+    #[error("the headers have {len} bytes, and the peer accepts {len_max}")]
+    HeadersTooLarge {
+        /// Bytes of the headers.
+        len: usize,
+        /// Bytes that are accepted.
+        len_max: usize,
+    },
+    /// The largest chunk that the call declares is larger than a message may be.
+    #[error("chunks may have {len} bytes, and the peer accepts {len_max}")]
+    ChunkTooLarge {
+        /// Bytes of the chunk.
+        len: usize,
+        /// Bytes that are accepted.
+        len_max: usize,
+    },
+    /// A name is empty or longer than 255 bytes.
+    #[error("a service or method name has 1 to 255 bytes")]
+    Name,
+    /// The peer's table of method names is full.
+    #[error("the peer's table of method names is full")]
+    TooManyMethods,
+    /// One of the sides is going away: use another connection.
+    #[error("the connection is going away")]
+    GoingAway,
+    /// The connection has ended.
+    #[error("the connection has ended")]
+    Closed,
+    /// Never returned: a call that finds no free slot waits for one.
+    #[doc(hidden)]
+    #[deprecated(note = "never returned; see `Full`")]
+    #[error("too many calls are open")]
+    Overloaded,
+}
+
+/// Why an answer was not sent as given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RespondError {
+    /// The call is over: answered, cancelled, past its deadline, or the connection ended. Nothing
+    /// changed.
+    #[error("the call is over")]
+    Ended,
+    /// The answer or its headers are larger than the peer accepts. The call was answered with
+    /// `TooLarge` instead.
+    #[error("the answer is larger than the peer accepts")]
+    TooLarge,
+    /// The node has no memory left for answers that wait, and this one was not kept. The call was answered with
+    /// `Overloaded` instead (`docs/protocol.md` §5.7.4).
+    #[error("too many answers wait to be sent")]
+    Full,
+}
+
+/// Why gossip was not taken. Nothing changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum GossipError {
+    /// Too many bytes wait to be sent.
+    #[error("too many bytes wait to be sent")]
+    Full,
+    /// The payload is larger than [`GOSSIP_LEN_MAX`](crate::rpc::config::GOSSIP_LEN_MAX).
+    #[error("the gossip is too large for a frame")]
+    TooLarge,
+    /// The connection has ended.
+    #[error("the connection has ended")]
+    Closed,
+}
+
+/// Why a chunk was not taken. Nothing changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StreamError {
+    /// There is no credit for it, too many bytes wait to be sent, or the request has not left yet.
+    /// One [`Event::Sendable`](crate::rpc::Event::Sendable) follows when it is worth another try.
+    #[error("the peer has no room for more")]
+    Blocked,
+    /// Body and attachments are larger than a chunk of this call may be, or more attachments than
+    /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX).
+    #[error("the chunk has {len} bytes, and the call declares {len_max}")]
+    TooLarge {
+        /// Bytes of the chunk with its attachments.
+        len: usize,
+        /// Bytes that the call declares as its largest chunk.
+        len_max: usize,
+    },
+    /// The call is over.
+    #[error("the call is over")]
+    Ended,
+    /// This side has finished, or its shape lets it send no chunks.
+    #[error("this half of the stream is finished")]
+    Finished,
+}

@@ -1,0 +1,15 @@
+//! The values that every layer speaks of: ids, requests, statuses, errors and limits.
+
+pub(super) mod body;
+pub mod config;
+pub(super) mod distrust;
+pub(super) mod errors;
+pub(super) mod fingerprint;
+pub(super) mod headers;
+pub(super) mod ids;
+pub(super) mod request;
+pub(super) mod shape;
+pub(super) mod sizes;
+pub(super) mod stats;
+pub(super) mod status;
+pub(super) mod trash;

@@ -1,0 +1,102 @@
+//! [`Limits`]: what a message may be that is sent to the peer (`docs/protocol.md` §5.7.1).
+
+use alloc::format;
+use alloc::string::String;
+
+use bytes::Bytes;
+
+use super::content::content_len;
+use super::frame::FrameHeader;
+use super::hello::PeerHello;
+use super::methods::are_names_valid;
+use crate::rpc::types::config::{ATTACHMENTS_MAX, Config};
+use crate::rpc::types::errors::{RequestError, RespondError};
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::request::Request;
+use crate::rpc::types::sizes::chunk_len_max;
+use crate::rpc::types::status::{Code, Status};
+
+/// What the peer accepts; before its hello, what this side would.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    message_len_max: u32,
+    headers_len_max: u32,
+}
+
+impl Limits {
+    pub(crate) fn of(peer: &PeerHello) -> Self {
+        let PeerHello { message_len_max, headers_len_max, .. } = *peer;
+        Self { message_len_max, headers_len_max }
+    }
+
+    pub(crate) fn of_config(config: &Config) -> Self {
+        let Config { message_len_max, headers_len_max, .. } = *config;
+        Self { message_len_max, headers_len_max }
+    }
+
+    /// Whether a message is accepted that has `len` bytes with its attachments.
+    pub(crate) fn accept(self, len: usize, attachments: &[Bytes], headers: &Headers) -> bool {
+        attachments.len() <= ATTACHMENTS_MAX
+            && !exceeds(len, self.message_len_max)
+            && !exceeds(headers.encoded_len(), self.headers_len_max)
+    }
+
+    /// What is wrong with a request, or a one-way message, if anything is.
+    pub(crate) fn check(self, request: &Request<'_>) -> Result<(), RequestError> {
+        let len = content_len(request.body.len(), request.attachments);
+        let headers_len = request.headers.encoded_len();
+        let chunk_len = chunk_len_max(request.chunk_len_max);
+        let (len_max, headers_len_max) = (self.message_len_max, self.headers_len_max as usize);
+        if !are_names_valid(request.service, request.method) {
+            Err(RequestError::Name)
+        } else if request.attachments.len() > ATTACHMENTS_MAX || exceeds(len, len_max) {
+            Err(RequestError::TooLarge { len, len_max: len_max as usize })
+        } else if headers_len > headers_len_max {
+            Err(RequestError::HeadersTooLarge { len: headers_len, len_max: headers_len_max })
+        } else if request.shape.is_streaming() && chunk_len > len_max {
+            let (len, len_max) = (chunk_len as usize, len_max as usize);
+            Err(RequestError::ChunkTooLarge { len, len_max })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns why a message that has arrived with this header is too large.
+    pub(crate) fn exceeded_by(self, header: FrameHeader) -> String {
+        let (len, Self { message_len_max, headers_len_max }) = (header.body_len, self);
+        if len > message_len_max {
+            format!("the message has {len} bytes, and its receiver accepts {message_len_max}")
+        } else {
+            format!("the headers have more than the {headers_len_max} bytes that are accepted")
+        }
+    }
+
+    /// The status that the caller gets in place of an answer of so many bytes.
+    pub(crate) fn refused(self, why: RespondError, len: usize, headers: &Headers) -> Status {
+        match why {
+            RespondError::Full => Status::new(
+                Code::Overloaded,
+                "the answer was dropped: answers that wait to be sent fill the called node \
+                 (`answers_out_max`, `held_max`)",
+            ),
+            _ => Status::new(
+                Code::TooLarge,
+                format!(
+                    "the reply has {len} bytes and headers of {}, and the caller takes at most {} \
+                     (`message_len_max`) and {} (`headers_len_max`)",
+                    headers.encoded_len(),
+                    self.message_len_max,
+                    self.headers_len_max,
+                ),
+            ),
+        }
+    }
+}
+
+/// Whether `len` is beyond a limit of the wire.
+pub(crate) fn exceeds(len: usize, len_max: u32) -> bool {
+    u32::try_from(len).map_or(true, |len| len > len_max)
+}
+
+#[cfg(test)]
+mod tests;

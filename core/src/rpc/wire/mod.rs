@@ -1,0 +1,11 @@
+//! The bytes of a stream: the hello, frames, and the queue in which they wait to be written.
+
+pub(super) mod app_error;
+pub(super) mod content;
+pub(super) mod frame;
+pub(super) mod hello;
+pub(super) mod limits;
+pub(super) mod message;
+pub(super) mod methods;
+pub(super) mod outbox;
+pub(super) mod transmit;
