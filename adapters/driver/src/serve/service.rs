@@ -53,6 +53,12 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// nodes can adopt layouts one at a time.
     const IS_STRICT: bool = false;
 
+    /// Whether the service's one-way messages have a mailbox of their own, so that they neither
+    /// wait for those of other services nor delay them. Set it for a service whose handlers are
+    /// serial or slow. Default `false`: it shares a mailbox with all other such services, and the
+    /// messages of one sender begin in order across them. The value at the sender decides.
+    const HAS_OWN_MAILBOX: bool = false;
+
     /// Names the methods: one [`Methods::add`] for each message the service handles.
     fn methods(methods: &mut Methods<Self>);
 }
