@@ -143,6 +143,7 @@ pub use rkyv;
 #[cfg(feature = "secure")]
 pub use rustls;
 
+pub use base::leave_hook::{LeaveGuard, LeaveGuardError, Leaving};
 pub use base::life::LeaveReport;
 pub use base::node_runtime::{self, NodeRuntime};
 pub use base::runtime::{Ambient, Runtime};
@@ -183,8 +184,9 @@ pub use node::connections::ConnectionStats;
 pub use node::extension::ClusterExtension;
 pub use node::follower::ConnectError;
 pub use node::guest::{Guest, GuestBuilder};
-pub use node::handle::{LeaveError, Node};
+pub use node::handle::Node;
 pub use node::identity::Identity;
+pub use node::leave::LeaveError;
 pub use node::on;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs name it here")]

@@ -6,13 +6,17 @@ use std::task::{Context, Poll};
 
 use chinwag_core::time::Instant;
 
+use crate::base::leave_hook::LeaveHook;
 use crate::base::sync::{Registration, WaitList, lock};
 
 /// Whether a node leaves, whether it has ended, and how many of its tasks have not.
 #[derive(Default)]
 pub(crate) struct Life {
-    /// The node has begun to leave, and takes no new calls.
+    /// The node has begun to leave.
     is_leaving: AtomicBool,
+    /// The node has announced its leave, and takes no new calls.
+    is_draining: AtomicBool,
+    pub(crate) hook: Arc<LeaveHook>,
     is_closed: AtomicBool,
     /// Set before `is_closed`, unless the node is shut down or dropped.
     ending: OnceLock<Ending>,
@@ -70,6 +74,10 @@ impl Life {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::SeqCst)
+    }
+
     /// Ends the node. Returns whether this call did, and not an earlier one.
     #[must_use]
     pub(crate) fn close(&self) -> bool {
@@ -103,7 +111,24 @@ impl Life {
     pub(crate) fn begin_leave(&self, drain_until: Instant) -> (Instant, bool) {
         let until = *lock(&self.leave).drain_until.get_or_insert(drain_until);
         let has_begun = !self.is_closed() && !self.is_leaving.swap(true, Ordering::SeqCst);
+        self.hook.signal();
         (until, has_begun)
+    }
+
+    /// Stops taking new calls. Returns whether this call did that, and not an earlier one.
+    #[must_use]
+    pub(crate) fn begin_drain(&self) -> bool {
+        !self.is_closed() && !self.is_draining.swap(true, Ordering::SeqCst)
+    }
+
+    /// Ready once the leave is announced, or the node has ended.
+    pub(crate) fn poll_draining(
+        &self,
+        cx: &mut Context<'_>,
+        registration: &mut Registration<'_>,
+    ) -> Poll<()> {
+        registration.register(cx.waker());
+        if self.is_draining() || self.is_closed() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Whether the leave is complete.
@@ -114,7 +139,7 @@ impl Life {
     /// Notes that a connection has come to rest. If the node leaves, whoever waits for that looks
     /// again.
     pub(crate) fn notice_drain(&self) {
-        if self.is_leaving() {
+        if self.is_draining() {
             self.leavers.wake_all();
         }
     }
@@ -192,7 +217,7 @@ mod tests {
         registration.register(Waker::noop());
         life.notice_drain();
         assert_eq!(life.leavers.len(), 1, "the node does not leave");
-        assert!(life.begin_leave(Instant::ZERO).1);
+        assert!(life.begin_drain());
         life.notice_drain();
         assert_eq!(life.leavers.len(), 0);
     }

@@ -55,6 +55,10 @@ pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 /// in it gives up. It is as long as open calls are waited for at a leave.
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
+/// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.
+/// It is one call's default timeout, and counts towards `drain_timeout`.
+pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// Members of which a node remembers that one-way messages to them were lost.
 pub const LOSSES_MAX: usize = 8_192;
 

@@ -2,6 +2,7 @@
 //! node's plain state.
 
 pub(crate) mod inbox;
+pub(crate) mod leave_hook;
 pub(crate) mod life;
 pub mod limits;
 #[cfg(test)]

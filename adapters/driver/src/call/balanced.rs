@@ -264,7 +264,7 @@ impl<S: Service> Balanced<S> {
     ) -> NodeId {
         let shared = &self.target.shared;
         let (links, runtime) = (&shared.links, &shared.node.runtime);
-        if shared.node.life.is_leaving() {
+        if shared.node.life.is_draining() {
             return first;
         }
         let begun = runtime.now().mono;

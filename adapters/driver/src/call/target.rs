@@ -303,7 +303,7 @@ impl Target {
             return Err(self.not_a_member(members.members().len()));
         };
         let to = Destination::new(member.addr, Some(self.peer));
-        if self.shared.node.life.is_leaving() && self.shared.links.is_backing_off(now, to) {
+        if self.shared.node.life.is_draining() && self.shared.links.is_backing_off(now, to) {
             // It no longer hears who is gone: calls that wait for the next dial, one after the
             // other, would hold its leave up.
             let peer = self.peer;

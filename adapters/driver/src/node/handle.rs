@@ -10,11 +10,9 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::debug_as_display;
-use crate::base::life::{Ending, LeaveReport};
+use crate::base::life::Ending;
 use crate::base::node_runtime::NodeRuntime;
 use crate::base::owned_task::OwnedTask;
-use crate::base::runtime::Alarm;
 use crate::base::scope::Scope;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
@@ -259,47 +257,6 @@ impl Node {
 
     // ---- the end ----
 
-    /// Returns whether [`Node::leave`] was called: the node takes no new calls then, or has left.
-    pub fn is_leaving(&self) -> bool {
-        self.shared().node.life.is_leaving()
-    }
-
-    /// Leaves the cluster in good order. The others are notified at once, and report the node as
-    /// left, not as dead. From then on it refuses new calls of theirs as
-    /// [`Unavailable`](crate::Code::Unavailable), never run, so that balanced clients go elsewhere;
-    /// calls in flight, both ways, and their streams go on, and handlers may still call others.
-    ///
-    /// Ready once enough of the others have acknowledged it, or its time ran out, and no call is in
-    /// flight over a connection, or [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) (30
-    /// s unless [`Builder::rpc`] says otherwise) has passed since it began: what is still open then
-    /// ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that do not say goodbye in
-    /// return, because they are dead, say, are waited for 5 s at most (`keepalive_calls`). Who does
-    /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
-    /// case. One-way messages to and from peers are waited for until they have begun; calls and
-    /// messages of the node to itself are not. A handler that waits for a leave is itself a call
-    /// that the leave waits for: [spawn](Node::spawn) it there.
-    ///
-    /// A second call is the same leave.
-    ///
-    /// # Errors
-    /// [`LeaveError`] when the node ends first.
-    pub async fn leave(&self) -> Result<LeaveReport, LeaveError> {
-        let shared = self.shared();
-        let until = shared.leave();
-        let runtime = &*shared.node.runtime;
-        let peers_until = (runtime.now().mono + shared.node.rpc.keepalive_calls).min(until);
-        let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
-        let mut registration = shared.node.life.leavers.registration();
-        poll_fn(|cx| {
-            // A closed node polls no timer: its runtime may have ended.
-            let is_time_up = shared.node.life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
-            let awaits_peers = !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
-            shared.poll_left(cx, &mut registration, is_time_up, awaits_peers)
-        })
-        .await
-        .ok_or(LeaveError)
-    }
-
     /// Ends the node, and waits until its sockets are closed and all of its tasks have ended: those
     /// of its connections, handlers, and everything that [`Node::spawn`] started, also for
     /// extensions. Unless the node has left, the other members detect its end by themselves.
@@ -351,10 +308,3 @@ impl fmt::Debug for Node {
             .finish_non_exhaustive()
     }
 }
-
-/// The node ended before its leave was complete.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the node ended before its leave was complete: it was shut down, or its runtime has ended")]
-pub struct LeaveError;
-
-debug_as_display!(LeaveError);

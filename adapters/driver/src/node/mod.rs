@@ -11,6 +11,7 @@ pub(crate) mod guest;
 pub(crate) mod handle;
 mod health;
 pub(crate) mod identity;
+pub(crate) mod leave;
 mod member_file;
 pub(crate) mod membership;
 pub mod on;

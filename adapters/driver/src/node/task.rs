@@ -24,9 +24,9 @@ use crate::base::limits::{
 use crate::base::runtime::{Alarm, Listener, UdpSocket};
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
-use crate::node::dial;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
+use crate::node::{dial, leave};
 use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
 
 /// What a node is bound to.
@@ -293,8 +293,7 @@ impl NodeTask {
             report(self.shared.node.id, &self.shared.node.cluster, event);
         }
         match event {
-            // What it does as a member ends as in a leave.
-            Event::Evicted => _ = self.shared.leave(),
+            Event::Evicted => leave::begin_evicted(&self.shared),
             Event::LeaveCompleted { acked, needed } => {
                 self.shared.node.life.complete_leave(LeaveReport::new(*acked, *needed));
             }

@@ -217,7 +217,7 @@ impl InboundCalls {
     fn refusal(&mut self, depth: u8) -> Option<Status> {
         let (code, why) = if self.dying.are_too_many() {
             (Code::Overloaded, "too many cancelled handlers have not ended (`CANCELLED_MAX`)")
-        } else if self.shared.node.life.is_leaving() {
+        } else if self.shared.node.life.is_draining() {
             (Code::Unavailable, LEAVING)
         } else if self.shared.node.are_handlers_full(depth, true) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
@@ -327,7 +327,7 @@ impl InboundCalls {
     }
 
     fn post(&mut self, now: Now, method_id: u16, letter: Letter) -> Result<(), Status> {
-        if self.shared.node.life.is_leaving() {
+        if self.shared.node.life.is_draining() {
             return Err(Status::never_ran(Code::Unavailable, LEAVING));
         }
         let about = letter.endpoint.about();

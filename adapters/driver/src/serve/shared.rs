@@ -11,7 +11,6 @@ use chinwag_core::endpoint::{self, Access, Table};
 use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;
 use chinwag_core::select::NodeSelector;
-use chinwag_core::time::Instant;
 
 use crate::base::life::{Ending, LeaveReport};
 use crate::base::retries::RetryBudget;
@@ -235,6 +234,7 @@ impl Shared {
         self.board.close();
         self.node.life.leavers.wake_all();
         self.node.life.owned.wake_all();
+        self.node.life.hook.signal();
         // These two run user code, which may panic. Every task has been woken by now.
         self.registry.close();
         if !std::thread::panicking() {
@@ -256,18 +256,15 @@ impl Shared {
         self.links.all().iter().for_each(|link| link.bell.ring());
     }
 
-    /// Says goodbye to members and over every connection, once. Returns until when calls in flight
-    /// are waited for.
-    pub(crate) fn leave(&self) -> Instant {
-        let now = self.node.runtime.now();
-        let life = &self.node.life;
-        let (until, has_begun) = life.begin_leave(now.mono + self.node.rpc.drain_timeout);
-        if has_begun {
+    /// Announces the leave to the members and over every connection, once.
+    pub(crate) fn drain(&self) {
+        if self.node.life.begin_drain() {
+            let now = self.node.runtime.now();
             self.membership(|membership| membership.leave(now));
             self.node.inbox.bell.ring();
             self.links.drain(now);
+            self.node.life.leavers.wake_all();
         }
-        until
     }
 
     /// Ready with the leave's report once no call is in flight or `is_time_up`, or with `None` when

@@ -54,7 +54,7 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
     for is_refused in [true, false] {
         let pair = Pair::new();
         let shared = pair.node.shared();
-        shared.leave();
+        shared.drain();
         // The member does not answer datagrams, so it is dialled.
         for _ in 0..2 {
             pair.runtime.advance(Config::lan().gossip_interval);
@@ -75,7 +75,7 @@ fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
     let to = Destination::new(nodes[1].local_addr(), None);
     let link = near.links.find_or_dial(runtime.now(), to).expect("a link");
     runtime.run();
-    near.leave();
+    near.drain();
     let stream = lock(&runtime.dialed).pop().expect("it was dialled");
     far.links.accept(runtime.now(), Box::new(stream));
     runtime.run();

@@ -1,0 +1,166 @@
+//! How a [`Node`] leaves: it waits for its guards, announces the leave, and lets calls finish.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+use chinwag_core::time::Instant;
+
+use crate::base::debug_as_display;
+use crate::base::leave_hook::{LeaveGuard, LeaveGuardError, Leaving};
+use crate::base::life::LeaveReport;
+use crate::base::limits::LEAVE_GUARD_WAIT_MAX;
+use crate::base::owned_task::OwnedTask;
+use crate::base::runtime::Alarm;
+use crate::node::handle::Node;
+use crate::serve::context::Context;
+use crate::serve::shared::Shared;
+
+/// The most names of guards in one line of the log.
+const LOGGED_NAMES_MAX: usize = 16;
+
+impl Node {
+    /// Returns whether a leave has begun, by [`Node::leave`] or by an eviction. While
+    /// [guards](Node::leave_guard) delay its announcement, the node still takes calls.
+    pub fn is_leaving(&self) -> bool {
+        self.shared().node.life.is_leaving()
+    }
+
+    /// Waits until a leave has begun or the node has ended. The future does not keep the node
+    /// alive, and does not delay the leave.
+    pub fn leaving(&self) -> Leaving {
+        self.shared().node.life.hook.leaving()
+    }
+
+    /// Returns a guard that gives its holder time to act before the node leaves, for example to
+    /// hand over data or to release a lease.
+    ///
+    /// [`Node::leave`] announces nothing until all guards are dropped. Meanwhile calls work in both
+    /// directions, and the other members still list the node, so never wait for a successor. The
+    /// wait ends after [`LEAVE_GUARD_WAIT_MAX`], with a warning that has the `name` of each
+    /// remaining guard. An eviction and [`Node::shutdown`] do not wait for guards.
+    ///
+    /// ```
+    /// # async fn hand_over() {}
+    /// # fn example(node: &chinwag::Node) -> Result<(), chinwag::LeaveGuardError> {
+    /// let guard = node.leave_guard("shard handover")?;
+    /// node.spawn(async move {
+    ///     guard.leaving().await;
+    ///     hand_over().await;
+    ///     drop(guard); // the leave goes on
+    /// });
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`LeaveGuardError`] once a leave has begun, or the node has ended.
+    pub fn leave_guard(&self, name: impl Into<String>) -> Result<LeaveGuard, LeaveGuardError> {
+        self.shared().node.life.hook.guard(name.into())
+    }
+
+    /// Leaves the cluster in good order. It first waits for [guards](Node::leave_guard), if there
+    /// are any. Then the others are notified, and report the node as left, not as dead. From then
+    /// on it refuses new calls of theirs as
+    /// [`Unavailable`](crate::Code::Unavailable), never run, so that balanced clients go elsewhere;
+    /// calls in flight, both ways, and their streams go on, and handlers may still call others.
+    ///
+    /// Ready once enough of the others have acknowledged it, or its time ran out, and no call is in
+    /// flight over a connection, or [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) (30
+    /// s unless [`Builder::rpc`] says otherwise) has passed since it began: what is still open then
+    /// ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that do not say goodbye in
+    /// return, because they are dead, say, are waited for 5 s at most (`keepalive_calls`). Who does
+    /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
+    /// case. One-way messages to and from peers are waited for until they have begun; calls and
+    /// messages of the node to itself are not. A handler that waits for a leave is itself a call
+    /// that the leave waits for: [spawn](Node::spawn) it there.
+    ///
+    /// A second call is the same leave.
+    ///
+    /// # Errors
+    /// [`LeaveError`] when the node ends first.
+    pub async fn leave(&self) -> Result<LeaveReport, LeaveError> {
+        let shared = self.shared();
+        let until = begin(shared);
+        let mut registration = shared.node.life.leavers.registration();
+        poll_fn(|cx| shared.node.life.poll_draining(cx, &mut registration)).await;
+        let runtime = &*shared.node.runtime;
+        let peers_until = (runtime.now().mono + shared.node.rpc.keepalive_calls).min(until);
+        let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
+        poll_fn(|cx| {
+            // A closed node polls no timer: its runtime may have ended.
+            let is_time_up = shared.node.life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
+            let awaits_peers = !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
+            shared.poll_left(cx, &mut registration, is_time_up, awaits_peers)
+        })
+        .await
+        .ok_or(LeaveError)
+    }
+}
+
+impl Context {
+    /// Waits until the leave of the handler's node has begun, as [`Node::leaving`]. A subscription
+    /// should end then, because the leave waits for it until `drain_timeout`.
+    pub fn leaving(&self) -> Leaving {
+        self.shared().node.life.hook.leaving()
+    }
+}
+
+/// Begins a leave, unless one has begun. Returns until when calls in flight are waited for.
+fn begin(shared: &Arc<Shared>) -> Instant {
+    let now = shared.node.runtime.now().mono;
+    let life = &shared.node.life;
+    let (until, has_begun) = life.begin_leave(now + shared.node.rpc.drain_timeout);
+    if !life.hook.is_guarded() {
+        shared.drain();
+    } else if has_begun {
+        // In a task, because the leave goes on when its future is dropped.
+        let task = drain_after_guards(shared.clone(), until.min(now + LEAVE_GUARD_WAIT_MAX));
+        OwnedTask::spawn(&shared.node, Box::pin(task));
+    }
+    until
+}
+
+/// Begins the leave of an evicted node, which waits for no guard.
+pub(super) fn begin_evicted(shared: &Shared) {
+    let until = shared.node.runtime.now().mono + shared.node.rpc.drain_timeout;
+    _ = shared.node.life.begin_leave(until);
+    shared.drain();
+}
+
+async fn drain_after_guards(shared: Arc<Shared>, until: Instant) {
+    let life = &shared.node.life;
+    let mut alarm = Alarm::new(&*shared.node.runtime);
+    let mut registration = life.hook.waiters.registration();
+    poll_fn(|cx| match life.hook.poll_unguarded(cx, &mut registration) {
+        Poll::Ready(()) => Poll::Ready(()),
+        Poll::Pending => alarm.poll(cx, Some(until)),
+    })
+    .await;
+    let (held, was_evicted) = (life.hook.held(), life.is_draining());
+    shared.drain();
+    if held.is_empty() || was_evicted {
+        return;
+    }
+    let named = |(name, &count): (&String, &usize)| match count {
+        1 => format!("{name:?}"),
+        _ => format!("{name:?} ({count} times)"),
+    };
+    let mut names: Vec<_> = held.iter().take(LOGGED_NAMES_MAX).map(named).collect();
+    if held.len() > LOGGED_NAMES_MAX {
+        names.push(format!("and {} more", held.len() - LOGGED_NAMES_MAX));
+    }
+    tracing::warn!(
+        target: "chinwag::node",
+        local = %shared.node.id,
+        "the leave goes on although guards are still held: {}",
+        names.join(", ")
+    );
+}
+
+/// The node ended before its leave was complete.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the node ended before its leave was complete: it was shut down, or its runtime has ended")]
+pub struct LeaveError;
+
+debug_as_display!(LeaveError);

@@ -1,0 +1,4 @@
+//! The promises of calls and messages (`docs/rpc.md`), tested on the public API alone.
+
+mod leave;
+mod log;
