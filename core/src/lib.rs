@@ -72,7 +72,6 @@
 //! by default, passes `std` on to `bytes` and `thiserror`; `serde` reads and writes
 //! configurations, and writes members, events and statistics; `fuzzing` is for chinwag's own fuzz
 //! targets.
-//! Status: before 0.1, so the API and the wire format still change.
 //!
 //! [protocol]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
 //! [architecture]: https://github.com/chinwag-rs/chinwag/blob/main/docs/architecture.md

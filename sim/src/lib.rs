@@ -1,3 +1,5 @@
+//! [The guide]: guide
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 

@@ -2,9 +2,9 @@
 //! alive, share one causal clock, and call each other's services. There is no server to run and no
 //! coordinator.
 //!
-//! A program adds one adapter, which re-exports this crate: `chinwag-tokio`, `chinwag-smol` or
-//! `chinwag-async-std`. A library of services or extensions depends on this crate alone, and then
-//! runs on every runtime, and in the simulator.
+//! A program adds one adapter, which re-exports this crate: `chinwag-tokio`, `chinwag-smol`,
+//! `chinwag-compio` or `chinwag-async-std`. A library of services or extensions depends on this
+//! crate alone, and then runs on every runtime, and in the simulator.
 //!
 //! ```rust
 //! use std::time::Duration;
@@ -67,11 +67,12 @@
 //! | a runtime of your own | [`Runtime`], [`runtime`] |
 //! | a driver of your own | [`protocol`], [`secure`] |
 //!
-//! Guides: [services and calls][rpc], [running nodes][operations],
-//! [what error messages mean][troubleshooting], [extensions], [testing under faults][simulation],
-//! [from datacake][from-datacake].
+//! Guides, in the repository's `docs/`: [membership], [services and calls][rpc],
+//! [running nodes][operations], [what error messages mean][troubleshooting], [extensions],
+//! [testing under faults][simulation], [from datacake][from-datacake].
 //!
 //! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
+//! [membership]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md
 //! [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
 //! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
@@ -86,8 +87,7 @@
 //! [bodies in those formats](codec), and `tower` makes a client a `tower::Service`.
 //! `serde` reads and writes [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`],
 //! [`Member`], [`Event`] and [`Snapshot`]; `metrics` hands statistics to the crate of that name;
-//! `fuzzing` is for chinwag's own fuzz targets and benches. Status: before 0.1. The API and the
-//! wire format still change. Rust 1.88 or newer.
+//! `fuzzing` is for chinwag's own fuzz targets and benches. It needs Rust 1.88 or newer.
 //!
 //! What it is not: it has no server of its own and no coordinator, it gives no consensus, and it
 //! stores nothing. During a partition both sides keep running.

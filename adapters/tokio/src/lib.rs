@@ -8,10 +8,20 @@
 //! the events. [`guide`] shows how services are written, called and tested, and
 //! [`chinwag`] has the whole map.
 
-/// The main README's example, compiled.
+/// The main README's example, compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 struct Readme;
+
+/// The examples of the guide to membership, compiled and run.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/membership.md")]
+struct MembershipGuide;
+
+/// The program that joins the quickstart, compiled.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/examples.md")]
+struct Examples;
 
 /// The examples of the guide to encryption, compiled.
 #[cfg(doctest)]

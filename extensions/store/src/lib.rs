@@ -1,3 +1,5 @@
+//! [The guide]: rules
+//!
 #![doc = include_str!("../README.md")]
 //!
 //! # Where to look

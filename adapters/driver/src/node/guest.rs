@@ -107,7 +107,7 @@ impl Guest {
 
     /// Who is in the cluster, by the latest view of the member that this guest follows. While it
     /// finds none to follow, the last view stays. [`Snapshot::local`] is the guest, which is not
-    /// counted, and [`Snapshot::gone`] is empty.
+    /// counted, and [`Snapshot::gone`] has the members that died or left most recently.
     pub fn members(&self) -> Members {
         self.node.members()
     }

@@ -1,5 +1,5 @@
 //! Seeds: calls, cancels, deadlines, go-aways and ends in any order. Each call completes exactly
-//! once, and a handler runs at most once per call (P1 to P3 of the failure-detection notes).
+//! once, and a handler runs at most once per call.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
