@@ -34,7 +34,7 @@ struct Args {
 
 /// Rows that appear in more than one table.
 mod names {
-    pub(super) const FLOOR: &str = "floor: atomic add";
+    pub(super) const FLOOR: &str = "baseline: atomic add";
     pub(super) const GIVEN: &str = "chinwag, given time";
     pub(super) const READ: &str = "chinwag, reading the time";
     #[cfg(feature = "peers")]
@@ -46,7 +46,7 @@ mod names {
 }
 
 const TICK: &str = "One thread takes timestamps. chinwag's driver reads the time once per batch \
-    and passes it in, so the bold row is the real cost. The other clocks read the system clock \
+    and passes it in, so the first row is the real cost. The other clocks read the system clock \
     each time; compare them with the row that does so too. The one-owner row is `Hlc`, and the \
     others are the lock-free `SharedHlc`. datacake refuses more than 65,535 stamps in 4 ms, and \
     its retries are included.";

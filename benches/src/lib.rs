@@ -1,4 +1,4 @@
-//! What chinwag costs; `benches/run` runs everything and writes `docs/benchmarks.md`, `cargo bench
+//! What chinwag costs; `benches/run` runs everything and writes `benches/RESULTS.md`, `cargo bench
 //! -p chinwag-benches` one bench.
 //!
 //! ```text

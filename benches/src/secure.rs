@@ -36,7 +36,7 @@ const TO: NodeId = NodeId::new(2);
 
 /// Rows.
 mod names {
-    pub(super) const RING: &str = "floor: ring";
+    pub(super) const RING: &str = "baseline: ring";
     pub(super) const BLOCKS: &str = "ring, whole blocks alone";
     pub(super) const CHINWAG: &str = "chinwag";
     pub(super) const CLEAR: &str = "in clear";

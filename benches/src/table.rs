@@ -2,7 +2,7 @@
 //! benchmarks.
 
 use std::path::Path;
-use std::{fs, io};
+use std::{fmt, fs, io};
 
 use serde::{Deserialize, Serialize};
 
@@ -125,12 +125,7 @@ impl Table {
     pub fn ratio(&self, contender: usize, group: usize) -> Option<f64> {
         let base =
             self.contenders.iter().position(|known| Some(&known.name) == self.base.as_ref())?;
-        self.ratio_to(contender, base, group)
-    }
-
-    /// The same to another contender than the base.
-    pub fn ratio_to(&self, contender: usize, to: usize, group: usize) -> Option<f64> {
-        let (values, base) = (self.rounds(contender, group)?, self.rounds(to, group)?);
+        let (values, base) = (self.rounds(contender, group)?, self.rounds(base, group)?);
         if values.len() == base.len() {
             median(values.iter().zip(base).map(|(value, base)| value / base).collect())
         } else {
@@ -152,6 +147,27 @@ impl Table {
     }
 }
 
+/// Markdown: the medians, and in brackets their ratios to the base.
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "| {} | {} |", self.unit, self.groups.join(" | "))?;
+        writeln!(f, "|---|{}", "---:|".repeat(self.groups.len()))?;
+        for (row, contender) in self.contenders.iter().enumerate() {
+            let is_base = self.base.as_ref() == Some(&contender.name);
+            write!(f, "| {} |", contender.name)?;
+            for column in 0..self.groups.len() {
+                let value = self.median(row, column).map_or_else(|| "–".into(), figure);
+                match self.ratio(row, column).filter(|_| !is_base) {
+                    Some(ratio) => write!(f, " {value} ({}×) |", figure(ratio))?,
+                    None => write!(f, " {value} |")?,
+                }
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+}
+
 impl Tables {
     /// Writes them as JSON.
     ///
@@ -169,20 +185,16 @@ impl Tables {
         Ok(serde_json::from_slice(&fs::read(path)?)?)
     }
 
-    /// Prints them: medians, and ratios in brackets.
+    /// Prints them, with aligned columns.
     #[expect(clippy::print_stdout, reason = "a bench prints what it found")]
     pub fn print(&self) {
         for table in &self.tables {
-            println!("\n{}, {}", table.title, table.unit);
-            let head: String = table.groups.iter().map(|group| format!("{group:>22}")).collect();
-            println!("{:<36}{head}", "");
-            for (row, contender) in table.contenders.iter().enumerate() {
-                let cells = (0..table.groups.len()).map(|column| {
-                    let value = table.median(row, column).map_or_else(|| "-".into(), figure);
-                    let ratio = table.ratio(row, column).map(|ratio| format!(" ({ratio:.2})"));
-                    format!("{:>22}", value + &ratio.unwrap_or_default())
-                });
-                println!("{:<36}{}", contender.name, cells.collect::<String>());
+            println!("\n{}", table.title);
+            for line in table.to_string().lines().filter(|line| line.starts_with("| ")) {
+                let mut cells = line.trim_matches('|').split('|');
+                let name = cells.next().unwrap_or_default();
+                let figures: String = cells.map(|cell| format!("{cell:>22}")).collect();
+                println!("{name:<36}{figures}");
             }
         }
     }

@@ -32,7 +32,7 @@ fn calls() -> Vec<Shown> {
         in_flight(SIZES[0], 1)
     );
     let four = format!(
-        "The same on {CONNECTIONS} connections, each to a server of its own; the floor's four go \
+        "The same on {CONNECTIONS} connections, each to a server of its own; the baseline's four go \
             to one."
     );
     let alone = "One call at a time on one connection.";
@@ -133,9 +133,9 @@ fn table(id: &str, title: &str, unit: &str, better: Better, about: &str) -> Tabl
 }
 
 const HOW: &str = "An echo over loopback TCP, with clients and servers on the two threads of one \
-    runtime. The floor is a minimal multiplexed echo on tokio, and `pingpong` has no \
+    runtime. The baseline is a minimal multiplexed echo on tokio, and `pingpong` has no \
     multiplexing. chinwag sends a typed message with a `Bytes` field, unless the row says raw \
-    bytes or a copied `Vec`. The floors with rkyv encode and validate the same messages and read \
+    bytes or a copied `Vec`. The baselines with rkyv encode and validate the same messages and read \
     the clock once a call. A handler that waits yields once, and a new client is \
     `node.client(id).call(..)`. smol has one thread by default, and async-std one per core. The \
     peers send the same message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC) and tarpc \
@@ -184,11 +184,11 @@ impl Kind {
             Self::PingPong => "pingpong",
             Self::PingPongSmol => "pingpong, smol",
             Self::PingPongSmol2 => "pingpong, smol, 2 threads",
-            Self::Floor => "floor",
-            Self::FloorCopy => "floor, copying",
-            Self::FloorRkyv => "floor, rkyv",
-            Self::FloorVec => "floor, rkyv, Vec",
-            Self::FloorTls => "floor, rkyv, encrypted",
+            Self::Floor => "baseline",
+            Self::FloorCopy => "baseline, copying",
+            Self::FloorRkyv => "baseline, rkyv",
+            Self::FloorVec => "baseline, rkyv, Vec",
+            Self::FloorTls => "baseline, rkyv, encrypted",
             Self::Raw => "chinwag, raw",
             Self::Typed => "chinwag",
             Self::TypedVec => "chinwag, Vec",

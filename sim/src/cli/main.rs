@@ -54,7 +54,7 @@ enum Command {
     /// and what it sends at rest, as the table of `docs/benchmarks.md`
     Detection(detection::DetectionArgs),
     /// How soon members with bad links are out, whether they come back before the links are good,
-    /// and how long after that, as the table of `docs/benchmarks.md`
+    /// and how long after that, as the table of `benches/RESULTS.md`
     Quarantine(quarantine::QuarantineArgs),
     /// The families of faults, in how many seeds each took effect at either level, and the oracles
     /// that watch them, as a table in Markdown

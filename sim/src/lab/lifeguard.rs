@@ -60,7 +60,7 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// The grid of the table in `docs/benchmarks.md`: 108 interval runs and 12 threshold runs.
+    /// The grid of the table in `benches/RESULTS.md`: 108 interval runs and 12 threshold runs.
     pub fn full(slowness: Slowness) -> Self {
         Self {
             slow: vec![1, 8, 16, 32],

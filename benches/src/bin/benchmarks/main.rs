@@ -1,15 +1,10 @@
-//! Writes `docs/benchmarks.md` and its plots from the benches' results. `benches/run` calls it.
-//!
-//! ```text
-//!   FROM/core.json ... sim.json  -- Tables -->  page: Markdown
-//!                                             plot: a picture per table
-//!                                             host: what it ran on
-//! ```
+//! Writes `benches/RESULTS.md`, its plots and the tables of `docs/benchmarks.md` from the benches'
+//! JSON files. `benches/run` calls it.
 
+mod digest;
 mod host;
 mod page;
 mod plot;
-mod summary;
 
 use std::fs;
 use std::io;
@@ -27,9 +22,12 @@ struct Args {
     /// The folder in which each bench has written NAME.json
     #[arg(long)]
     from: PathBuf,
-    /// The page; its plots go to the folder of the same name beside it
+    /// The page with all tables; its plots go to the folder `plots` beside it
     #[arg(long)]
     page: PathBuf,
+    /// A page whose marked tables are replaced
+    #[arg(long)]
+    digest: Option<PathBuf>,
     /// When the run began
     #[arg(long)]
     began: String,
@@ -50,7 +48,7 @@ const BENCHES: [(&str, &str); 9] = [
     ("secure", "Encryption"),
     ("sim", "The simulator"),
     ("store", "The store"),
-    ("core", "Machines of the core"),
+    ("core", "Operations of the core"),
     ("instructions", "Instructions"),
 ];
 
@@ -70,35 +68,38 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> io::Result<()> {
-    let plots = args.page.with_extension("");
-    let folder = plots.file_name().map(|name| name.to_string_lossy().into_owned());
+    let plots = args.page.with_file_name("plots");
     let mut page = Page::new(&host::describe(&args.began, args.load), args.load, args.quick);
     fs::create_dir_all(&plots)?;
-    // What a table that there is no more has left would pass for one of this run.
+    // The plot of a removed table must not pass for one of this run.
     for entry in fs::read_dir(&plots)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "svg") {
             fs::remove_file(path)?;
         }
     }
+    let mut tables = Vec::new();
     for (bench, title) in BENCHES {
         let path = args.from.join(format!("{bench}.json"));
         if !path.exists() {
             continue;
         }
         page.section(title, bench);
-        let is_shown = |table: &&Table| has_numbers(table) && !REPEATED.contains(&&*table.id);
-        for table in Tables::read(&path)?.tables.iter().filter(is_shown) {
-            let name = format!("{}.svg", table.id);
-            fs::write(plots.join(&name), plot::draw(table).map_err(io::Error::other)?)?;
-            page.table(table, &format!("{}/{name}", folder.as_deref().unwrap_or(".")));
+        let is_shown = |table: &Table| has_numbers(table) && !REPEATED.contains(&&*table.id);
+        for table in Tables::read(&path)?.tables.into_iter().filter(is_shown) {
+            let plot = plot::draw(&table).map_err(io::Error::other)?;
+            fs::write(plots.join(format!("{}.svg", table.id)), plot)?;
+            page.table(&table);
+            tables.push(table);
         }
     }
     let replaced = match fs::read_to_string(&args.page) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read?,
     };
-    fs::write(&args.page, page.finish(&replaced))
+    fs::write(&args.page, page.finish(&replaced))?;
+    let Some(path) = &args.digest else { return Ok(()) };
+    fs::write(path, digest::refresh(&fs::read_to_string(path)?, &tables).map_err(io::Error::other)?)
 }
 
 fn has_numbers(table: &Table) -> bool {

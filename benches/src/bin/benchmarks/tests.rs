@@ -1,5 +1,6 @@
 use chinwag_benches::table::{Better, Role, Table};
 
+use crate::digest::refresh;
 use crate::page::Page;
 use crate::plot;
 
@@ -12,64 +13,62 @@ fn table() -> Table {
     table
 }
 
-fn page(table: &Table) -> String {
-    let mut page = Page::new(&[("CPU", "one".into())], 0.0, false);
-    page.section("Membership", "membership");
-    page.table(table, "benchmarks/pings.svg");
-    page.finish("")
+fn generated(wanted: &str, table: Table) -> String {
+    refresh(&format!("<!-- table {wanted} -->\n"), &[table]).expect("it was measured")
 }
 
 #[test]
-fn a_peer_that_is_ahead_is_named_with_where_and_how_far() {
-    let text = page(&table());
-    assert!(text.contains("**Ahead of chinwag:** other: 10 (0.50×)."), "{text}");
-    assert!(text.contains("| other | 10.0 (0.50×) | 4,000 (200×) |"), "{text}");
-    assert!(text.contains("| **chinwag** | 20.0 | 20.0 |"), "{text}");
+fn a_peer_wins_where_its_median_is_better() {
+    assert!(generated("wins", table()).ends_with("|\n| Pings (ns) | other | 10: 10.0/20.0 |\n"));
+    let higher = Table { better: Better::Higher, ..table() };
+    assert!(generated("wins", higher).ends_with("| other | 100: 4,000/20.0 |\n"));
 }
 
 #[test]
-fn where_higher_is_better_a_peer_is_ahead_with_more() {
-    let table = Table { better: Better::Higher, ..table() };
-    assert!(page(&table).contains("**Ahead of chinwag:** other: 100 (200×)."));
-}
-
-#[test]
-fn nobody_ahead_is_said_as_well() {
+fn a_win_follows_the_shown_medians_even_if_most_rounds_were_lost() {
     let mut table = table();
-    table.add(Role::Peer, "other", "10", vec![30.0, 30.0, 30.0]);
-    assert!(page(&table).contains("Ahead of chinwag: nobody."));
+    table.add(Role::Main, "chinwag", "10", vec![1.0, 5.0, 6.0]);
+    table.add(Role::Peer, "other", "10", vec![2.0, 4.0, 7.0]);
+    assert!(generated("wins", table.clone()).contains("10: 4.00/5.00"));
+    table.add(Role::Peer, "other", "10", vec![4.999]);
+    assert!(!generated("wins", table).contains("other"), "equal figures are no win");
+}
+
+#[test]
+fn the_summary_has_the_best_peer() {
+    let mut table = Table::new("rpc-one", "Calls", "calls a second", Better::Higher);
+    table.add(Role::Main, "chinwag", "32 B", vec![500.0]);
+    table.add(Role::Peer, "a", "32 B", vec![30.0]);
+    table.add(Role::Peer, "b", "32 B", vec![130.0]);
+    assert!(generated("summary", table).ends_with("one connection | 500 | 130 | b |\n"));
+}
+
+#[test]
+fn only_marked_tables_are_replaced() {
+    let page = "<!-- table pings: other -->\n| stale |\n\n| by hand |\n";
+    let expected = "<!-- table pings: other -->\n| ns | 10 | 100 |\n|---|---:|---:|\n\
+        | other | 10.0 | 4,000 |\n\n| by hand |\n";
+    assert_eq!(refresh(page, &[table()]).as_deref(), Ok(expected));
+    let error = refresh("<!-- table pings: third -->\n", &[table()]);
+    assert_eq!(error, Err("not measured: pings: third".into()));
 }
 
 #[test]
 fn a_busy_host_is_reported_at_the_head() {
     assert!(Page::new(&[], 1.7, true).finish("").contains("**Busy host.** Its load was 1.70"));
-    assert!(!page(&table()).contains("Busy"));
+    assert!(!Page::new(&[], 0.1, true).finish("").contains("Busy"));
 }
 
 #[test]
-fn the_summary_has_the_best_peer_and_marks_the_winner() {
-    let mut table = Table::new("rpc-one", "Calls", "calls a second", Better::Higher);
-    for (role, name, small, large) in [
-        (Role::Main, "chinwag", 500.0, 7.0),
-        (Role::Peer, "a", 30.0, 15.0),
-        (Role::Peer, "b", 130.0, 5.0),
-    ] {
-        table.add(role, name, "32 B", vec![small]);
-        table.add(role, name, "1 MiB", vec![large]);
-    }
-    let text = page(&table);
-    assert!(text.contains("one connection | **500** | 130 | b |"), "{text}");
-    assert!(text.contains("one connection | 7.00 | **15.0** | a |"), "{text}");
-}
-
-#[test]
-fn a_method_is_described_once_in_a_section() {
+fn the_page_has_ratios_and_describes_a_method_once_in_a_section() {
     let mut page = Page::new(&[], 0.0, false);
     page.section("Membership", "membership");
-    page.table(&table().about("Shared. First."), "a.svg");
-    page.table(&table().about("Shared. Second."), "b.svg");
+    page.table(&table().about("Shared. First."));
+    page.table(&table().about("Shared. Second."));
     let text = page.finish("");
     assert!(text.contains("\nShared. First.\n") && text.contains("\nSecond.\n"), "{text}");
+    let rows = "| chinwag | 20.0 | 20.0 |\n| other | 10.0 (0.50×) | 4,000 (200×) |\n";
+    assert!(text.ends_with(rows), "{text}");
 }
 
 #[test]

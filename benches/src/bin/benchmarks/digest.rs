@@ -1,0 +1,95 @@
+//! The tables of `docs/benchmarks.md`. Its prose is written by hand, and a comment above each
+//! generated table says what to put there:
+//!
+//! | comment | table |
+//! |---|---|
+//! | `<!-- table summary -->` | chinwag beside the best peer, for a few chosen figures |
+//! | `<!-- table wins -->` | every case in which a peer's median is better |
+//! | `<!-- table ID -->` | the medians of the table with that id |
+//! | `<!-- table ID: ROW; ROW -->` | some of its rows |
+
+use chinwag_benches::table::{Better, Role, Table, figure};
+
+/// A table's id, one of its columns, and the figure's name in the summary.
+const SUMMARY: [(&str, &str, &str); 7] = [
+    ("membership-known", "1,000 members", "handling an update, 1,000 members (ns)"),
+    ("join-time", "1,000 nodes", "1,000 nodes join (s)"),
+    ("vanished-all", "1,000 nodes, p50", "a lost host is known to 1,000 nodes (s)"),
+    ("killed-all", "256 nodes, p50", "a killed process is known to 256 nodes (s)"),
+    ("rpc-p50", "32 B", "latency of a 32 B call (µs)"),
+    ("rpc-one", "32 B", "32 B calls per second, one connection"),
+    ("store-puts", "by 64 writers", "store writes per second, three replicas in memory"),
+];
+
+/// Returns `page` with new tables, or an error that names a table or row that was not measured.
+pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
+    let mut text = String::new();
+    let mut lines = page.lines().peekable();
+    while let Some(line) = lines.next() {
+        text += &format!("{line}\n");
+        let wanted = line.strip_prefix("<!-- table ").and_then(|rest| rest.strip_suffix(" -->"));
+        let Some(wanted) = wanted else { continue };
+        while lines.next_if(|line| line.starts_with('|')).is_some() {}
+        text += &match wanted {
+            "summary" => summary(tables),
+            "wins" => wins(tables),
+            _ => excerpt(wanted, tables).ok_or_else(|| format!("not measured: {wanted}"))?,
+        };
+    }
+    Ok(text)
+}
+
+fn excerpt(wanted: &str, tables: &[Table]) -> Option<String> {
+    let (id, names) = wanted.split_once(": ").unwrap_or((wanted, ""));
+    let mut table = tables.iter().find(|table| table.id == id)?.clone();
+    table.base = None;
+    if !names.is_empty() {
+        let row = |name| table.contenders.iter().find(|row| row.name == name).cloned();
+        table.contenders = names.split("; ").map(row).collect::<Option<_>>()?;
+    }
+    Some(table.to_string())
+}
+
+fn summary(tables: &[Table]) -> String {
+    let rows = SUMMARY.iter().filter_map(|(id, group, label)| {
+        let table = tables.iter().find(|table| table.id == *id)?;
+        let column = table.groups.iter().position(|known| known == group)?;
+        let own = table.median(table.main()?, column)?;
+        let (name, best) = peers(table)
+            .filter_map(|(row, name)| Some((name, table.median(row, column)?)))
+            .min_by(|one, other| cost(table, one.1).total_cmp(&cost(table, other.1)))?;
+        Some(format!("| {label} | {} | {} | {name} |\n", figure(own), figure(best)))
+    });
+    format!("| figure | chinwag | best peer | |\n|---|---:|---:|---|\n{}", rows.collect::<String>())
+}
+
+/// Compares the medians that the tables show, so that the list cannot contradict them.
+fn wins(tables: &[Table]) -> String {
+    let mut text = String::from("| figure | peer | peer / chinwag |\n|---|---|---|\n");
+    for table in tables {
+        let Some(main) = table.main() else { continue };
+        for (row, name) in peers(table) {
+            let cases = table.groups.iter().enumerate().filter_map(|(column, group)| {
+                let (peer, own) = (table.median(row, column)?, table.median(main, column)?);
+                let is_win = cost(table, peer) < cost(table, own) && figure(peer) != figure(own);
+                is_win.then(|| format!("{group}: {}/{}", figure(peer), figure(own)))
+            });
+            let cases = cases.collect::<Vec<_>>().join("; ");
+            if !cases.is_empty() {
+                text += &format!("| {} ({}) | {name} | {cases} |\n", table.title, table.unit);
+            }
+        }
+    }
+    text
+}
+
+/// Returns the row and name of each peer.
+fn peers(table: &Table) -> impl Iterator<Item = (usize, &str)> {
+    let rows = table.contenders.iter().enumerate();
+    rows.filter(|(_, row)| row.role == Role::Peer).map(|(at, row)| (at, &*row.name))
+}
+
+/// Returns a number that is lower for a better value.
+fn cost(table: &Table, value: f64) -> f64 {
+    if table.better == Better::Lower { value } else { -value }
+}
