@@ -1,6 +1,6 @@
 //! `cargo bench -p chinwag-benches --features peers --bench clock [-- --quick] [--json FILE]`:
 //! stamps of chinwag's hybrid logical clock beside those of other projects and a bare atomic
-//! addition, in rounds that take turns.
+//! addition.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -18,19 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use chinwag_benches::args::Common;
+use chinwag_benches::harness::{Entrant, Harness};
 use chinwag_benches::table::{Better, Role, Table};
-use chinwag_benches::turns::{Entrant, Pace, measure};
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, Hlc, SharedHlc, Timestamp};
 use chinwag_core::time::WallTime;
-use clap::Parser;
-
-#[derive(Parser)]
-#[command(about = "Stamps, beside other clocks")]
-struct Args {
-    #[command(flatten)]
-    common: Common,
-}
 
 /// Rows that appear in more than one table.
 mod names {
@@ -58,9 +49,8 @@ const OBSERVE: &str = "The clock observes a received timestamp. An old one chang
     new one advances the clock.";
 
 fn main() {
-    let Args { common } = Args::parse();
-    let pace = common.pace();
-    common.report(vec![tick(pace), shared(pace), observe(pace)]);
+    let (common, mut harness) = Harness::from_args();
+    common.report([tick, shared, observe].map(|table| table(&mut harness)).into());
 }
 
 /// The system's time, as a node's driver reads it.
@@ -69,7 +59,7 @@ fn wall() -> WallTime {
     WallTime::from_nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-fn tick(pace: Pace) -> Table {
+fn tick(harness: &mut Harness) -> Table {
     let mut table = Table::new("clock-tick", "A stamp", "ns a stamp", Better::Lower)
         .about(TICK)
         .base(names::GIVEN);
@@ -97,11 +87,11 @@ fn tick(pace: Pace) -> Table {
     ];
     #[cfg(feature = "peers")]
     entrants.extend([peers::uhlc_tick(), peers::datacake_tick(), peers::actor_tick()]);
-    measure(&mut table, "1 thread", entrants, pace, 1.0);
+    harness.measure(&mut table, "1 thread", entrants, 1.0);
     table
 }
 
-fn shared(pace: Pace) -> Table {
+fn shared(harness: &mut Harness) -> Table {
     let mut table = Table::new(
         "clock-shared",
         "A stamp, two threads on one clock",
@@ -129,7 +119,7 @@ fn shared(pace: Pace) -> Table {
     ];
     #[cfg(feature = "peers")]
     entrants.extend([peers::uhlc_shared(), peers::datacake_shared(), peers::actor_shared()]);
-    measure(&mut table, "2 threads", entrants, pace, 1.0);
+    harness.measure(&mut table, "2 threads", entrants, 1.0);
     table
 }
 
@@ -153,7 +143,7 @@ fn contended<'a>(role: Role, name: &str, iteration: impl Fn() + Sync + 'a) -> En
     })
 }
 
-fn observe(pace: Pace) -> Table {
+fn observe(harness: &mut Harness) -> Table {
     let mut table = Table::new("clock-observe", "A stamp taken in", "ns a stamp", Better::Lower);
     table = table.about(OBSERVE).base(names::GIVEN);
     let [old, new, new_read] = std::array::from_fn(|_| SharedHlc::new(DRIFT_MAX_DEFAULT));
@@ -171,7 +161,7 @@ fn observe(pace: Pace) -> Table {
     ];
     #[cfg(feature = "peers")]
     entrants.extend([peers::uhlc_observe(false), peers::datacake_observe(false)]);
-    measure(&mut table, "old", entrants, pace, 1.0);
+    harness.measure(&mut table, "old", entrants, 1.0);
     let (next, next_read) = (RefCell::new(stale.get()), RefCell::new(stale.get()));
     #[allow(unused_mut, reason = "peers may be left out")]
     let mut entrants = vec![
@@ -186,7 +176,7 @@ fn observe(pace: Pace) -> Table {
     ];
     #[cfg(feature = "peers")]
     entrants.extend([peers::uhlc_observe(true), peers::datacake_observe(true)]);
-    measure(&mut table, "new", entrants, pace, 1.0);
+    harness.measure(&mut table, "new", entrants, 1.0);
     table
 }
 

@@ -1,167 +1,126 @@
-//! `cargo bench -p chinwag-benches --bench core [-- --json FILE]`: what the machines of core cost,
-//! a module to a group. Criterion's own arguments apply.
+//! `cargo bench -p chinwag-benches --bench core [-- FILTER] [--json FILE]`: the operations of the
+//! core that no peer has. The benches `clock` and `membership` measure the others.
 
-#[path = "core/membership.rs"]
-mod membership;
-#[path = "core/rpc.rs"]
-mod rpc;
-#[path = "core/summary.rs"]
-mod summary;
+use std::hint::black_box;
+use std::num::NonZeroU32;
+use std::time::Duration;
 
-use std::env;
-use std::path::Path;
-use std::process::{Command, ExitCode};
+use chinwag_benches::harness::{Entrant, Harness};
+use chinwag_benches::machines::membership::Builder;
+use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
+use chinwag_benches::table::{Better, Role, Table, figure};
+use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
+use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Event;
+use chinwag_core::select::{
+    Consistency, LocalFirst, NodeSelector, PICKS_INLINE, Picks, PowerOfTwo, Rendezvous, Spread,
+    Topology,
+};
 
-/// Where the figures are written, for the process that measures: criterion takes no arguments but
-/// its own.
-const JSON: &str = "CHINWAG_BENCH_JSON";
-
-fn main() -> ExitCode {
-    let mut args: Vec<String> = env::args().skip(1).collect();
-    if let Some(at) = args.iter().position(|arg| arg == "--json") {
-        let named: Vec<String> = args.drain(at..args.len().min(at + 2)).collect();
-        let program = env::current_exe().expect("a program that runs");
-        let file = named.get(1).expect("--json FILE");
-        let status = Command::new(program).args(args).env(JSON, file).status();
-        return if status.is_ok_and(|status| status.success()) {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        };
-    }
-    let (mut summary, mut criterion) = summary::Summary::with_criterion();
-    clock::benches(&mut criterion, &mut summary);
-    select::benches(&mut criterion, &mut summary);
-    membership::benches(&mut criterion, &mut summary);
-    rpc::benches(&mut criterion, &mut summary);
-    criterion.final_summary();
-    summary.print();
-    if let Some(file) = env::var_os(JSON) {
-        summary.tables().write(Path::new(&file)).expect("a file that can be written");
-    }
-    ExitCode::SUCCESS
+fn main() {
+    let (common, mut harness) = Harness::from_args();
+    let tables = [datagram, connections, selection, reservation].map(|table| table(&mut harness));
+    common.report(tables.into());
 }
 
-/// Nanoseconds per stamp with given time, beside the floor: a bare atomic addition.
-mod clock {
-    use std::hint::black_box;
-    use std::num::NonZeroU32;
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-    use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
-    use chinwag_core::time::WallTime;
-    use criterion::Criterion;
-
-    use crate::summary::Summary;
-
-    /// A day in 2026.
-    const TODAY: WallTime = WallTime::from_nanos(1_790_000_000_000_000_000);
-
-    pub(super) fn benches(c: &mut Criterion, summary: &mut Summary) {
-        let mut group = c.benchmark_group("clock");
-        let floor = AtomicU64::new(0);
-        group.bench_function("floor: AtomicU64 fetch_add", |b| {
-            b.iter(|| floor.fetch_add(black_box(1), Relaxed));
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the CPU clock is too slow to read around one datagram"
+)]
+fn datagram(harness: &mut Harness) -> Table {
+    let mut table = Table::new("core-membership", "Membership", "ns", Better::Lower)
+        .about("One machine with scripted peers fills a datagram with rumours.");
+    for size in [100, 1_000, 10_000] {
+        let mut builder = Builder::new(size);
+        let mut buf = Vec::with_capacity(2_048);
+        let entrant = Entrant::timed(Role::Chinwag, "a full datagram, built", move |count| {
+            let mut took = Duration::ZERO;
+            for _ in 0..count {
+                let now = builder.prepare();
+                let begun = std::time::Instant::now();
+                black_box(builder.node.machine.poll_transmit(now, &mut buf));
+                took += begun.elapsed();
+            }
+            took
         });
-        let clock = SharedHlc::new(DRIFT_MAX_DEFAULT);
-        group.bench_function("tick, given time", |b| b.iter(|| clock.tick(black_box(TODAY))));
-        let clock = SharedHlc::new(DRIFT_MAX_DEFAULT);
-        let mut nanos = TODAY.as_nanos();
-        group.bench_function("tick, time moves 1 us each", |b| {
-            b.iter(|| {
-                nanos += 1_000;
-                clock.tick(black_box(WallTime::from_nanos(nanos)))
-            });
-        });
-        let clock = SharedHlc::new(DRIFT_MAX_DEFAULT);
-        let thousand = NonZeroU32::new(1_000).unwrap_or(NonZeroU32::MIN);
-        group.bench_function("reserve 1,000", |b| {
-            b.iter(|| clock.reserve(black_box(TODAY), thousand));
-        });
-        let clock = SharedHlc::new(DRIFT_MAX_DEFAULT);
-        clock.tick(TODAY);
-        group.bench_function("observe, old stamp", |b| {
-            b.iter(|| clock.observe(black_box(TODAY), black_box(Timestamp::default())));
-        });
-        let mut remote = Timestamp::at(TODAY).get();
-        group.bench_function("observe, new stamp", |b| {
-            b.iter(|| {
-                remote += 1;
-                clock.observe(
-                    Timestamp::from_raw(remote).wall(),
-                    black_box(Timestamp::from_raw(remote)),
-                )
-            });
-        });
-        group.finish();
-        summary.measured_plain(
-            "ns per bare atomic add",
-            "clock",
-            "floor_ AtomicU64 fetch_add",
-            None,
-        );
-        summary.measured_plain("ns per stamp, given time", "clock", "tick, given time", Some(3.0));
+        let group = format!("{} members", figure(size as f64));
+        harness.measure(&mut table, &group, vec![entrant], 1.0);
     }
+    table
 }
 
-/// Nanoseconds per selection at 1,000 members in 10 data centres, into picks that are used again.
-mod select {
-    use std::hint::black_box;
-
-    use chinwag_core::id::NodeId;
-    use chinwag_core::select::{
-        Consistency, LocalFirst, NodeSelector, Picks, PowerOfTwo, Rendezvous, Spread, Topology,
-    };
-    use criterion::Criterion;
-
-    use crate::summary::{Shown, Summary};
-
-    const DATA_CENTERS: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
-
-    pub(super) fn benches(c: &mut Criterion, summary: &mut Summary) {
-        let members = (1..=1_000).zip(DATA_CENTERS.into_iter().cycle());
-        let on =
-            Topology::new(1, NodeId::new(1), "a", members.map(|(id, dc)| (NodeId::new(id), dc)));
-        let mut group = c.benchmark_group("select");
-        let mut picks = Picks::with_capacity(on.len());
-        let mut run = |name: &str, selector: &dyn NodeSelector, level: Consistency| {
-            // What fits goes to fresh inline picks, the rest to picks with room, so that nothing
-            // allocates.
-            let mut inline = Picks::new();
-            let out = if level.required(&on) <= chinwag_core::select::PICKS_INLINE {
-                &mut inline
-            } else {
-                &mut picks
-            };
-            group.bench_function(format!("{name} {level:?}"), |b| {
-                b.iter(|| {
-                    // Not the result itself: criterion would copy it, which costs as much as the
-                    // selection.
-                    let is_found =
-                        black_box(selector).select(black_box(&on), black_box(level), out).is_ok();
-                    black_box(&*out);
-                    is_found
-                });
-            });
-            let aim = match level {
-                Consistency::One => Some(10.0),
-                Consistency::Three => Some(25.0),
-                _ => None,
-            };
-            let id = format!("{name} {level:?}");
-            let aim = aim.filter(|_| name == "Spread");
-            summary.measured_plain(&format!("ns per selection, {id}"), "select", &id, aim);
-            summary.shown(Shown::Select, name, &format!("{level:?}"));
-        };
-        for level in Consistency::EVERY {
-            run("Spread", &Spread, level);
-        }
-        let (two, key) = (PowerOfTwo::new(1), Rendezvous::new(b"key"));
-        for level in [Consistency::One, Consistency::Three] {
-            run("LocalFirst", &LocalFirst, level);
-            run("PowerOfTwo", &two, level);
-            run("Rendezvous", &key, level);
-        }
-        group.finish();
+fn connections(harness: &mut Harness) -> Table {
+    let mut table = Table::new("core-rpc", "Connections", "ns", Better::Lower).about(
+        "A frame on its way out of a connection's machine, on its way in, and a whole call with \
+         both machines, for each call of a batch; no sockets.",
+    );
+    for size in [32, 1_024] {
+        let body = body(size);
+        let mut sending = Pair::open();
+        let out = Entrant::new(Role::Chinwag, "frame out", || {
+            sending.out.clear();
+            sending.dialer.one_way(NOW, request(&body)).expect("the queue is empty");
+            black_box(sending.dialer.poll_transmit(NOW, &mut sending.out));
+        });
+        let mut pair = Pair::open();
+        // Take the second frame, since the first also carries the method's name.
+        pair.one_way(&body);
+        let frame = pair.one_way(&body);
+        let into = Entrant::new(Role::Chinwag, "frame in", || {
+            receive(&mut pair.acceptor, &mut pair.acceptor_reads, black_box(&frame));
+            assert!(matches!(black_box(pair.acceptor.poll_event()), Some(Event::OneWay { .. })));
+        });
+        harness.measure(&mut table, &format!("{size} bytes"), vec![out, into], 1.0);
     }
+    for batch in [1, 64] {
+        let (mut pair, body) = (Pair::open(), body(32));
+        let name = format!("call, both machines, in batches of {batch}");
+        let calls = Entrant::new(Role::Chinwag, &name, move || pair.calls(batch, &body));
+        harness.measure(&mut table, "32 bytes", vec![calls], batch as f64);
+    }
+    table
+}
+
+fn selection(harness: &mut Harness) -> Table {
+    let mut table = Table::new("core-select", "Selection", "ns", Better::Lower).about(
+        "One selection from 1,000 members in ten data centres, into picks that are used again.",
+    );
+    let data_centers = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    let members = (1..=1_000).map(NodeId::new).zip(data_centers.into_iter().cycle());
+    let on = &Topology::new(1, NodeId::new(1), "a", members);
+    let (two, key) = (PowerOfTwo::new(1), Rendezvous::new(b"key"));
+    let selectors: [(&str, &dyn NodeSelector); 4] = [
+        ("Spread", &Spread),
+        ("LocalFirst", &LocalFirst),
+        ("PowerOfTwo", &two),
+        ("Rendezvous", &key),
+    ];
+    for level in Consistency::EVERY {
+        // The selectors differ mostly at these two levels.
+        let count = if matches!(level, Consistency::One | Consistency::Three) { 4 } else { 1 };
+        let entrants = selectors[..count].iter().map(|&(name, selector)| {
+            let is_inline = level.required(on) <= PICKS_INLINE;
+            let mut picks = if is_inline { Picks::new() } else { Picks::with_capacity(on.len()) };
+            Entrant::new(Role::Chinwag, name, move || {
+                let picked =
+                    black_box(selector).select(black_box(on), black_box(level), &mut picks);
+                // Copying the result would cost as much as the selection.
+                black_box((picked.is_ok(), &picks));
+            })
+        });
+        harness.measure(&mut table, &format!("{level:?}"), entrants.collect(), 1.0);
+    }
+    table
+}
+
+fn reservation(harness: &mut Harness) -> Table {
+    let mut table = Table::new("core-reserve", "Stamps, reserved at once", "ns", Better::Lower);
+    let clock = SharedHlc::new(DRIFT_MAX_DEFAULT);
+    let count = NonZeroU32::new(1_000).expect("not zero");
+    let entrant = Entrant::new(Role::Chinwag, "given time", || {
+        black_box(clock.reserve(black_box(NOW.wall), count));
+    });
+    harness.measure(&mut table, "1,000 stamps", vec![entrant], 1.0);
+    table
 }

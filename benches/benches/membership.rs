@@ -1,30 +1,19 @@
 //! `cargo bench -p chinwag-benches --features peers --bench membership [-- --quick] [--json FILE]`:
-//! chinwag's membership beside that of other projects, which do the same work in rounds that take
-//! turns: first one machine of each, to which everybody else is played, then clusters of them in
-//! virtual time.
+//! chinwag's membership beside that of other projects. First comes one machine of each, with
+//! scripted peers, and then clusters of them in virtual time.
 
 use std::cell::RefCell;
 use std::hint::black_box;
 use std::process::Command;
 use std::time::Duration;
 
-use chinwag_benches::args::Common;
 use chinwag_benches::cluster::{self, JOINS_FOR_MAX, SECOND, Sent, Virtual};
+use chinwag_benches::harness::{Entrant, Harness, cpu_time, prepared};
 use chinwag_benches::membership::{Machine, Make, UPDATES};
 use chinwag_benches::table::{Better, Role, Table, figure};
-use chinwag_benches::turns::{Entrant, Pace, cpu_time, measure, prepared};
-use clap::Parser;
-
-#[derive(Parser)]
-#[command(about = "Membership, beside other projects")]
-struct Args {
-    #[command(flatten)]
-    common: Common,
-}
 
 fn main() {
-    let Args { common } = Args::parse();
-    let pace = common.pace();
+    let (common, mut harness) = Harness::from_args();
     let members: &[u64] = if common.test { &[100] } else { &[100, 1_000, 10_000] };
     let nodes: &[u32] = match (common.test, common.quick) {
         (true, _) => &[8],
@@ -32,19 +21,12 @@ fn main() {
         _ => &[32, 256, 1_000],
     };
     let mut tables = vec![
-        update(
-            "membership-known",
-            "An update that says what is known",
-            KNOWN,
-            members,
-            pace,
-            false,
-        ),
-        update("membership-new", "An update that changes a record", NEW, members, pace, true),
-        ping(members, pace),
+        update(members, &mut harness, false),
+        update(members, &mut harness, true),
+        ping(members, &mut harness),
         heap(members),
     ];
-    tables.extend(clusters(nodes, if common.quick || common.test { 3 } else { 9 }));
+    tables.extend(clusters(nodes, &mut harness));
     common.report(tables);
 }
 
@@ -61,7 +43,11 @@ fn group(count: u64, of: &str) -> String {
 }
 
 /// Nanoseconds an update.
-fn update(id: &str, title: &str, about: &str, members: &[u64], pace: Pace, is_new: bool) -> Table {
+fn update(members: &[u64], harness: &mut Harness, is_new: bool) -> Table {
+    let (id, title, about) = match is_new {
+        false => ("membership-known", "An update that says what is known", KNOWN),
+        true => ("membership-new", "An update that changes a record", NEW),
+    };
     let mut table =
         Table::new(id, title, "ns an update", Better::Lower).about(about).base("chinwag");
     for &members in members {
@@ -69,7 +55,7 @@ fn update(id: &str, title: &str, about: &str, members: &[u64], pace: Pace, is_ne
             let machine = make.start(members);
             if is_new { new(*make, machine, members) } else { known(*make, machine, members) }
         });
-        measure(&mut table, &group(members, "members"), entrants.collect(), pace, UPDATES as f64);
+        harness.measure(&mut table, &group(members, "members"), entrants.collect(), UPDATES as f64);
     }
     table
 }
@@ -100,7 +86,7 @@ fn new<'a>(make: Make, machine: Box<dyn Machine>, members: u64) -> Entrant<'a> {
 }
 
 /// Nanoseconds from a ping to its answer.
-fn ping(members: &[u64], pace: Pace) -> Table {
+fn ping(members: &[u64], harness: &mut Harness) -> Table {
     let about = "The same machine is pinged and answers, with no news to pass on: half of what a \
         node does in an idle second.";
     let mut table = Table::new("membership-ping", "A ping, answered", "ns", Better::Lower);
@@ -113,15 +99,16 @@ fn ping(members: &[u64], pace: Pace) -> Table {
                 black_box(machine.answer(black_box(&ping)));
             })
         });
-        measure(&mut table, &group(members, "members"), entrants.collect(), pace, 1.0);
+        harness.measure(&mut table, &group(members, "members"), entrants.collect(), 1.0);
     }
     table
 }
 
 /// Heap bytes for each known member.
 fn heap(members: &[u64]) -> Table {
-    let about = "What a machine's heap grows by for each member that it comes to know, counted in \
-        a process of its own. A member is what each \
+    let about = "A machine's heap beyond that of a machine with 20 members, for each further \
+        member, counted in a process of its own. Spare capacity counts when it is allocated, so \
+        small sizes can look cheap. A member is what each \
         project knows of one: an address, an id or a name, a state, no metadata; foca's identity \
         is the address alone.";
     let mut table = Table::new("membership-heap", "Memory of a member", "bytes", Better::Lower);
@@ -201,7 +188,7 @@ const CLUSTERS: &str = "Whole clusters run on one thread in virtual time, with e
     centre in its metadata. chitchat gossips once a second, on tokio with virtual time and no \
     sockets; its optional newer format compresses digests. ";
 
-fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
+fn clusters(sizes: &[u32], harness: &mut Harness) -> Vec<Table> {
     let table = |id: &str, title: &str, unit: &str, about: &str| {
         Table::new(id, title, unit, Better::Lower)
             .about(&format!("{CLUSTERS}{about}"))
@@ -242,7 +229,7 @@ fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
     datagrams.about.push_str(settled);
     for &nodes in sizes {
         let group = group(u64::from(nodes), "nodes");
-        let joined = join(&mut tables, nodes, if nodes < 1_000 { rounds.min(3) } else { 1 });
+        let joined = join(&mut tables, nodes, if nodes < 1_000 { 3 } else { 1 });
         let mut entrants = Vec::new();
         for (kind, mut cluster) in joined {
             cluster.run_for(kind.settles_for * SECOND);
@@ -254,9 +241,7 @@ fn clusters(sizes: &[u32], rounds: usize) -> Vec<Table> {
             datagrams.add(kind.role, kind.name, &group, vec![sent.datagrams as f64 / node_seconds]);
             entrants.push(Entrant::new(kind.role, kind.name, move || cluster.run_for(SECOND)));
         }
-        // Long enough for several seconds of everybody's virtual time.
-        let pace = Pace { rounds, time: Duration::from_millis(100) };
-        measure(&mut cpu, &group, entrants, pace, f64::from(nodes));
+        harness.measure(&mut cpu, &group, entrants, f64::from(nodes));
     }
     vec![cpu, bytes, datagrams, tables.time, tables.bytes, tables.cpu]
 }

@@ -1,11 +1,9 @@
 //! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
-//! floor and, with `--features peers`, other frameworks. About two minutes.
+//! baseline (`floor`) and, with `--features peers`, other frameworks. About two minutes.
 //!
 //! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
 //! it (`--alone` without the floor, for a profiler); `-- --json FILE` for every value.
 
-use std::fs;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag_benches::args::Common;
@@ -13,7 +11,7 @@ use chinwag_benches::rpc::{Only, Plan};
 use clap::Parser;
 
 #[derive(Parser)]
-#[command(about = "Calls over loopback TCP, beside a minimal floor")]
+#[command(about = "Calls over loopback TCP, beside a minimal baseline")]
 struct Args {
     /// Rounds of all cells [default: 5; --quick: 3]
     #[arg(long)]
@@ -32,8 +30,7 @@ struct Args {
     common: Common,
 }
 
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it found")]
-fn main() -> ExitCode {
+fn main() {
     let args = Args::parse();
     let (rounds, time) = match (args.common.test, args.common.quick) {
         (true, _) => (1, 2),
@@ -48,21 +45,5 @@ fn main() -> ExitCode {
         child: env!("CARGO_BIN_EXE_rpc-child").into(),
         is_verbose: !args.common.test,
     };
-    let report = plan.run();
-    if let Some(path) = args.common.json
-        && let Err(error) = fs::write(&path, format!("{:#}\n", report.json()))
-    {
-        eprintln!("{}: {error}", path.display());
-        return ExitCode::FAILURE;
-    }
-    if args.common.test {
-        println!("rpc: every cell was measured; the figures of so short a run say nothing");
-        return ExitCode::SUCCESS;
-    }
-    println!("{report}");
-    let (aims, missed) = report.aims();
-    if aims > 0 {
-        println!("{} of {aims} aims hold", aims - missed);
-    }
-    ExitCode::SUCCESS
+    args.common.report(plan.run());
 }

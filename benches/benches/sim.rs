@@ -7,10 +7,6 @@
 //! `-- join [NODES]` instead lets so many nodes (10,000) join one cluster, and prints, once a
 //! virtual second and at the end, how many pairs do not see each other yet, how long it took, and
 //! the memory.
-//!
-//! An event is an input that a machine handles: a datagram, a stream payload, a timer. A machine
-//! with more timers has more of them for the same work, so the figure to compare is node-seconds:
-//! seconds of virtual time, times nodes, a second of real time.
 #![expect(clippy::print_stdout, reason = "a bench speaks to its user")]
 #![expect(
     clippy::disallowed_methods,
@@ -18,15 +14,18 @@
     reason = "this is where time is measured"
 )]
 
+use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
+use chinwag_benches::args::Common;
 #[cfg(feature = "peers")]
 use chinwag_benches::cluster::{self, Foca, JOINS_FOR_MAX, Virtual};
-use chinwag_benches::table::{Better, Role, Table, Tables};
+use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::membership::Config;
 use chinwag_sim::choices::Seeded;
 use chinwag_sim::fault::Plan;
 use chinwag_sim::world::{Setup, World};
+use clap::Parser;
 
 const SECOND: u64 = 1_000_000_000;
 /// Between one node's start and the next's.
@@ -39,10 +38,17 @@ const ABOUT: &str = "How many seconds of one node's life a second of real time s
     hashed, faults decided; with oracles, every view is judged as well. foca's machines run on the \
     simulator's queue and network, without hashes or oracles.";
 
-/// A cluster that can be run on.
-trait Cluster {
-    /// Runs this much virtual time; gives the events handled.
-    fn run_for(&mut self, nanos: u64) -> u64;
+#[derive(Parser)]
+#[command(about = "How fast virtual clusters run")]
+struct Args {
+    /// Lets one large cluster join instead
+    #[arg(value_parser = ["join"])]
+    mode: Option<String>,
+    /// The size of that cluster
+    #[arg(default_value = "10000")]
+    nodes: NonZeroUsize,
+    #[command(flatten)]
+    common: Common,
 }
 
 struct Chinwag(World);
@@ -71,20 +77,9 @@ impl Chinwag {
             }
         }
     }
-}
 
-#[cfg(feature = "peers")]
-impl Cluster for cluster::Cluster<Foca> {
-    fn run_for(&mut self, nanos: u64) -> u64 {
-        self.events(nanos)
-    }
-}
-
-impl Cluster for Chinwag {
-    fn run_for(&mut self, nanos: u64) -> u64 {
-        let before = self.0.tally().events;
+    fn run_for(&mut self, nanos: u64) {
         self.0.run_until(self.0.now() + nanos).expect("a calm network violates nothing");
-        self.0.tally().events - before
     }
 }
 
@@ -92,90 +87,51 @@ fn setup(nodes: usize, checks: bool) -> Setup {
     Setup { nodes, config: Config::lan(), start_every: START_EVERY, checks, ..Setup::default() }
 }
 
-struct Entrant {
-    name: &'static str,
-    role: Role,
-    cluster: Box<dyn Cluster>,
-    /// Node-seconds and events a second of real time, a round each.
-    rounds: Vec<(f64, f64)>,
-}
+/// A row's role and name, and a function that runs its cluster for some nanoseconds.
+type Entrant = (Role, &'static str, Box<dyn FnMut(u64)>);
 
 fn main() {
-    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
-    if args.first().is_some_and(|arg| arg == "join") {
-        let nodes = args
-            .get(1)
-            .and_then(|nodes| nodes.parse().ok())
-            .filter(|&nodes| nodes > 0)
-            .unwrap_or(10_000);
-        return join(nodes);
+    let Args { mode, nodes, common } = Args::parse();
+    if mode.is_some() {
+        return join(nodes.get());
     }
-    let has = |name: &str| args.iter().any(|arg| arg == name);
     let mut table =
         Table::new("sim", "Steady state in virtual time", "node-seconds a second", Better::Higher);
     table = table.about(ABOUT).base("chinwag");
-    println!(
-        "{:>6}  {:<24} {:>14} {:>12} {:>10} {:>10}",
-        "nodes", "", "node-s/s", "events/s", "real time", "ratio"
-    );
-    for nodes in if has("--test") { &[5][..] } else { &[5, 50, 1_000] } {
-        steady(*nodes, has("--quick") || has("--test"), &mut table);
+    for nodes in if common.test { &[5][..] } else { &[5, 50, 1_000] } {
+        steady(*nodes, common.quick || common.test, &mut table);
     }
-    if let Some(path) = args.iter().skip_while(|arg| *arg != "--json").nth(1) {
-        Tables { tables: vec![table] }.write(path.as_ref()).expect("a file that can be written");
-    }
+    common.report(vec![table]);
 }
 
 /// Steady state at one size.
 fn steady(nodes: usize, is_quick: bool, table: &mut Table) {
-    let mut entrants = Vec::new();
+    let mut entrants: Vec<Entrant> = Vec::new();
     let worlds = [("chinwag", Role::Main, false), ("chinwag, oracles", Role::Chinwag, true)];
     for (name, role, checks) in worlds {
         let mut chinwag = Chinwag::new(nodes, checks);
         chinwag.converge(nodes, |_| {});
         chinwag.run_for(SETTLES_FOR);
-        entrants.push(Entrant { name, role, cluster: Box::new(chinwag), rounds: Vec::new() });
+        entrants.push((role, name, Box::new(move |nanos| chinwag.run_for(nanos))));
     }
     #[cfg(feature = "peers")]
     {
         let mut foca = cluster::Cluster::<Foca>::new(u32::try_from(nodes).expect("few"));
-        // Feeds are told apart by no digest, so who has missed somebody asks again in 30 s.
+        // foca has no digests, so a node that has missed a member asks again after 30 s.
         while !foca.is_converged() && foca.now() < JOINS_FOR_MAX * SECOND {
-            foca.events(SECOND);
+            foca.run_for(SECOND);
         }
-        foca.events(SETTLES_FOR);
-        entrants.push(Entrant {
-            name: "foca",
-            role: Role::Peer,
-            cluster: Box::new(foca),
-            rounds: Vec::new(),
-        });
+        foca.run_for(SETTLES_FOR);
+        entrants.push((Role::Peer, "foca", Box::new(move |nanos| foca.run_for(nanos))));
     }
     let (rounds, node_seconds) = if is_quick { (3, 20_000) } else { (11, 200_000) };
-    let span = node_seconds * SECOND / nodes as u64;
     for _ in 0..rounds {
-        for entrant in &mut entrants {
+        for (role, name, run_for) in &mut entrants {
             let began = Instant::now();
-            let events = entrant.cluster.run_for(span);
-            let took = began.elapsed().as_secs_f64();
-            entrant.rounds.push((real(node_seconds) / took, real(events) / took));
+            run_for(node_seconds * SECOND / nodes as u64);
+            let speed = real(node_seconds) / began.elapsed().as_secs_f64();
+            table.cell(*role, name, &format!("{nodes} nodes")).push(speed);
         }
-    }
-    for entrant in &entrants {
-        let speeds = entrant.rounds.iter().map(|round| round.0).collect();
-        table.add(entrant.role, entrant.name, &format!("{nodes} nodes"), speeds);
-    }
-    let last =
-        entrants.last_mut().map_or(1.0, |entrant| median(&mut entrant.rounds, |round| round.0));
-    for entrant in &mut entrants {
-        let speed = median(&mut entrant.rounds, |round| round.0);
-        let events = median(&mut entrant.rounds, |round| round.1);
-        println!(
-            "{nodes:>6}  {:<24} {speed:>14.0} {events:>12.0} {:>9.0}x {:>10.2}",
-            entrant.name,
-            speed / real(nodes as u64),
-            speed / last
-        );
     }
 }
 
@@ -219,11 +175,6 @@ fn memory(which: &str) -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(which));
     line.map_or_else(|| "unknown".to_owned(), |line| line.trim().to_owned())
-}
-
-fn median(rounds: &mut [(f64, f64)], pick: fn(&(f64, f64)) -> f64) -> f64 {
-    rounds.sort_by(|a, b| pick(a).total_cmp(&pick(b)));
-    rounds.get(rounds.len() / 2).map_or(0.0, pick)
 }
 
 fn per(sum: u64, nodes: usize) -> f64 {

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::table::{Table, Tables};
-use crate::turns::Pace;
 
 /// To be flattened into a bench's own arguments.
 #[derive(Args, Debug)]
@@ -25,11 +24,6 @@ pub struct Common {
 }
 
 impl Common {
-    /// How often and for how long contenders take their turns.
-    pub fn pace(&self) -> Pace {
-        Pace::new(self.quick, self.test)
-    }
-
     /// Prints what was found, and writes it down if that is wanted.
     ///
     /// # Panics

@@ -237,10 +237,9 @@ impl<M: Machine> Cluster<M> {
         self
     }
 
-    /// Runs so much virtual time; gives the events handled.
-    pub fn events(&mut self, span: u64) -> u64 {
+    /// Handles the events of `span` nanoseconds of virtual time.
+    fn events(&mut self, span: u64) {
         let until = self.net.now + span;
-        let mut events = 0;
         loop {
             let event = self.net.queue.next().filter(|(at, _)| *at <= until);
             let timer = self.timers.next().filter(|(at, ..)| *at <= until);
@@ -258,10 +257,8 @@ impl<M: Machine> Cluster<M> {
                     self.happen(what);
                 }
             }
-            events += 1;
         }
         self.net.now = until;
-        events
     }
 
     fn happen(&mut self, what: ClusterEvent<M>) {

@@ -2,19 +2,19 @@
 //! -p chinwag-benches` one bench.
 //!
 //! ```text
-//!   --bench core          the state machines of core alone, by criterion
+//!   --bench core          operations of the core that no peer has
 //!   --bench clock         stamps, beside other clocks
 //!   --bench membership    nodes and clusters, beside other projects        `membership`, `cluster`
 //!   --bench detection     how soon clusters know who is gone               `detection`
-//!   --bench rpc           calls over sockets, beside a minimal floor       `rpc`
+//!   --bench rpc           calls over sockets, beside a minimal baseline    `rpc`
 //!   --bench secure        what encryption costs beside none                `secure`
 //!   --bench sim           how fast virtual clusters run
 //!   --bench store         writes to three replicas, beside datacake's      `store`
 //!   --bench instructions  instructions of single cases, by callgrind
 //!
 //!   args                  the options of every bench
-//!   machines              chinwag's machines, to which everybody else is played
-//!   turns                 contenders measured in rounds that take turns
+//!   machines              chinwag's machines, with scripted peers
+//!   harness               criterion, for single operations
 //!   table                 what every bench writes with `--json FILE`
 //!   rpc-child, membership-child    one contender in a process of its own: allocations, memory
 //!   benchmarks            makes the page and its plots of those files      src/bin/benchmarks
@@ -23,10 +23,10 @@
 pub mod args;
 pub mod cluster;
 pub mod detection;
+pub mod harness;
 pub mod machines;
 pub mod membership;
 pub mod rpc;
 pub mod secure;
 pub mod store;
 pub mod table;
-pub mod turns;

@@ -1,7 +1,7 @@
 //! One membership machine of each make, which knows so many members and is given the same things by
 //! one of them.
 //!
-//! Everybody else is played: the datagrams are those that the make's own kind would send, in its
+//! Its peers are scripted: the datagrams are those that the make's own kind would send, in its
 //! own format. No network, no sockets, no time: what is measured is the machine, with the polls by
 //! which a driver takes out of it what it wants.
 

@@ -6,15 +6,14 @@
 //!   Contender        a setup that runs, type forgotten             contender
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   counted          a fixed number of calls, for callgrind
-//!   plan, report     rounds of all of them in turns; medians, ratios, aims
-//!   tables           what of it is shown on the page of benchmarks
+//!   plan             rounds in which all contenders take turns
+//!   tables           a table for each metric
 //! ```
 //!
 //! Clients and servers share the process and the runtime's threads, two but where a contender says
 //! otherwise: what is compared is the work of a call on both sides, in the same minute on the same
 //! host.
 
-mod aims;
 mod contender;
 mod counted;
 mod floor;
@@ -23,9 +22,7 @@ mod node;
 #[cfg(feature = "peers")]
 mod peers;
 mod pingpong;
-mod pingpong_smol;
 mod plan;
-mod report;
 mod tables;
 
 pub use contender::{Contender, Kind};
@@ -33,7 +30,6 @@ pub use counted::remote_calls;
 pub use measure::{Throughput, peak_memory};
 pub use node::local_calls;
 pub use plan::{Only, Plan};
-pub use report::Report;
 
 /// Bytes of a small payload, of one that still fits a small frame, of a large one, and of a very
 /// large one.

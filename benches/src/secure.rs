@@ -1,5 +1,5 @@
-//! What encryption costs, beside the same without it: datagrams, calls, and connections, which take
-//! time to begin and memory to keep.
+//! The cost of encryption for datagrams, and for starting and keeping connections. The bench `rpc`
+//! has encrypted calls.
 
 #[cfg(feature = "peers")]
 mod kinship;
@@ -13,7 +13,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use chinwag::fuzzing::{self, Encryption};
 use chinwag::runtime::Stream;
@@ -24,9 +23,8 @@ use chinwag_core::seal::OVERHEAD;
 use chinwag_core::time::{Instant, Now, WallTime};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
-use crate::rpc::{Kind, SIZES};
-use crate::table::{Better, Role, Table, median};
-use crate::turns::{Entrant, Pace, measure, prepared};
+use crate::harness::{Entrant, Harness, prepared};
+use crate::table::{Better, Role, Table};
 
 /// Bytes of a datagram before it is sealed.
 const DATAGRAM: usize = 512;
@@ -39,14 +37,8 @@ mod names {
     pub(super) const RING: &str = "baseline: ring";
     pub(super) const BLOCKS: &str = "ring, whole blocks alone";
     pub(super) const CHINWAG: &str = "chinwag";
-    pub(super) const CLEAR: &str = "in clear";
-    pub(super) const ENCRYPTED: &str = "encrypted";
     #[cfg(feature = "peers")]
     pub(super) const KINSHIP: &str = "kinship";
-    #[cfg(feature = "peers")]
-    pub(super) const TONIC_CLEAR: &str = "tonic, in clear";
-    #[cfg(feature = "peers")]
-    pub(super) const TONIC: &str = "tonic, encrypted";
 }
 
 fn secret() -> Secret {
@@ -126,7 +118,7 @@ fn plain(wall: WallTime) -> Vec<u8> {
 }
 
 /// A datagram sealed and opened, beside the bare algorithm.
-pub fn datagrams(pace: Pace) -> Table {
+pub fn datagrams(harness: &mut Harness) -> Table {
     let about = format!(
         "Nanoseconds to seal a datagram of {DATAGRAM} bytes, and to open it: what the crate `ring` \
          takes for AES-256-GCM over the same bytes, and chinwag, which also counts, looks for the \
@@ -158,7 +150,7 @@ pub fn datagrams(pace: Pace) -> Table {
         #[cfg(feature = "peers")]
         kinship::sealing(),
     ];
-    measure(&mut table, "sealed", entrants, pace, 1.0);
+    harness.measure(&mut table, "sealed", entrants, 1.0);
     let (mut seal, mut open) = (sealing(), fuzzing::seal(TO, &secret(), started));
     let entrants = vec![
         bare.opening(names::RING, &plain),
@@ -177,12 +169,12 @@ pub fn datagrams(pace: Pace) -> Table {
         #[cfg(feature = "peers")]
         kinship::opening(),
     ];
-    measure(&mut table, "opened", entrants, pace, 1.0);
+    harness.measure(&mut table, "opened", entrants, 1.0);
     table
 }
 
 /// Measures what a flood from somebody without the secret costs its receiver.
-pub fn refusals(pace: Pace) -> Table {
+pub fn refusals(harness: &mut Harness) -> Table {
     let mut table =
         Table::new("secure-refusal", "A datagram that is refused", "ns a byte", Better::Lower);
     table = table.about(
@@ -211,59 +203,13 @@ pub fn refusals(pace: Pace) -> Table {
             flood("replayed", 0, 0),
             flood("forged, with a new salt", len - 1, 1),
         ];
-        measure(&mut table, &format!("{len} B"), entrants, pace, len as f64);
+        harness.measure(&mut table, &format!("{len} B"), entrants, len as f64);
     }
     table
 }
 
-/// Calls between nodes that have a secret, beside the same between nodes that have none.
-pub fn calls(rounds: usize, time: Duration) -> [Table; 2] {
-    let mut many = Table::new(
-        "secure-calls",
-        "Encrypted calls on one connection",
-        "calls a second",
-        Better::Higher,
-    );
-    many = many.base(names::CLEAR).about(
-        "Typed calls over loopback TCP, as in the tables of calls above: both sides share two \
-         threads, and every byte is encrypted by one of them and decrypted by the other. 64 \
-         callers, fewer with the largest payload.",
-    );
-    let mut alone =
-        Table::new("secure-call", "An encrypted call alone, median", "us", Better::Lower);
-    alone = alone.base(names::CLEAR).about("The same with one caller.");
-    let contenders = [
-        (Role::Chinwag, names::CLEAR, Kind::Typed),
-        (Role::Main, names::ENCRYPTED, Kind::Encrypted),
-        #[cfg(feature = "peers")]
-        (Role::Peer, names::TONIC_CLEAR, Kind::Tonic),
-        #[cfg(feature = "peers")]
-        (Role::Peer, names::TONIC, Kind::TonicEncrypted),
-    ]
-    .map(|(role, name, kind)| (role, name, kind.start()));
-    for (size, group) in SIZES.into_iter().zip(["32 B", "1 KiB", "64 KiB", "1 MiB"]) {
-        let time = if size == SIZES[3] { time * 3 } else { time };
-        let mut found = vec![(Vec::new(), Vec::new()); contenders.len()];
-        for round in 0..rounds {
-            for turn in 0..contenders.len() {
-                let at = (round + turn) % contenders.len();
-                let contender = &contenders[at].2;
-                found[at].0.push(contender.throughput(size, 1, time).calls);
-                let nanos = contender.sequential(size, time);
-                let micros = nanos.into_iter().map(|nanos| nanos as f64 / 1e3).collect();
-                found[at].1.extend(median(micros));
-            }
-        }
-        for ((role, name, _), (calls, micros)) in contenders.iter().zip(found) {
-            many.add(*role, name, group, calls);
-            alone.add(*role, name, group, micros);
-        }
-    }
-    [many, alone]
-}
-
 /// How many connections one core can begin.
-pub fn handshakes(pace: Pace) -> Table {
+pub fn handshakes(harness: &mut Harness) -> Table {
     let encryption = encryption();
     let mut table = Table::new("secure-handshakes", "Handshakes", "a second", Better::Higher);
     table = table.about(
@@ -273,7 +219,7 @@ pub fn handshakes(pace: Pace) -> Table {
     let entrant = Entrant::new(Role::Main, names::CHINWAG, || {
         black_box(connect(&encryption));
     });
-    measure(&mut table, "both ends", vec![entrant], pace, 1.0);
+    harness.measure(&mut table, "both ends", vec![entrant], 1.0);
     for nanos in table.contenders.iter_mut().flat_map(|row| row.rounds.iter_mut().flatten()) {
         *nanos = 1e9 / *nanos;
     }

@@ -99,6 +99,11 @@ impl Table {
     /// The numbers of a contender in a group; rows and columns come in the order in which they are
     /// first named.
     pub fn add(&mut self, role: Role, name: &str, group: &str, rounds: Vec<f64>) {
+        *self.cell(role, name, group) = rounds;
+    }
+
+    /// Returns the numbers of a contender in a group, and adds the row or column if it is new.
+    pub fn cell(&mut self, role: Role, name: &str, group: &str) -> &mut Vec<f64> {
         let column = self.groups.iter().position(|known| known == group).unwrap_or_else(|| {
             self.groups.push(group.into());
             self.groups.len() - 1
@@ -111,7 +116,7 @@ impl Table {
         for contender in &mut self.contenders {
             contender.rounds.resize(self.groups.len(), Vec::new());
         }
-        self.contenders[row].rounds[column] = rounds;
+        &mut self.contenders[row].rounds[column]
     }
 
     /// The median of a contender's rounds in a group.

@@ -4,8 +4,8 @@ use std::hint::black_box;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use chinwag_benches::harness::{Entrant, cpu_time};
 use chinwag_benches::table::Role;
-use chinwag_benches::turns::{Entrant, cpu_time};
 use datacake_crdt::HLCTimestamp;
 use datacake_node::Clock;
 use tokio::runtime::Builder;

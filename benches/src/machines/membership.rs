@@ -1,5 +1,4 @@
-//! A membership machine to which everybody else is played: bytes written by the rules of
-//! `docs/protocol.md` §2.
+//! A membership machine whose peers are scripted, with bytes written by `docs/protocol.md` §2.
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -39,14 +38,11 @@ mod wire {
     pub(super) const VERSIONS: u8 = 1 << 4 | 1;
 }
 
-/// One machine and the time; everybody else is played.
+/// One machine and its time.
 pub struct Node {
     /// The membership state machine.
     pub machine: Membership,
     mono: u64,
-    size: u64,
-    seconds: u64,
-    ping: Vec<u8>,
     answer: Vec<u8>,
     buf: Vec<u8>,
 }
@@ -64,7 +60,7 @@ impl Node {
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
         let machine = Membership::new(config, local, clock, 7, at(0)).expect("a preset is valid");
         let buf = Vec::with_capacity(65_536);
-        Self { machine, mono: 0, size: 0, seconds: 0, ping: Vec::new(), answer: Vec::new(), buf }
+        Self { machine, mono: 0, answer: Vec::new(), buf }
     }
 
     /// Returns the node's current time.
@@ -75,7 +71,6 @@ impl Node {
     /// Joins through the seed, which answers with a table of `size` members, itself included.
     #[must_use]
     pub fn join(mut self, size: u64) -> Self {
-        self.size = size;
         self.machine.join(self.now());
         self.machine.handle_timeout(self.now());
         assert!(self.machine.poll_lookup());
@@ -117,25 +112,6 @@ impl Node {
         sent
     }
 
-    /// One second in which nothing changes: what is due is done, every ping is answered after 300
-    /// us, the node is pinged once, and every table exchange finds the tables equal.
-    pub fn second(&mut self) {
-        let end = self.mono + 1_000_000_000;
-        self.seconds += 1;
-        let member = SEED + self.seconds * 7 % self.size;
-        restart(&mut self.ping, member);
-        put_ping(&mut self.ping);
-        self.machine.handle_datagram(self.now(), addr(member), &self.ping);
-        self.answer_all();
-        while let Some(due) = self.machine.poll_timeout().filter(|due| due.as_nanos() < end) {
-            self.mono = self.mono.max(due.as_nanos());
-            self.machine.handle_timeout(self.now());
-            self.answer_all();
-        }
-        while self.machine.poll_event().is_some() {}
-        self.mono = self.mono.max(end);
-    }
-
     fn answer_all(&mut self) {
         while let Some(transmit) = self.machine.poll_transmit(at(self.mono), &mut self.buf) {
             let Some(id) = transmit.to.id.map(NodeId::get) else { continue };
@@ -156,19 +132,19 @@ impl Node {
 }
 
 /// News of every member in turn, for ever.
-pub struct Fresh {
+struct Fresh {
     size: u64,
     next: u64,
 }
 
 impl Fresh {
     /// Returns a source of datagrams for a cluster of `size` members.
-    pub fn new(size: u64) -> Self {
+    fn new(size: u64) -> Self {
         Self { size, next: size }
     }
 
     /// Returns the next datagram.
-    pub fn datagram(&mut self) -> Vec<u8> {
+    fn datagram(&mut self) -> Vec<u8> {
         let incarnation =
             u32::try_from(self.next / self.size).expect("a bench does not run for so long");
         let bytes = updates(SEED + self.next % self.size, self.size, incarnation);

@@ -13,9 +13,10 @@ use super::measure::{self, Throughput};
 use super::node::{Encrypted, NewClient, OneWay, RawBytes, Typed, TypedVec, Waiting};
 #[cfg(feature = "peers")]
 use super::peers;
-use super::pingpong::PingPong;
-use super::pingpong_smol::PingPongSmol;
+use super::pingpong::on_smol::PingPong as PingPongSmol;
+use super::pingpong::on_tokio::PingPong;
 use super::{CONNECTIONS, in_flight};
+use crate::table::Role;
 
 /// Servers and connections to them.
 pub(crate) trait Setup: Send + Sync + Sized + 'static {
@@ -44,7 +45,7 @@ pub enum Kind {
     PingPongSmol,
     /// The same on an executor with two threads.
     PingPongSmol2,
-    /// The floor: see `floor.rs`.
+    /// The baseline of the tables: see `floor.rs`.
     Floor,
     /// The floor with small bodies copied behind their headers.
     FloorCopy,
@@ -125,37 +126,51 @@ impl Kind {
         Self::Tarpc,
     ];
 
-    /// Its name in tables and on the command line.
+    /// Returns its name on the command line.
     pub fn name(self) -> &'static str {
+        self.describe().0
+    }
+
+    /// Returns its name in tables.
+    pub fn label(self) -> &'static str {
+        self.describe().1
+    }
+
+    /// Returns its role in the comparison.
+    pub fn role(self) -> Role {
+        self.describe().2
+    }
+
+    fn describe(self) -> (&'static str, &'static str, Role) {
         match self {
-            Self::PingPong => "pingpong",
-            Self::PingPongSmol => "pingpong-smol",
-            Self::PingPongSmol2 => "pingpong-smol-2",
-            Self::Floor => "floor",
-            Self::FloorCopy => "floor-copy",
-            Self::FloorRkyv => "floor-rkyv",
-            Self::FloorVec => "floor-vec",
-            Self::FloorTls => "floor-tls",
-            Self::Raw => "raw",
-            Self::Typed => "typed",
-            Self::TypedVec => "typed-vec",
-            Self::Waiting => "waiting",
-            Self::NewClient => "new-client",
-            Self::OneWay => "one-way",
-            Self::Encrypted => "encrypted",
-            Self::Smol => "smol",
-            Self::Smol2 => "smol-2",
-            Self::AsyncStd => "async-std",
+            Self::PingPong => ("pingpong", "pingpong", Role::Floor),
+            Self::PingPongSmol => ("pingpong-smol", "pingpong, smol", Role::Floor),
+            Self::PingPongSmol2 => ("pingpong-smol-2", "pingpong, smol, 2 threads", Role::Floor),
+            Self::Floor => ("floor", "baseline", Role::Floor),
+            Self::FloorCopy => ("floor-copy", "baseline, copying", Role::Floor),
+            Self::FloorRkyv => ("floor-rkyv", "baseline, rkyv", Role::Floor),
+            Self::FloorVec => ("floor-vec", "baseline, rkyv, Vec", Role::Floor),
+            Self::FloorTls => ("floor-tls", "baseline, rkyv, encrypted", Role::Floor),
+            Self::Raw => ("raw", "chinwag, raw", Role::Chinwag),
+            Self::Typed => ("typed", "chinwag", Role::Main),
+            Self::TypedVec => ("typed-vec", "chinwag, Vec", Role::Chinwag),
+            Self::Waiting => ("waiting", "chinwag, handler waits", Role::Chinwag),
+            Self::NewClient => ("new-client", "chinwag, new client", Role::Chinwag),
+            Self::OneWay => ("one-way", "chinwag, one-way messages", Role::Chinwag),
+            Self::Encrypted => ("encrypted", "chinwag, encrypted", Role::Chinwag),
+            Self::Smol => ("smol", "chinwag on smol", Role::Chinwag),
+            Self::Smol2 => ("smol-2", "chinwag on smol, 2 threads", Role::Chinwag),
+            Self::AsyncStd => ("async-std", "chinwag on async-std", Role::Chinwag),
             #[cfg(feature = "compio")]
-            Self::Compio => "compio",
+            Self::Compio => ("compio", "chinwag on compio", Role::Chinwag),
             #[cfg(feature = "peers")]
-            Self::Datacake => "datacake",
+            Self::Datacake => ("datacake", "datacake-rpc", Role::Peer),
             #[cfg(feature = "peers")]
-            Self::Tonic => "tonic",
+            Self::Tonic => ("tonic", "tonic", Role::Peer),
             #[cfg(feature = "peers")]
-            Self::TonicEncrypted => "tonic-encrypted",
+            Self::TonicEncrypted => ("tonic-encrypted", "tonic, encrypted", Role::Peer),
             #[cfg(feature = "peers")]
-            Self::Tarpc => "tarpc",
+            Self::Tarpc => ("tarpc", "tarpc", Role::Peer),
         }
     }
 

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::report::{Metric, Report};
+use super::tables::{Metric, Report};
 use super::{Contender, Kind, SIZES};
+use crate::table::Table;
 
 /// The small call and the large ones of [`Contender::behind`].
 const BEHIND: (usize, usize) = (SIZES[0], SIZES[3]);
@@ -111,10 +112,10 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Runs the measurements and returns their report.
-    pub fn run(&self) -> Report {
+    /// Runs the measurements and returns their tables.
+    pub fn run(&self) -> Vec<Table> {
         let kinds = self.kinds();
-        let mut report = Report::new(&kinds, &self.only.sizes(), self.rounds);
+        let mut report = Report::new();
         if Part::EVERY
             .into_iter()
             .any(|(_, part)| (part.is_of_size() || part == Part::Behind) && self.only.has(part))
@@ -128,7 +129,7 @@ impl Plan {
         for kind in kinds.into_iter().filter(|kind| kind.is_multiplexed() && kind.has_answers()) {
             self.in_children(kind, &mut report);
         }
-        report
+        report.into_tables()
     }
 
     fn kinds(&self) -> Vec<Kind> {
@@ -200,7 +201,7 @@ impl Plan {
             let numbers =
                 self.child(&["memory", kind.name(), &(self.time * 3).as_millis().to_string()]);
             for bytes in numbers {
-                report.add(kind, Metric::Memory, SIZES[3], bytes);
+                report.add(kind, Metric::Memory, SIZES[3], bytes / 1e6);
             }
         }
     }

@@ -6,8 +6,8 @@ use std::hint::black_box;
 use kinship_proto::{Codec, Key, Limits, Message, NONCE_LEN, NodeId, PacketKind, UserMessage};
 
 use super::{DATAGRAM, names};
+use crate::harness::{Entrant, prepared};
 use crate::table::Role;
-use crate::turns::{Entrant, prepared};
 
 fn codec() -> Codec {
     let codec = Codec::encrypted(b"demo", Limits::default(), vec![Key::from_bytes([7; 32])]);

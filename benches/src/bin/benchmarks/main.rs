@@ -52,10 +52,6 @@ const BENCHES: [(&str, &str); 9] = [
     ("instructions", "Instructions"),
 ];
 
-/// Tables of the bench `secure` that the page leaves out, because the bench `rpc` measures the
-/// same calls.
-const REPEATED: [&str; 2] = ["secure-calls", "secure-call"];
-
 #[expect(clippy::print_stderr, reason = "what is wrong is reported")]
 fn main() -> ExitCode {
     match run(&Args::parse()) {
@@ -85,8 +81,7 @@ fn run(args: &Args) -> io::Result<()> {
             continue;
         }
         page.section(title, bench);
-        let is_shown = |table: &Table| has_numbers(table) && !REPEATED.contains(&&*table.id);
-        for table in Tables::read(&path)?.tables.into_iter().filter(is_shown) {
+        for table in Tables::read(&path)?.tables.into_iter().filter(has_numbers) {
             let plot = plot::draw(&table).map_err(io::Error::other)?;
             fs::write(plots.join(format!("{}.svg", table.id)), plot)?;
             page.table(&table);
