@@ -19,6 +19,7 @@
 //!   rpc-child, membership-child    one contender in a process of its own: allocations, memory
 //!   benchmarks            makes the page and its plots of those files      src/bin/benchmarks
 //! ```
+#![forbid(unsafe_code)]
 
 pub mod args;
 pub mod cluster;

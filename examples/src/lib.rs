@@ -12,6 +12,7 @@
 //!
 //! [`crash`] is a process for a test: it writes to a file until it is killed. `custom_driver.rs`
 //! stands alone: the core without all this.
+#![forbid(unsafe_code)]
 
 pub mod crash;
 pub mod hedged;

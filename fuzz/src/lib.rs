@@ -23,6 +23,7 @@
 //! ```
 //!
 //! `docs/testing.md` says how to run the targets, and how to keep what they find.
+#![forbid(unsafe_code)]
 
 pub mod claims;
 pub mod connection_bytes;

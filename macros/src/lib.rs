@@ -2,6 +2,7 @@
 //!
 //! A procedural macro cannot know through which crate it was imported. So each macro exists once
 //! for each crate that exports it, and the copies differ only in the path that their code names.
+#![forbid(unsafe_code)]
 
 use proc_macro::TokenStream;
 use syn::parse_quote;

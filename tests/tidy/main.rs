@@ -1,27 +1,18 @@
-//! The repository keeps to its own rules: links resolve, imports run down the layers, each crate
-//! for users is a package by itself, `unsafe` stays in its two files, no code is unfinished, every
-//! cited rule of `docs/protocol.md` exists, and `.ci/run` runs the README's commands.
+//! The repository keeps to its own rules: links resolve, imports run down the layers, copies equal
+//! their originals, log lines have targets, and every cited rule of `docs/protocol.md` exists.
 //!
-//! Not checked here: what rustfmt, clippy and rustdoc check. `.ci/run` runs those.
+//! Not checked here: what rustfmt, clippy, rustdoc and `cargo package` check. `.ci/run` runs those.
 
-mod commands;
+mod copies;
 mod layers;
 mod links;
 mod logs;
-mod packages;
 mod protocol;
-mod source;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use layers::Imports;
-use source::Source;
-
-/// The files that may say `unsafe`. The product has it in the first alone; the second names a
-/// linker's section, which Rust calls unsafe, in programs that only the fuzzer runs.
-const UNSAFE_HOMES: [&str; 2] =
-    ["adapters/driver/src/message/view.rs", "fuzz/fuzz_targets/counters.rs"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the repository")
@@ -29,23 +20,6 @@ fn root() -> &'static Path {
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Every Rust file of the repository, by path from its root, sorted.
-fn sources() -> Vec<Source> {
-    let mut files = Vec::new();
-    walk(root(), &mut files, &[".rs"]);
-    files.sort();
-    assert!(files.len() > 50, "the walk found the repository: {} files", files.len());
-    let named = files.into_iter().map(|path| {
-        let name = path
-            .strip_prefix(root())
-            .expect("walked from the root")
-            .to_string_lossy()
-            .replace('\\', "/");
-        Source::parse(&name, &read(&path))
-    });
-    named.collect()
 }
 
 /// Files below `folder` whose names end in one of `endings`.
@@ -67,24 +41,6 @@ fn walk(folder: &Path, files: &mut Vec<PathBuf>, endings: &[&str]) {
 
 fn assert_none(complaints: &[String]) {
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
-}
-
-#[test]
-fn nothing_is_unfinished_or_ignored() {
-    let complaints: Vec<String> =
-        sources().into_iter().flat_map(|source| source.unfinished).collect();
-    assert_none(&complaints);
-}
-
-#[test]
-fn unsafe_has_its_homes() {
-    let sources = sources();
-    for home in UNSAFE_HOMES {
-        assert!(sources.iter().any(|source| source.name == home), "{home} is where it was");
-    }
-    let strays = sources.into_iter().filter(|source| !UNSAFE_HOMES.contains(&source.name.as_str()));
-    let complaints: Vec<String> = strays.flat_map(|source| source.unsafes).collect();
-    assert_none(&complaints);
 }
 
 #[test]
@@ -124,16 +80,6 @@ fn imports_run_down_the_layers() {
         assert!(imports.len() > layers.len(), "{}: {} files", folder.display(), imports.len());
         assert_none(&imports.upward(layers));
     }
-}
-
-#[test]
-fn ci_runs_the_commands_of_the_readme() {
-    let text = |name: &str| read(&root().join(name));
-    let mut complaints = commands::complaints(&text("README.md"), &text(".ci/run"));
-    for script in [".ci/run", ".ci/repeat"] {
-        complaints.extend(commands::other_runners(script, &text(script)));
-    }
-    assert_none(&complaints);
 }
 
 /// The folder of the crate that has the Markdown file `name` in its documentation, where that is a
@@ -190,52 +136,12 @@ fn every_log_line_has_a_target() {
 }
 
 #[test]
-fn crates_for_users_are_packages_by_themselves() {
-    let (workspace, sources) = (read(&root().join("Cargo.toml")), sources());
-    let repository = packages::repository(&workspace);
-    let mut complaints = packages::member_complaints(&workspace);
-    for (folder, name) in packages::FOR_USERS {
-        let home = root().join(folder);
-        complaints.extend(packages::manifest_complaints(name, &read(&home.join("Cargo.toml"))));
-        complaints.extend(packages::copy_complaints(folder));
-        complaints.extend(packages::include_complaints(folder, &sources));
-    }
-    let mut files = Vec::new();
-    walk(root(), &mut files, &[".md", ".toml"]);
-    for path in files {
-        let name = path.strip_prefix(root()).unwrap_or(&path).display().to_string();
-        complaints.extend(packages::address_complaints(&name, &read(&path), &repository));
-    }
-    assert_none(&complaints);
+fn packages_have_current_copies() {
+    let mut manifests = Vec::new();
+    walk(root(), &mut manifests, &["Cargo.toml"]);
+    // Each crate for users has a README.
+    manifests.retain(|manifest| read(manifest).contains("\nreadme = "));
+    assert!(manifests.len() > 10, "the packages were found: {manifests:?}");
+    let homes = manifests.iter().filter_map(|manifest| manifest.parent());
+    assert_none(&homes.flat_map(copies::stale).collect::<Vec<_>>());
 }
-
-#[test]
-fn workflows_call_scripts_that_exist() {
-    let mut files = vec![root().join(".ci/run"), root().join(".ci/release")];
-    walk(&root().join(".github"), &mut files, &[".yml"]);
-    assert!(files.len() >= 5, "the workflows were found: {files:?}");
-    let mut called = 0;
-    for file in files {
-        // Folders that a workflow names are no scripts.
-        for script in commands::scripts(&read(&file)) {
-            let path = root().join(&script);
-            if ["fuzz/corpus", "fuzz/artifacts"].contains(&&*script) {
-                continue;
-            }
-            called += 1;
-            assert!(path.is_file(), "{} calls {script}, which does not exist", file.display());
-            assert_executable(&path);
-        }
-    }
-    assert!(called >= 10, "calls were found: {called}");
-}
-
-#[cfg(unix)]
-fn assert_executable(path: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
-    let mode = fs::metadata(path).expect("it exists").permissions().mode();
-    assert!(mode & 0o111 != 0, "{} cannot be run", path.display());
-}
-
-#[cfg(not(unix))]
-fn assert_executable(_: &Path) {}

@@ -18,6 +18,7 @@
 //!
 //! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
+#![forbid(unsafe_code)]
 
 mod gate;
 

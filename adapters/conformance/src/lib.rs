@@ -54,6 +54,7 @@
 //! [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/runtimes.md
 //! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
+#![forbid(unsafe_code)]
 
 pub mod calls;
 pub mod clients;

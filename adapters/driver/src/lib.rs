@@ -109,12 +109,18 @@
 //! This crate is the part of chinwag that is asynchronous and the same on every runtime. The
 //! protocol is in [`protocol`]; a runtime is behind [`runtime::Runtime`].
 
+#[forbid(unsafe_code)]
 mod base;
+#[forbid(unsafe_code)]
 mod call;
+#[forbid(unsafe_code)]
 mod link;
 mod message;
+#[forbid(unsafe_code)]
 mod node;
+#[forbid(unsafe_code)]
 mod serve;
+#[forbid(unsafe_code)]
 mod stats;
 
 #[cfg(feature = "fuzzing")]

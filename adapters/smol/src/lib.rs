@@ -6,6 +6,7 @@
 //! and [`Message`] are for services; [`Client`], [`Balanced`] and [`FanOut`] make calls, which fail
 //! with a [`Status`]; [`Consistency`] chooses members; [`Clock`] gives timestamps; [`Watch`] has
 //! the events. [`chinwag`] has the whole map.
+#![forbid(unsafe_code)]
 
 mod adapter;
 

@@ -7,6 +7,7 @@
 //! with a [`Status`]; [`Consistency`] chooses members; [`Clock`] gives timestamps; [`Watch`] has
 //! the events. [`guide`] shows how services are written, called and tested, and
 //! [`chinwag`] has the whole map.
+#![forbid(unsafe_code)]
 
 /// The main README's example, compiled and run.
 #[cfg(doctest)]

@@ -16,6 +16,7 @@
 //! ```
 //!
 //! To see how chinwag is used, read [`agent`]: it is a whole program.
+#![forbid(unsafe_code)]
 
 pub mod agent;
 pub mod process;

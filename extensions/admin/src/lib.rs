@@ -7,6 +7,7 @@
 //! commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`], [`ForgetReplica`]).
 //!
 //! It does not start, stop or supervise processes, and it keeps nothing on disk.
+#![forbid(unsafe_code)]
 
 mod answers;
 mod history;

@@ -6,6 +6,7 @@
 //!
 //! [`StoreExtension`] is added to a node and has the settings. It gives a [`Store`], whose
 //! [`Keyspace`]s are read and written at a [`Consistency`]. [`rules`] says what is promised.
+#![forbid(unsafe_code)]
 
 /// What the store promises, rule by rule.
 #[doc = include_str!("../docs/store.md")]

@@ -9,6 +9,7 @@
 //!
 //! This crate stores nothing, and it does not change who votes: a death in chinwag's view never
 //! removes a voter.
+#![forbid(unsafe_code)]
 
 /// The example of the guide, compiled.
 #[cfg(doctest)]

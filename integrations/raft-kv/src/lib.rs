@@ -3,6 +3,7 @@
 //! ```text
 //!   Client --> Kv, on the leader --> openraft --> Storage: the log, and the map
 //! ```
+#![forbid(unsafe_code)]
 
 mod client;
 mod service;

@@ -1,4 +1,5 @@
 //! The command-line tool `chinwag`. It is a guest of the cluster that it looks into.
+#![forbid(unsafe_code)]
 
 mod args;
 mod commands;
