@@ -152,47 +152,38 @@
 //! It is not a consensus protocol: views of different members differ for moments, and two sides of
 //! a partition both go on. Ownership of anything belongs to something that agrees.
 
-mod addresses;
-mod admit;
-mod apply;
-mod broadcast;
-mod certified;
+mod admission;
 mod claims;
-mod contact;
-mod crashes;
-mod foreign;
+mod crash;
+mod gossip;
 mod join;
 mod leave;
 mod machine;
 mod probe;
 mod quarantine;
-mod receive;
-mod refusal;
-mod relay;
-mod reports;
-mod state;
+mod shared;
 mod sync;
-mod timers;
-mod transmit;
+mod table;
+mod types;
 
 #[cfg(test)]
 mod tests;
 
-pub use certified::Certified;
+pub use admission::certified::Certified;
 #[cfg(feature = "fuzzing")]
 pub use claims::fuzzing;
+pub use crash::refusals::Dialed;
+pub use gossip::broadcasts::{BroadcastError, SendError};
 pub use leave::EvictError;
 pub use machine::Membership;
-pub use refusal::Dialed;
-pub use state::broadcasts::{BroadcastError, SendError};
-pub use state::config::*;
-pub use state::death::{Cause, Death};
-pub use state::due::TimeoutReason;
-pub use state::event::{Event, GoneMember, Snapshot};
-pub use state::local::{AdvertiseError, Local, StreamPeer};
-pub use state::member::Member;
-pub use state::metadata::{DATA_CENTER_KEY, Metadata, MetadataError, NAME_KEY};
-pub use state::outbox::{Destination, Plane, Transmit};
-pub use state::stats::{Sizes, Stats};
+pub use shared::outbox::{Destination, Plane, Transmit};
+pub use types::config::*;
+pub use types::death::{Cause, Death};
+pub use types::due::TimeoutReason;
+pub use types::event::{Event, GoneMember, Snapshot};
+pub use types::local::{AdvertiseError, Local, StreamPeer};
+pub use types::member::Member;
+pub use types::metadata::{DATA_CENTER_KEY, Metadata, MetadataError, NAME_KEY};
+pub use types::stats::{Sizes, Stats};
 
 pub use crate::wire::update::{ACCUSERS_MAX, METADATA_LEN_MAX, State};

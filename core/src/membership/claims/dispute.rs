@@ -3,8 +3,8 @@
 
 use crate::membership::claims::holder::{Answers, Case, Decision, IdHolder, Voice, decide};
 use crate::membership::claims::{Changed, ClaimOutcome, Claims, Effect};
-use crate::membership::state::ring::Slot;
-use crate::membership::state::speaker::{Via, rank};
+use crate::membership::shared::speaker::{Via, rank};
+use crate::membership::table::ring::Slot;
 use crate::wire::update::Update;
 
 impl Claims {

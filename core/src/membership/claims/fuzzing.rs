@@ -5,10 +5,10 @@ use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
-use crate::membership::state::member::Rank;
-use crate::membership::state::since::Since;
-use crate::membership::state::speaker::Via;
-use crate::membership::state::table::Entry;
+use crate::membership::shared::speaker::Via;
+use crate::membership::table::Entry;
+use crate::membership::types::member::Rank;
+use crate::membership::types::since::Since;
 use crate::membership::{Config, Event, Member, Metadata, State};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -115,7 +115,7 @@ impl Machine {
 
     /// The local node.
     pub fn local(&self) -> Member {
-        self.claims.table().member(crate::membership::state::table::LOCAL)
+        self.claims.table().member(crate::membership::table::LOCAL)
     }
 
     /// Returns the member `id`, if it is known.

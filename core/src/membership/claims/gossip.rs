@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use crate::membership::claims::{Changed, Claims, Effect, OF_MEMBERS, OWN, RELAYED};
-use crate::membership::state::ring::Slot;
-use crate::membership::state::rumors::{Broadcast, Rumor};
-use crate::membership::state::since::Since;
-use crate::membership::state::speaker::Via;
-use crate::membership::state::table::{LOCAL, NOWHERE};
+use crate::membership::gossip::rumors::{Broadcast, Rumor};
+use crate::membership::shared::speaker::Via;
+use crate::membership::table::ring::Slot;
+use crate::membership::table::{LOCAL, NOWHERE};
+use crate::membership::types::since::Since;
 use crate::membership::{Config, RELAYED_RUMORS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::encode;
@@ -201,6 +201,6 @@ impl Claims {
                 *rumor = NOWHERE;
             }
         }
-        self.queues[OF_MEMBERS] = crate::membership::state::rumors::Rumors::default();
+        self.queues[OF_MEMBERS] = crate::membership::gossip::rumors::Rumors::default();
     }
 }

@@ -4,13 +4,13 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::id::NodeId;
+use crate::membership::claims::suspicion::Suspicion;
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
-use crate::membership::state::death::is_own_word;
-use crate::membership::state::member::Rank;
-use crate::membership::state::ring::Slot;
-use crate::membership::state::since::Since;
-use crate::membership::state::speaker::{Via, rank};
-use crate::membership::state::suspicion::Suspicion;
+use crate::membership::shared::speaker::{Via, rank};
+use crate::membership::table::ring::Slot;
+use crate::membership::types::death::is_own_word;
+use crate::membership::types::member::Rank;
+use crate::membership::types::since::Since;
 use crate::membership::{Cause, Config, Death, Event, Member, Metadata, State};
 use crate::wire::update::{Accusers, Details, Update};
 

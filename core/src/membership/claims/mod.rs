@@ -20,6 +20,7 @@ mod gossip;
 pub(crate) mod holder;
 mod merge;
 mod own;
+pub(crate) mod suspicion;
 
 #[cfg(test)]
 mod tests;
@@ -32,13 +33,13 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use crate::id::NodeId;
-use crate::membership::state::metadata::Recent;
-use crate::membership::state::ring::Slot;
-use crate::membership::state::rumors::{Broadcast, Rumors};
-use crate::membership::state::since::Since;
-use crate::membership::state::speaker::{Via, rank};
-use crate::membership::state::suspicion::Suspicions;
-use crate::membership::state::table::{Entry, LOCAL, Table};
+use crate::membership::claims::suspicion::Suspicions;
+use crate::membership::gossip::rumors::{Broadcast, Rumors};
+use crate::membership::shared::speaker::{Via, rank};
+use crate::membership::table::ring::Slot;
+use crate::membership::table::{Entry, LOCAL, Table};
+use crate::membership::types::metadata::Recent;
+use crate::membership::types::since::Since;
 use crate::membership::{Cause, Config, Death, Event, Member, State};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -344,7 +345,7 @@ impl Claims {
     fn forget(&mut self, slot: Slot) -> NodeId {
         let record = self.table.get(slot);
         let (id, rumor) = (record.id, record.rumor);
-        if rumor != crate::membership::state::table::NOWHERE {
+        if rumor != crate::membership::table::NOWHERE {
             self.queues[OF_MEMBERS].remove(rumor);
         }
         self.table.forget(slot);

@@ -5,10 +5,10 @@ use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
-use crate::membership::state::member::Rank;
-use crate::membership::state::since::Since;
-use crate::membership::state::speaker::{Via, rank};
-use crate::membership::state::table::{LOCAL, NOWHERE, Record};
+use crate::membership::shared::speaker::{Via, rank};
+use crate::membership::table::{LOCAL, NOWHERE, Record};
+use crate::membership::types::member::Rank;
+use crate::membership::types::since::Since;
 use crate::membership::{Death, Metadata, State};
 use crate::wire::update::Update;
 

@@ -1,27 +1,12 @@
-//! Stories of clusters driven by hand. Each rule of `docs/protocol.md` §4 has a test that names it.
+//! The harness of all stories, and those stories that belong to no single feature.
 
 extern crate std;
 
-mod addresses;
-mod attacks;
 pub(super) mod bench;
-mod bursts;
+pub(super) mod claims;
 mod cluster;
-mod contact;
-mod deaths;
 mod defects;
-mod exchanges;
-mod forge;
-mod found;
-mod identity;
-mod leaving;
-mod net;
-mod quarantine;
-mod refusal;
-mod review;
-mod rules;
+pub(super) mod forge;
+pub(super) mod net;
 mod scale;
-mod seeds;
-mod silence;
-mod unsigned;
 mod view;

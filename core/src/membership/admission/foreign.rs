@@ -1,0 +1,50 @@
+//! [`Foreigners`]: nodes of other clusters or of versions that are too old, each reported once.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::membership::shared::context::Context;
+use crate::membership::{CONFLICT_QUIET, Event, FOREIGN_MAX};
+use crate::time::Instant;
+
+/// The nodes that were reported, the names of their clusters where known, and when.
+#[derive(Debug, Default)]
+pub(crate) struct Foreigners(Vec<(SocketAddr, Option<Arc<str>>, Instant)>);
+
+impl Foreigners {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn hear(&mut self, cx: &mut Context<'_>, from: SocketAddr, cluster: Option<&str>) {
+        cx.out.stats.foreign_cluster += 1;
+        if self.is_new(cx.now, from, cluster) {
+            cx.out.emit(Event::ForeignCluster { from, cluster: cluster.map(Arc::from) });
+        }
+    }
+
+    pub(crate) fn hear_too_old(&mut self, cx: &mut Context<'_>, from: SocketAddr) {
+        cx.out.stats.foreign_version += 1;
+        if self.is_new(cx.now, from, None) {
+            cx.out.emit(Event::TooOld { from });
+        }
+    }
+
+    /// Remembers a node that this one cannot talk to. Returns whether to report it.
+    fn is_new(&mut self, now: Instant, from: SocketAddr, cluster: Option<&str>) -> bool {
+        // A dialler's port is new every time, so streams are told apart by the name.
+        let is_known = self.0.iter().any(|(addr, name, _)| match cluster {
+            Some(cluster) => name.as_deref() == Some(cluster),
+            None => *addr == from,
+        });
+        if self.0.len() == FOREIGN_MAX && !is_known {
+            self.0.retain(|(.., reported)| now.since(*reported) < CONFLICT_QUIET);
+        }
+        let is_new = self.0.len() < FOREIGN_MAX && !is_known;
+        if is_new {
+            self.0.push((from, cluster.map(Arc::from), now));
+        }
+        is_new
+    }
+}

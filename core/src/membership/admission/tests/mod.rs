@@ -1,0 +1,6 @@
+mod addresses;
+mod attacks;
+mod checks;
+mod identity;
+mod rules;
+mod unsigned;

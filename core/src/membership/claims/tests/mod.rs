@@ -1,0 +1,3 @@
+mod deaths;
+mod rules;
+mod tables;

@@ -1,0 +1,303 @@
+//! Edge cases of claims and tombstones (`docs/protocol.md` §4.1, §4.2, §4.5).
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use crate::id::{Epoch, Incarnation, NodeId};
+use crate::membership::tests::claims::{departure, departure_of};
+use crate::membership::tests::forge::Forge;
+use crate::membership::tests::net::{Net, addr, id, millis, secs};
+use crate::membership::{Config, State};
+use crate::rng::Rng;
+use crate::wire::datagram::encode;
+use crate::wire::update::{Details, Update};
+
+/// §4.4.1, §4.1: what a peer says of the past does not make a node think it was asleep.
+#[test]
+fn a_reported_age_is_no_pause() {
+    let mut net = Net::new(5, Config::lan());
+    // The node's clock has run for longer than the ages that it is given.
+    net.now = net.now + secs(30 * 24 * 3_600);
+    (0..5).for_each(|host| net.start(host, &[0]));
+    assert!(net.run_until(secs(10), Net::is_converged));
+    net.crash(4);
+    assert!(net.run_until(secs(20), |net| net.emitted(0, 4).contains(&"suspected")));
+    let forge = Forge::of(&net, 1);
+    for (member, age) in [(3, 25 * 3_600), (2, u32::MAX)] {
+        let gone = departure(
+            id(member),
+            net.hosts[member].machine.local().epoch,
+            State::Left,
+            member,
+            age,
+        );
+        let bytes = forge.payload(|bytes| encode::update(bytes, &gone));
+        net.inject(0, addr(1), &bytes);
+    }
+    net.run_for(millis(10));
+    assert_eq!(net.hosts[0].machine.stats().pauses, 0);
+    assert!(
+        net.run_until(secs(30), |net| net.emitted(0, 4).contains(&"died")),
+        "suspicions run on"
+    );
+}
+
+/// §4.1: the age of a tombstone travels, also to a node that has not run for as long.
+#[test]
+fn a_tombstone_older_than_its_holder_keeps_its_age() {
+    let config = Config { tombstone_lifetime: secs(3_600), ..Config::lan() };
+    let mut net = Net::converged(6, config, 3);
+    let forge = Forge::of(&net, 1);
+    for (member, age) in [(90, 3_000), (91, 4_000)] {
+        let gone = departure(NodeId::new(member), Epoch::new(1), State::Dead, 90, age);
+        let bytes = forge.payload(|bytes| encode::update(bytes, &gone));
+        net.inject(0, addr(1), &bytes);
+    }
+    assert!(net.hosts[0].machine.get(NodeId::new(90)).is_some());
+    assert_eq!(net.hosts[0].machine.get(NodeId::new(91)), None, "past its lifetime");
+    net.run_for(secs(590));
+    assert!(net.hosts[0].machine.get(NodeId::new(90)).is_some());
+    net.run_for(secs(20));
+    assert_eq!(net.hosts[0].machine.get(NodeId::new(90)), None, "its lifetime did not begin again");
+}
+
+/// §4.5.1: the doubt that a second-hand death began, heard second-hand, is no accusation: the death
+/// does not end it.
+#[test]
+fn a_doubt_gossiped_on_is_no_accusation() {
+    let mut net = Net::converged(7, Config::lan(), 5);
+    let subject = net.hosts[3].machine.local();
+    net.cut.insert((0, 3));
+    let doubt = Forge::of(&net, 2).accusation(subject.id, subject.epoch, subject.incarnation, &[]);
+    net.inject(0, addr(2), &doubt);
+    let death =
+        Forge::of(&net, 1).claim(subject.id, subject.epoch, subject.incarnation, State::Dead, None);
+    net.inject(0, addr(1), &death);
+    assert_eq!(net.hosts[0].machine.get(subject.id).unwrap().state, State::Suspect);
+}
+
+/// §4.5.1: two halves that think each other dead declare nobody dead when they meet again, in
+/// whatever order the claims arrive.
+#[test]
+fn healed_halves_declare_nobody_dead() {
+    for seed in 0..5 {
+        let mut net = Net::converged(seed, Config::lan(), 12);
+        let (a, b): (Vec<usize>, Vec<usize>) = (0..12).partition(|host| host % 2 == 0);
+        net.partition(&a, &b);
+        net.run_for(secs(120));
+        let before = net.count_emitted("died");
+        net.cut.clear();
+        assert!(net.run_until(secs(30), Net::is_converged));
+        net.run_for(secs(60));
+        assert_eq!(net.count_emitted("died"), before, "seed {seed}");
+    }
+}
+
+/// §4.5.1: the death of a later run that this node has not met is a second-hand death too.
+#[test]
+fn a_second_hand_death_of_a_later_run_is_no_verdict() {
+    let mut net = Net::converged(15, Config::lan(), 4);
+    let old = net.hosts[3].machine.local();
+    let later = Epoch::new(old.epoch.get() + 1);
+    let death =
+        Forge::of(&net, 1).claim(id(3), later, Incarnation::ZERO, State::Dead, Some(addr(3)));
+    net.inject(0, addr(1), &death);
+    assert_eq!(net.hosts[0].machine.get(id(3)).unwrap().state, State::Suspect);
+    net.run_for(secs(30));
+    assert_eq!(net.count_emitted("died"), 0, "it is notified, and moves past it");
+    assert!(net.is_converged());
+}
+
+/// §4.2: a later epoch is believed only with details; without, there is nowhere to reach it.
+#[test]
+fn a_later_epoch_without_details_is_not_taken() {
+    let mut net = Net::converged(17, Config::lan(), 3);
+    let before = net.hosts[0].machine.get(id(2)).unwrap();
+    for state in [State::Suspect, State::Dead, State::Left] {
+        let later = Epoch::new(before.epoch.get() + 1);
+        let bytes = Forge::of(&net, 1).claim(id(2), later, Incarnation::ZERO, state, None);
+        net.inject(0, addr(1), &bytes);
+        assert_eq!(net.hosts[0].machine.get(id(2)).unwrap(), before);
+    }
+}
+
+/// §4.4: a tombstone that is reported to be older than any is kept is no timer that the node slept
+/// through.
+#[test]
+fn a_departure_of_any_age_is_no_pause() {
+    for age in [0, 59, 60, 300, u32::MAX] {
+        let config = Config { tombstone_lifetime: secs(60), ..Config::lan() };
+        let mut net = Net::converged(3, config, 3);
+        net.run_for(secs(600));
+        let about =
+            Update { epoch: net.hosts[2].machine.local().epoch, ..departure_of(&net, 2, age) };
+        let bytes = Forge::of(&net, 1).payload(|bytes| encode::update(bytes, &about));
+        net.inject(0, addr(1), &bytes);
+        net.run_for(secs(1));
+        assert!(net.emitted(0, 2).contains(&"left"));
+        assert_eq!(net.hosts[0].machine.stats().pauses, 0, "age {age}");
+    }
+}
+
+/// §4.9: a node whose clock began a moment ago does not take a tombstone for young.
+#[test]
+fn an_old_tombstone_stays_old_at_a_young_node() {
+    let mut net = Net::converged(4, Config::lan(), 2);
+    for (subject, age, is_kept) in [(7, 3_600, true), (8, 24 * 3_600, false), (9, u32::MAX, false)]
+    {
+        let bytes = Forge::of(&net, 1)
+            .payload(|bytes| encode::update(bytes, &departure_of(&net, subject, age)));
+        net.inject(0, addr(1), &bytes);
+        assert_eq!(net.hosts[0].machine.get(id(subject)).is_some(), is_kept, "age {age}");
+    }
+}
+
+/// A claim about node 1, with details at its own address.
+fn claim_of_1<'a>(
+    net: &Net,
+    state: State,
+    (incarnation, of_details): (u32, u32),
+    accusers: &[u64],
+    metadata: &'a [u8],
+) -> Update<'a> {
+    let about = net.hosts[1].machine.local();
+    Update {
+        id: about.id,
+        epoch: about.epoch,
+        incarnation: Incarnation::new(incarnation),
+        state,
+        accusers: accusers.iter().map(|&accuser| crate::id::NodeId::new(accuser)).collect(),
+        cause: None,
+        age: None,
+        details: Some(Details {
+            incarnation: Incarnation::new(of_details),
+            versions: 0x11,
+            addr: about.addr,
+            metadata,
+        }),
+    }
+}
+
+/// Tells node 0 so, as node 2 would.
+fn emitted(net: &mut Net, update: &Update<'_>) {
+    let bytes = Forge::of(net, 2).payload(|bytes| encode::update(bytes, update));
+    net.inject(0, addr(2), &bytes);
+}
+
+/// §4.2: what a member says of itself in one incarnation does not change; a claim that says
+/// otherwise brings its rank alone.
+#[test]
+fn details_of_the_same_incarnation_do_not_replace_those_known() {
+    let mut net = Net::converged(3, Config::lan(), 3);
+    let known = net.hosts[0].machine.get(id(1)).unwrap();
+    let at = known.incarnation.get();
+    let otherwise = claim_of_1(&net, State::Suspect, (at, at), &[2], b"\x01a\x01b");
+    emitted(&mut net, &otherwise);
+    let now = net.hosts[0].machine.get(id(1)).unwrap();
+    assert_eq!((now.state, &now.metadata), (State::Suspect, &known.metadata));
+    // One that is later holds.
+    let later = claim_of_1(&net, State::Alive, (at + 1, at + 1), &[], b"\x01a\x01b");
+    emitted(&mut net, &later);
+    assert_eq!(net.hosts[0].machine.get(id(1)).unwrap().metadata.get("a"), Some("b"));
+}
+
+/// §4.2: a claim that is refused for its details is refused whole, its accusers with it.
+#[test]
+fn a_refused_claim_adds_no_accusers() {
+    let mut net = Net::converged(4, Config::lan(), 5);
+    let at = net.hosts[0].machine.get(id(1)).unwrap().incarnation.get();
+    // Suspected in a later incarnation, whose details are not known yet.
+    let accused =
+        Update { details: None, ..claim_of_1(&net, State::Suspect, (at + 1, at), &[2], b"") };
+    emitted(&mut net, &accused);
+    let broken = claim_of_1(&net, State::Suspect, (at + 1, at + 1), &[3], b"\x01b\x00\x01a\x00");
+    let before = net.hosts[0].machine.poll_timeout();
+    let applied = net.hosts[0].machine.stats().updates_applied;
+    emitted(&mut net, &broken);
+    let stats = net.hosts[0].machine.stats();
+    assert_eq!((stats.updates_applied, stats.updates_refused), (applied, 1));
+    assert_eq!(net.hosts[0].machine.poll_timeout(), before);
+    // The same accuser in a sound claim counts.
+    let sound = claim_of_1(&net, State::Suspect, (at + 1, at + 1), &[3], b"");
+    emitted(&mut net, &sound);
+    assert_eq!(net.hosts[0].machine.stats().updates_applied, applied + 1);
+}
+
+/// §4.2, §4.5.1: a death that is doubted, of a life that is suspected already, still brings the
+/// details that were missing.
+#[test]
+fn later_details_beside_a_doubted_death_hold() {
+    let mut net = Net::converged(4, Config::lan(), 7);
+    let at = net.hosts[0].machine.get(id(1)).unwrap().incarnation.get();
+    let accused =
+        Update { details: None, ..claim_of_1(&net, State::Suspect, (at + 1, at), &[2], b"") };
+    emitted(&mut net, &accused);
+    let death = claim_of_1(&net, State::Dead, (at + 1, at + 1), &[], b"\x01a\x01b");
+    emitted(&mut net, &death);
+    let now = net.hosts[0].machine.get(id(1)).unwrap();
+    assert_eq!((now.state, now.metadata.get("a")), (State::Suspect, Some("b")));
+}
+
+/// §1.3: a claim at the last incarnation sends the node to its next epoch, and the cluster follows.
+#[test]
+fn incarnations_end_in_the_next_epoch() {
+    let mut net = Net::converged(1, Config::lan(), 4);
+    let own = net.hosts[0].machine.local();
+    let bytes = Forge::of(&net, 1).claim(own.id, own.epoch, Incarnation::MAX, State::Suspect, None);
+    net.inject(0, addr(1), &bytes);
+    let moved = net.hosts[0].machine.local();
+    let next = own.epoch.passed_by(own.epoch);
+    assert_eq!((Some(moved.epoch), moved.incarnation), (next, Incarnation::ZERO));
+    assert!(net.run_until(secs(5), |net| {
+        (1..4).all(|host| net.hosts[host].machine.get(id(0)).unwrap().epoch == moved.epoch)
+    }));
+    // And a claim at the end of all epochs cannot move it anywhere.
+    let bytes = Forge::of(&net, 1).claim(own.id, Epoch::MAX, Incarnation::MAX, State::Dead, None);
+    net.inject(0, addr(1), &bytes);
+    assert_eq!(net.hosts[0].machine.local().epoch, moved.epoch);
+}
+
+/// §4.2: claims merge to the same table in any order and with any repetition.
+#[test]
+fn merging_is_order_free() {
+    let net = Net::converged(5, Config::lan(), 3);
+    let subject = net.hosts[2].machine.local();
+    let mut forge = Forge::of(&net, 1);
+    let at = |count| Incarnation::new(count);
+    let claims: Vec<Vec<u8>> = vec![
+        forge.claim(subject.id, subject.epoch, at(2), State::Left, None),
+        forge.alive(subject.id, subject.epoch, at(1), subject.addr),
+        forge.claim(subject.id, subject.epoch, at(1), State::Suspect, None),
+        forge.alive(subject.id, subject.epoch, at(2), subject.addr),
+        forge.claim(subject.id, subject.epoch, at(2), State::Suspect, None),
+        forge.alive(subject.id, subject.epoch, at(0), subject.addr),
+    ];
+    let mut rng = Rng::new(5);
+    for _ in 0..50 {
+        let mut net = Net::converged(5, Config::lan(), 3);
+        let mut order: Vec<usize> = (0..claims.len()).chain(0..claims.len()).collect();
+        for at in (1..order.len()).rev() {
+            order.swap(at, rng.index(at + 1));
+        }
+        for &claim in &order {
+            net.inject(0, addr(1), &claims[claim]);
+        }
+        let merged = net.hosts[0].machine.get(subject.id).unwrap();
+        assert_eq!((merged.state, merged.incarnation), (State::Left, at(2)), "{order:?}");
+    }
+}
+
+/// §4.2: a clock that ran back does not keep a restarted node out.
+#[test]
+fn a_restart_with_an_earlier_clock_moves_past_its_old_run() {
+    let mut net = Net::converged(6, Config::lan(), 4);
+    let old = net.hosts[2].machine.local();
+    net.crash(2);
+    net.start_as(2, id(2), addr(2), Epoch::new(old.epoch.get() - 5_000_000), &[0]);
+    assert!(net.run_until(secs(5), |net| {
+        net.is_converged()
+            && (0..4).all(|host| {
+                host == 2 || net.hosts[host].machine.get(id(2)).unwrap().epoch > old.epoch
+            })
+    }));
+}

@@ -1,0 +1,215 @@
+//! Who observes whom (`docs/protocol.md` §4.15.1).
+//!
+//! ```text
+//!   ring 0:  ... a ──> b ──> c ──> d ...      b is observed by c and d
+//!   ring 1:  ... d ──> b ──> a ──> c ...      b is observed by a
+//!   ring 2:  ... c ──> b ──> e ──> a ...      b is observed by e
+//! ```
+//!
+//! A member stands at another place on each of three rings, so its observers have nothing to do
+//! with each other. Two of them are on one ring and so never the same: with one on each of four,
+//! one member in eight of a cluster of three had a single observer, and nobody to confirm what it
+//! saw. Every node finds the same ones in the same view, with no message. A walk over
+//! the table finds them; it is made when the view has changed, and at most every
+//! [`WALK_INTERVAL`](super::refusals::WALK_INTERVAL).
+
+use alloc::collections::BTreeMap;
+use core::net::IpAddr;
+
+use hashbrown::HashTable;
+use smallvec::SmallVec;
+
+use crate::id::NodeId;
+use crate::membership::State;
+use crate::membership::table::{LOCAL, Record, Table};
+use crate::rng::mix;
+
+/// Rings.
+const RINGS: usize = 3;
+/// The observers of a member on each ring.
+const OBSERVERS: [usize; RINGS] = [2, 1, 1];
+/// A data centre with fewer live members is observed by everybody.
+const LOCAL_MIN: usize = 3;
+/// Members next to the node on a ring that are looked at: those that it observes, and further ones,
+/// since a suspect observes nobody.
+const NEAR_MAX: usize = 4;
+/// Other data centres that a node notifies of a death.
+const ABROAD_MAX: usize = 8;
+
+/// Some members.
+pub(crate) type Members = SmallVec<[NodeId; 8]>;
+
+/// The neighbours of the local node on all rings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Neighbours {
+    /// Whom it observes, in the order of the rings, each once.
+    pub(crate) subjects: Members,
+    /// Who observes it.
+    pub(crate) observers: Members,
+    /// One member of each other data centre.
+    pub(crate) abroad: Members,
+    /// Hosts on which members live, by IP address.
+    pub(crate) hosts: usize,
+}
+
+/// Where a member stands on a ring.
+fn place(ring: usize, id: NodeId) -> u64 {
+    mix(id.get() ^ mix(ring as u64 + 1))
+}
+
+/// The members that are nearest in one direction on one ring.
+#[derive(Clone)]
+struct Near {
+    /// The distance of each, its id, and whether it is alive. The nearest is first.
+    members: SmallVec<[(u64, NodeId, bool); NEAR_MAX]>,
+    /// No member beyond this distance is among them. Most members cost this one comparison.
+    distance_max: u64,
+}
+
+impl Default for Near {
+    fn default() -> Self {
+        Self { members: SmallVec::new(), distance_max: u64::MAX }
+    }
+}
+
+impl Near {
+    #[inline]
+    fn add(&mut self, distance: u64, record: &Record) {
+        if distance <= self.distance_max {
+            self.insert((distance, record.id, record.state == State::Alive));
+        }
+    }
+
+    #[cold]
+    fn insert(&mut self, member: (u64, NodeId, bool)) {
+        let at = self.members.partition_point(|other| other.0 < member.0);
+        if at < NEAR_MAX {
+            self.members.truncate(NEAR_MAX - 1);
+            self.members.insert(at, member);
+            self.distance_max = self.members.get(NEAR_MAX - 1).map_or(u64::MAX, |last| last.0);
+        }
+    }
+
+    /// The nearest of both.
+    fn and(&self, other: &Self) -> Self {
+        let mut both = self.clone();
+        other.members.iter().for_each(|&member| both.insert(member));
+        both
+    }
+
+    /// Adds whom the node observes of these members before it: all that have fewer than `count`
+    /// alive ones between them and the node.
+    fn observed(&self, count: usize, is_observed: impl Fn(NodeId) -> bool, subjects: &mut Members) {
+        let mut between = 0;
+        for &(_, id, is_alive) in &self.members {
+            if between < count && is_observed(id) {
+                push(subjects, id);
+            }
+            between += usize::from(is_alive);
+        }
+    }
+
+    /// Adds the first `count` members that are alive.
+    fn observers(&self, count: usize, observers: &mut Members) {
+        let alive = self.members.iter().filter(|(.., is_alive)| *is_alive);
+        alive.take(count).for_each(|&(_, id, _)| push(observers, id));
+    }
+}
+
+fn push(to: &mut Members, id: NodeId) {
+    if !to.contains(&id) {
+        to.push(id);
+    }
+}
+
+/// Returns the number of IP addresses at which members live, the local node included.
+fn count_hosts(table: &Table) -> usize {
+    let bits = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    };
+    #[expect(clippy::cast_possible_truncation, reason = "both halves go into the hash")]
+    let hash = |host: &u128| mix(*host as u64 ^ ((host >> 64) as u64).rotate_left(32));
+    let mut hosts = HashTable::with_capacity(table.live_count() + 1);
+    for (slot, _) in table.iter().filter(|&(slot, record)| slot == LOCAL || record.state.is_live())
+    {
+        let host = bits(table.addr(slot).ip());
+        hosts.entry(hash(&host), |&known| known == host, hash).or_insert(host);
+    }
+    hosts.len()
+}
+
+impl Neighbours {
+    /// Finds the neighbours of the local node in `table`.
+    pub(crate) fn of(table: &Table) -> Self {
+        let home = table.local().metadata.data_center_bytes();
+        let own: [u64; RINGS] = core::array::from_fn(|ring| place(ring, table.local().id));
+        // Of each other data centre: its live members, and the next of them on the first ring.
+        let mut centers: BTreeMap<&[u8], (usize, (u64, NodeId))> = BTreeMap::new();
+        let mut home_count = 1;
+        // On each ring, those before the node and those after it.
+        let [mut at_home, mut abroad]: [[[Near; 2]; RINGS]; 2] = Default::default();
+        for (_, record) in table.iter().skip(1).filter(|(_, record)| record.state.is_live()) {
+            let ahead: [u64; RINGS] =
+                core::array::from_fn(|ring| place(ring, record.id).wrapping_sub(own[ring]));
+            let center = record.metadata.data_center_bytes();
+            // Names are short, and a call of `memcmp` would cost more than all else here.
+            let rings = if center.iter().eq(home) {
+                home_count += 1;
+                &mut at_home
+            } else {
+                let (count, next) = centers.entry(center).or_insert((0, (ahead[0], record.id)));
+                (*count, *next) = (*count + 1, (ahead[0], record.id).min(*next));
+                &mut abroad
+            };
+            for ([before, after], ahead) in rings.iter_mut().zip(ahead) {
+                before.add(ahead.wrapping_neg(), record);
+                after.add(ahead, record);
+            }
+        }
+        let is_in_small_center = |id| {
+            let center = table.find(id).map(|slot| table.get(slot).metadata.data_center_bytes());
+            center.and_then(|center| centers.get(center)).map_or(home_count, |it| it.0) < LOCAL_MIN
+        };
+        let mut found = Self { hosts: count_hosts(table), ..Self::default() };
+        for (ring, count) in OBSERVERS.into_iter().enumerate() {
+            let ([before, after], [before_abroad, after_abroad]) = (&at_home[ring], &abroad[ring]);
+            // At home, if the data centre is large enough; and everywhere, those whose is not.
+            if home_count >= LOCAL_MIN {
+                before.observed(count, |_| true, &mut found.subjects);
+                after.observers(count, &mut found.observers);
+            } else {
+                after.and(after_abroad).observers(count, &mut found.observers);
+            }
+            before.and(before_abroad).observed(count, is_in_small_center, &mut found.subjects);
+        }
+        found.abroad = centers.values().take(ABROAD_MAX).map(|&(_, (_, id))| id).collect();
+        found
+    }
+}
+
+/// The observers of `subject`, the local node among them; and on each ring so many `more` members.
+/// With one more, those are among them who observed it a moment ago, before somebody came or went.
+pub(crate) fn observers_of(table: &Table, subject: NodeId, more: usize) -> Members {
+    let mut observers = Members::new();
+    let Some(slot) = table.find(subject) else { return observers };
+    let center = table.get(slot).metadata.data_center_bytes();
+    let live = || table.iter().map(|(_, record)| record).filter(|record| record.state.is_live());
+    let is_there = |record: &&Record| record.metadata.data_center_bytes() == center;
+    let is_small = live().filter(is_there).take(LOCAL_MIN).count() < LOCAL_MIN;
+    let mut rings: [Near; RINGS] = Default::default();
+    for record in live().filter(|record| is_small || is_there(record)) {
+        if record.state == State::Alive && record.id != subject {
+            for (ring, near) in rings.iter_mut().enumerate() {
+                near.add(place(ring, record.id).wrapping_sub(place(ring, subject)), record);
+            }
+        }
+    }
+    for (near, count) in rings.iter().zip(OBSERVERS) {
+        near.observers(count + more, &mut observers);
+    }
+    observers
+}
+
+#[cfg(test)]
+mod tests;

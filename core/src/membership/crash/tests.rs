@@ -1,0 +1,468 @@
+//! Members whose hosts refuse connections (`docs/protocol.md` §4.15): the killed are known at once,
+//! and nobody who runs is declared dead.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use crate::id::Epoch;
+use crate::membership::tests::forge::{Forge, messages};
+use crate::membership::tests::net::{Net, addr, id, is_superseded, millis, secs};
+use crate::membership::{Cause, Config, Event, Plane, State};
+use crate::wire::datagram::{Message, Vote};
+
+/// Long enough for every node to have heard datagrams of those that it observes, and for lifelines.
+const SETTLED: u64 = 5;
+/// How soon the killed are known to all.
+const AT_ONCE: u64 = 100;
+
+fn settled(seed: u64, config: Config, count: usize) -> Net {
+    let mut net = Net::converged(seed, config, count);
+    net.run_for(secs(SETTLED));
+    net
+}
+
+/// Whether every node that is up knows that `subject` is dead.
+fn is_known_dead(net: &Net, subject: usize) -> bool {
+    let up = net.hosts.iter().enumerate().filter(|(at, host)| host.is_up && *at != subject);
+    up.map(|(_, host)| host.machine.get(id(subject)))
+        .all(|member| member.is_some_and(|member| member.state == State::Dead))
+}
+
+/// Deaths of members that were not replaced by themselves.
+fn deaths(net: &Net) -> Vec<(usize, Cause)> {
+    let events = net.hosts.iter().flat_map(|host| &host.events);
+    let died = events.filter_map(|(_, event)| match event {
+        Event::Died(member) if !is_superseded(member) => {
+            Some((usize::try_from(member.id.get() - 1).unwrap(), member.death.as_ref()?.cause))
+        }
+        _ => None,
+    });
+    died.collect()
+}
+
+fn unreachable_count(net: &Net) -> usize {
+    let events = net.hosts.iter().flat_map(|host| &host.events);
+    events.filter(|(_, event)| matches!(event, Event::Unreachable(_))).count()
+}
+
+/// Whether `host` has accused a member before its other observers, as the tap has it.
+fn has_accused(net: &Net, host: usize) -> bool {
+    let sent = net.tap.iter().flatten().filter(|(from, ..)| *from == host);
+    let mut messages = sent.flat_map(|(_, _, bytes)| messages(bytes));
+    messages.any(|message| matches!(message, Message::Vote { vote: Vote::Dead, .. }))
+}
+
+/// Nobody is dead, nor was.
+#[track_caller]
+fn nobody_died(net: &Net) {
+    assert_eq!(deaths(net), []);
+}
+
+#[test]
+fn s4_15_a_killed_process_is_known_at_once() {
+    for (seed, count) in [(1, 2), (2, 3), (3, 4), (4, 5), (5, 16), (6, 50)] {
+        for preset in [Config::lan(), Config::local()] {
+            let mut net = settled(seed, preset, count);
+            net.kill(count - 1);
+            let is_known = net.run_until(millis(AT_ONCE), |net| is_known_dead(net, count - 1));
+            assert!(is_known, "{count} nodes");
+            let died = deaths(&net);
+            assert_eq!(died.len(), count - 1, "{count} nodes");
+            assert!(died.iter().all(|&died| died == (count - 1, Cause::Refused)));
+            for host in &net.hosts[..count - 1] {
+                let record = host.machine.get(id(count - 1)).unwrap();
+                let seen_by = record.death.as_ref().unwrap().observers.len();
+                assert!(seen_by >= 2.min(count - 1), "{count} nodes: {record:?}");
+            }
+        }
+    }
+}
+
+/// §4.15.2: each observer dials the other one, also if it draws the killed member every time. That
+/// happens in one of 128 kills.
+#[test]
+fn s4_15_2_two_survivors_find_each_other_whatever_they_draw() {
+    for seed in 0..1_000 {
+        let mut net = settled(seed, Config::lan(), 3);
+        net.kill(2);
+        net.run_until(millis(AT_ONCE), |net| is_known_dead(net, 2));
+        assert_eq!(deaths(&net), [(2, Cause::Refused); 2], "seed {seed}");
+    }
+}
+
+/// What everybody tries first: to start a few nodes and kill one. It has joined a moment ago, and
+/// nobody has found out yet who observes it.
+#[test]
+fn s4_15_1_a_process_killed_right_after_its_join_is_known_at_once() {
+    for (seed, count) in [(2, 3), (3, 4), (4, 5), (5, 16)] {
+        for age in [10, 100, 300] {
+            let mut net = Net::converged(seed, Config::local(), count);
+            net.run_for(millis(age));
+            net.kill_connected(count - 1);
+            net.run_until(millis(AT_ONCE), |net| is_known_dead(net, count - 1));
+            assert_eq!(deaths(&net), vec![(count - 1, Cause::Refused); count - 1], "{age} ms");
+        }
+    }
+}
+
+/// §4.15.1: lifelines are few at any size.
+#[test]
+fn s4_15_1_a_node_observes_about_four() {
+    for count in [2, 3, 9, 100] {
+        let net = settled(7, Config::lan(), count);
+        let lifelines = net.hosts.iter().map(|host| host.machine.lifelines().len());
+        let most = lifelines.clone().max().unwrap();
+        assert!(most <= 4, "{count} nodes: {most}");
+        let sum: usize = lifelines.sum();
+        assert!(sum >= count * 4.min(count - 1) / 2, "{count} nodes: {sum}");
+    }
+}
+
+/// §4.15.1: everybody has two observers, whatever the ids: one could accuse nobody.
+#[test]
+fn s4_15_1_everybody_has_two_observers() {
+    for (count, seeds) in [(3, 40), (4, 20), (6, 10)] {
+        for seed in 0..seeds {
+            let mut net = Net::new(seed, Config::lan());
+            for host in 0..count {
+                // Ids that have nothing to do with each other.
+                let id = crate::id::NodeId::new(crate::rng::mix(seed * 100 + host as u64));
+                let epoch = crate::id::Epoch::at(net.clock().wall);
+                net.start_as(host, id, addr(host), epoch, &[0]);
+            }
+            assert!(net.run_until(secs(60), Net::is_converged));
+            net.run_for(secs(1));
+            for host in &net.hosts {
+                let own = host.machine.local().id;
+                let observes = |other: &&crate::membership::tests::net::Host| {
+                    other.machine.lifelines().iter().any(|to| to.id == Some(own))
+                };
+                assert!(net.hosts.iter().filter(observes).count() >= 2, "{count} nodes, {seed}");
+            }
+        }
+    }
+}
+
+/// §4.15.2: where the whole host is gone nobody refuses, and the death comes by silence.
+#[test]
+fn s4_15_2_a_host_that_vanishes_is_silent() {
+    let mut net = settled(8, Config::lan(), 8);
+    net.silent.insert(addr(7));
+    net.crash(7);
+    net.run_for(secs(2));
+    nobody_died(&net);
+    assert!(net.run_until(secs(60), |net| is_known_dead(net, 7)));
+    assert!(deaths(&net).iter().all(|&(_, cause)| cause == Cause::Silence));
+}
+
+/// §4.15.2: a forged reset, or a translator that forgets: the dial succeeds.
+#[test]
+fn s4_15_2_lost_connections_alone_are_nothing() {
+    let mut net = settled(9, Config::lan(), 8);
+    for _ in 0..5 {
+        net.break_connections(3, true);
+        net.run_for(secs(2));
+    }
+    nobody_died(&net);
+    assert_eq!((net.count_emitted("suspected"), unreachable_count(&net)), (0, 0));
+}
+
+/// §4.15.8: its listener has ended, or firewalls reject it, and it answers pings.
+#[test]
+fn s4_15_8_whoever_answers_pings_is_unreachable_and_lives() {
+    let mut net = settled(10, Config::lan(), 8);
+    net.rejected = (0..7).map(|from| (from, 7)).collect();
+    for _ in 0..3 {
+        net.break_connections(7, false);
+        net.run_for(secs(1));
+    }
+    nobody_died(&net);
+    let emitted = unreachable_count(&net);
+    assert!((1..=4).contains(&emitted), "once by each of its observers: {emitted}");
+}
+
+/// §4.15.4: one host's firewall rejects another and drops its datagrams, and the others reach it.
+#[test]
+fn s4_15_4_one_observer_kills_nobody() {
+    let mut net = settled(11, Config::lan(), 8);
+    let observed = net.hosts[0].machine.lifelines()[0].id.unwrap();
+    let victim = usize::try_from(observed.get() - 1).unwrap();
+    net.break_connections(victim, false);
+    net.rejected.insert((0, victim));
+    net.cut.insert((victim, 0));
+    net.tap = Some(Vec::new());
+    net.run_for(secs(3));
+    assert!(has_accused(&net, 0));
+    nobody_died(&net);
+}
+
+/// §4.15.4: two observers find a member dead that a third one reaches: it says so.
+#[test]
+fn s4_15_4_whoever_hears_it_has_a_veto() {
+    let (mut vetoes, mut deaths_without) = (0, 0);
+    for victim in 0..6 {
+        let mut net = settled(12 + victim as u64, Config::lan(), 6);
+        let others: Vec<usize> = (0..6).filter(|&other| other != victim).collect();
+        let lifelines = net.hosts[others[0]].machine.lifelines();
+        let is_observer = lifelines.iter().any(|to| to.id == Some(id(victim)));
+        net.break_connections(victim, false);
+        // All but one are behind firewalls that reject it.
+        for &other in &others[1..] {
+            net.rejected.insert((other, victim));
+            net.cut.insert((victim, other));
+        }
+        net.run_for(millis(2_500));
+        let refused = deaths(&net).iter().filter(|died| died.1 == Cause::Refused).count();
+        if is_observer {
+            assert_eq!(refused, 0, "{victim}");
+            vetoes += 1;
+        } else {
+            deaths_without += refused;
+        }
+    }
+    assert!(vetoes > 0 && deaths_without > 0, "{vetoes}, {deaths_without}");
+}
+
+/// §4.15.1: the firewall of another data centre rejects a host that its own reaches.
+#[test]
+fn s4_15_1_other_data_centres_do_not_judge() {
+    let mut net = Net::new(20, Config::lan());
+    net.centers = (0..4).map(|host| (host, "us")).collect();
+    for host in 0..10 {
+        net.start(host, &[0]);
+    }
+    assert!(net.run_until(secs(60), Net::is_converged));
+    net.run_for(secs(SETTLED));
+    net.break_connections(9, false);
+    for other in 0..4 {
+        net.rejected.insert((other, 9));
+        net.cut.insert((9, other));
+    }
+    net.run_for(secs(2));
+    nobody_died(&net);
+    // Killed, it is known in both.
+    (net.rejected, net.cut) = Default::default();
+    net.run_for(secs(20));
+    net.kill(9);
+    assert!(net.run_until(millis(AT_ONCE), |net| is_known_dead(net, 9)));
+}
+
+/// §4.15.2: a proxy accepts for what is down, and a port that another process has taken accepts.
+#[test]
+fn s4_15_2_an_accepted_dial_is_silence() {
+    let mut net = settled(21, Config::lan(), 8);
+    net.proxied.insert(addr(7));
+    net.kill(7);
+    net.run_for(secs(2));
+    nobody_died(&net);
+}
+
+/// §4.15.2: without descriptors a node learns nothing, and accuses nobody.
+#[test]
+fn s4_15_2_own_errors_are_silence() {
+    let mut net = settled(22, Config::lan(), 5);
+    net.exhausted = (0..5).collect();
+    net.kill(4);
+    net.run_for(secs(2));
+    nobody_died(&net);
+}
+
+/// A process that stands still has a kernel that goes on.
+#[test]
+fn s4_15_2_a_stopped_process_is_silent() {
+    let mut net = settled(23, Config::lan(), 8);
+    net.stall(7, secs(3));
+    net.break_connections(7, false);
+    net.run_for(secs(20));
+    nobody_died(&net);
+}
+
+/// §4.15.4: an accusation is of one run, and the next one is not hurt by it.
+#[test]
+fn s4_15_4_a_restart_at_the_same_port_is_no_victim() {
+    for seed in 0..10 {
+        let mut net = settled(30 + seed, Config::lan(), 8);
+        let old = net.hosts[7].machine.local().epoch;
+        net.kill(7);
+        net.run_for(millis(20));
+        net.start(7, &[0]);
+        assert!(net.run_until(secs(3), Net::is_converged), "{seed}");
+        net.run_for(secs(20));
+        let of_new = net.hosts.iter().flat_map(|host| &host.events).filter(|(_, event)| {
+            matches!(event, Event::Died(member) if member.id == id(7) && member.epoch != old)
+        });
+        assert_eq!(of_new.count(), 0, "{seed}");
+    }
+}
+
+/// §4.15.6: what looks like the end of many hosts at once may be a fault of the network.
+#[test]
+fn s4_15_6_only_some_hosts_die_at_once() {
+    let mut net = settled(40, Config::lan(), 20);
+    for host in 10..20 {
+        net.kill(host);
+    }
+    net.run_for(secs(2));
+    for host in &net.hosts[..10] {
+        let dead = (10..20).filter(|&dead| {
+            host.machine.get(id(dead)).is_some_and(|member| member.state == State::Dead)
+        });
+        assert!(dead.count() <= 3);
+    }
+    assert!(net.run_until(secs(90), Net::is_converged), "the others go by silence");
+}
+
+/// §4.15.7: behind a proxy a refusal is the proxy's.
+#[test]
+fn s4_15_7_it_can_be_switched_off() {
+    let off = Config { refusals: false, ..Config::lan() };
+    let mut net = settled(41, off, 5);
+    assert!(net.hosts.iter().all(|host| host.machine.lifelines().is_empty()));
+    net.kill(4);
+    net.run_for(secs(2));
+    nobody_died(&net);
+    // One that has it off is not judged by others that have it on.
+    let mut net = Net::new(42, Config::lan());
+    (0..4).for_each(|host| net.start(host, &[0]));
+    net.config.refusals = false;
+    net.start(4, &[0]);
+    assert!(net.run_until(secs(60), Net::is_converged));
+    net.run_for(secs(SETTLED));
+    let observes = |host: &crate::membership::tests::net::Host| {
+        host.machine.lifelines().iter().any(|to| to.id == Some(id(4)))
+    };
+    assert!(!net.hosts.iter().any(observes));
+}
+
+/// §4.15.3: a vote counts only over the connection of a live member, and an accusation only from
+/// one that observes the accused.
+#[test]
+fn s4_15_3_strangers_have_no_vote() {
+    use crate::wire::datagram::{Run, Vote, encode};
+    let mut net = settled(50, Config::lan(), 30);
+    let subject = Run { id: id(9), epoch: net.hosts[9].machine.local().epoch };
+    for accuser in (0..30).filter(|&accuser| accuser != 9) {
+        let vote = Forge::of(&net, accuser).payload(|out| encode::vote(out, subject, Vote::Dead));
+        // As a datagram, which anybody can forge.
+        net.inject(0, addr(accuser), &vote);
+    }
+    assert_eq!(net.hosts[0].machine.sizes().refusals, 0);
+    let peer = |net: &Net, host: usize| {
+        let member = net.hosts[host].machine.local();
+        crate::membership::StreamPeer { id: member.id, epoch: member.epoch, addr: member.addr }
+    };
+    let mut heard = 0;
+    for accuser in (1..30).filter(|&accuser| accuser != 9) {
+        let vote = Forge::of(&net, accuser).payload(|out| encode::vote(out, subject, Vote::Dead));
+        let peer = peer(&net, accuser);
+        let before = net.hosts[0].machine.stats().misdirected;
+        net.with(0, |machine, now| machine.handle_stream(now, peer, &vote));
+        heard += usize::from(net.hosts[0].machine.stats().misdirected == before);
+    }
+    assert!((1..=8).contains(&heard), "the observers, and one more on each ring: {heard}");
+    net.run_for(secs(5));
+    nobody_died(&net);
+}
+
+/// §4.15.5: received over a connection, such a death is believed; received by datagram, the node
+/// looks for itself.
+#[test]
+fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
+    use crate::membership::Death;
+    for (is_stream, is_dead) in [(true, true), (false, false), (true, false), (false, true)] {
+        let mut net = settled(51, Config::lan(), 5);
+        let subject = net.hosts[4].machine.local();
+        let death = Death::new(Cause::Refused, [id(1), id(2)]);
+        let emitted = Forge::of(&net, 1).death(id(4), subject.epoch, subject.incarnation, &death);
+        if is_dead {
+            // Without a word to those who observe it: they find out by silence.
+            net.crash(4);
+        }
+        let before = net.now;
+        if is_stream {
+            let member = net.hosts[1].machine.local();
+            let peer = crate::membership::StreamPeer {
+                id: member.id,
+                epoch: member.epoch,
+                addr: member.addr,
+            };
+            net.with(0, |machine, now| machine.handle_stream(now, peer, &emitted));
+        } else {
+            net.inject(0, addr(1), &emitted);
+        }
+        let is_known = net.run_until(millis(AT_ONCE), |net| {
+            net.hosts[0].machine.get(id(4)).unwrap().state == State::Dead
+        });
+        let what = (is_stream, is_dead);
+        assert_eq!(is_known, is_stream || is_dead, "{what:?}, after {:?}", net.now.since(before));
+        if !is_dead {
+            assert!(net.run_until(secs(20), Net::is_converged), "{what:?}: it refutes");
+        }
+    }
+}
+
+/// §4.9.11: node 4's host has vanished, and another node gets its address.
+#[test]
+fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
+    for seed in 0..5 {
+        let mut net = settled(seed, Config::lan(), 5);
+        net.crash(4);
+        net.run_for(millis(50));
+        let epoch = Epoch::at(net.clock().wall);
+        (net.tap, net.tap_to) = (Some(Vec::new()), Some(Vec::new()));
+        net.start_as(5, id(5), addr(4), epoch, &[0]);
+        assert!(net.run_until(millis(700), |net| is_known_dead(net, 4)), "{seed}");
+        let streams = net.tap.iter().flatten().filter(|(_, plane, _)| *plane == Plane::Stream);
+        let to_itself = streams
+            .zip(net.tap_to.iter().flatten())
+            .filter(|((from, ..), to)| (*from, **to) == (5, addr(4)));
+        let mut said = to_itself.flat_map(|((.., bytes), _)| messages(bytes));
+        assert!(!said.any(|message| matches!(message, Message::Ping { .. })), "by datagram alone");
+        assert_eq!(deaths(&net), [(4, Cause::Refused); 5], "{seed}: and nobody else");
+    }
+}
+
+/// §4.9.11: a node that was configured to advertise the address of another one takes it from
+/// nobody.
+#[test]
+fn s4_9_11_whoever_answers_at_its_address_lives() {
+    let mut net = settled(41, Config::lan(), 5);
+    net.sources.insert(5, addr(45));
+    net.start_behind(5, addr(4), &[0]);
+    net.relocate(4, addr(4), true);
+    net.run_for(secs(3));
+    assert!(net.hosts[5].machine.get(id(4)).is_some(), "it has heard of it");
+    assert!(!deaths(&net).iter().any(|&(who, _)| who == 4));
+}
+
+/// §4.9.11: a member that has just moved away from the address, and says so, lives.
+#[test]
+fn s4_9_11_who_has_moved_away_lives() {
+    for seed in 0..5 {
+        let mut net = settled(seed, Config::lan(), 5);
+        let mut forge = Forge::of(&net, 4);
+        net.relocate(4, addr(44), false);
+        net.start_as(5, id(5), addr(4), Epoch::at(net.clock().wall), &[0]);
+        net.run_for(millis(50));
+        net.with(4, |machine, now| machine.set_addr(now, addr(44), true)).unwrap();
+        let own = net.hosts[4].machine.local();
+        let moved = forge.alive(own.id, own.epoch, own.incarnation, own.addr);
+        net.inject(5, addr(44), &moved);
+        net.run_for(secs(3));
+        assert_eq!(deaths(&net), [], "{seed}");
+    }
+}
+
+/// §4.9.11: a node that has moved itself meanwhile has no say about its address before.
+#[test]
+fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
+    let mut net = settled(42, Config::lan(), 5);
+    net.stall(4, secs(2));
+    net.sources.insert(5, addr(45));
+    net.start_behind(5, addr(4), &[0]);
+    net.relocate(4, addr(4), true);
+    assert!(net.run_until(millis(200), |net| net.hosts[5].machine.get(id(4)).is_some()));
+    net.with(5, |machine, now| machine.set_addr(now, addr(45), true)).unwrap();
+    net.run_for(secs(1));
+    assert!(!deaths(&net).iter().any(|&(who, _)| who == 4));
+}

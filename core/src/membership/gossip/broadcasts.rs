@@ -1,0 +1,188 @@
+//! Which broadcasts have been sent and seen (`docs/protocol.md` §4.10).
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use crate::id::{Epoch, NodeId};
+use crate::membership::gossip::rumors::Broadcast;
+use crate::membership::{
+    BROADCAST_LEN_MAX, BROADCAST_WINDOW, BROADCASTS_MAX, MESSAGE_LEN_MAX, RELAYED_BROADCASTS_MAX,
+};
+use crate::seal::window;
+use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
+
+/// Why a broadcast was not taken; nothing was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BroadcastError {
+    /// The payload is longer than [`BROADCAST_LEN_MAX`].
+    #[error("a broadcast of {len} bytes is longer than {BROADCAST_LEN_MAX}")]
+    TooLong {
+        /// The length of the payload, in bytes.
+        len: usize,
+    },
+    /// [`BROADCASTS_MAX`] broadcasts wait already; later ones have room.
+    #[error("{BROADCASTS_MAX} broadcasts wait already")]
+    Full,
+    /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
+    HasLeft,
+}
+
+/// Why a message was not sent; nothing was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendError {
+    /// The payload is longer than [`MESSAGE_LEN_MAX`].
+    #[error("a message of {len} bytes is longer than {MESSAGE_LEN_MAX}")]
+    TooLong {
+        /// The length of the payload, in bytes.
+        len: usize,
+    },
+    /// No live member has this id.
+    #[error("no live member has the id {0}")]
+    UnknownMember(NodeId),
+    /// The node has left the cluster, or has ended.
+    #[error("this node has left the cluster or has ended")]
+    HasLeft,
+}
+
+const _: () = assert!(BROADCAST_WINDOW as u64 == window::WINDOW, "one type remembers both");
+const _: () = assert!(
+    BROADCAST_WINDOW as usize >= 4 * BROADCASTS_MAX,
+    "a receiver tells apart more numbers than an origin can have on the way at once"
+);
+
+/// Which broadcasts of one origin have been seen: the newest number and those within
+/// [`BROADCAST_WINDOW`] of it.
+#[derive(Debug)]
+pub(crate) struct Window {
+    epoch: Epoch,
+    numbers: window::Window,
+}
+
+/// What becomes of a broadcast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It has not been seen.
+    New,
+    /// It has been seen.
+    Seen,
+    /// It is older than the window.
+    Unknown,
+}
+
+impl Window {
+    fn new(epoch: Epoch) -> Self {
+        Self { epoch, numbers: window::Window::new() }
+    }
+
+    /// Counts `number` in. Numbers begin at 1.
+    fn admit(&mut self, number: u32) -> Verdict {
+        if self.numbers.is_new(number.into()) {
+            self.numbers.take(number.into());
+            Verdict::New
+        } else if self.numbers.covers(number.into()) {
+            Verdict::Seen
+        } else {
+            Verdict::Unknown
+        }
+    }
+}
+
+/// What has been broadcast and seen. Windows are kept for members and tombstones only, so they are
+/// as bounded.
+#[derive(Debug, Default)]
+pub(crate) struct Broadcasts {
+    pub(crate) sent: u32,
+    pub(crate) windows: BTreeMap<NodeId, Window>,
+    /// Broadcasts that this node's successor has not been sent yet, the oldest first.
+    for_successor: VecDeque<Broadcast>,
+}
+
+/// Bytes of a broadcast's message beside its payload: origin, number, stamp and length.
+const OVERHEAD_MAX: usize = MESSAGE_HEADER_LEN_MAX + RUN_LEN + 4 + 8 + 2;
+
+impl Broadcasts {
+    /// Keeps a broadcast for the successor, if there is room.
+    pub(crate) fn forward(&mut self, broadcast: Broadcast) {
+        if self.for_successor.len() < BROADCASTS_MAX + RELAYED_BROADCASTS_MAX {
+            self.for_successor.push_back(broadcast);
+        }
+    }
+
+    /// Takes the next broadcasts for the successor that fit into `room` bytes.
+    pub(crate) fn take_forwarded(&mut self, room: usize) -> Vec<Broadcast> {
+        let mut len = 0;
+        let fitting = self.for_successor.iter().take_while(|broadcast| {
+            len += OVERHEAD_MAX + broadcast.payload.len();
+            len <= room
+        });
+        let count = fitting.count();
+        self.for_successor.drain(..count).collect()
+    }
+
+    /// Origins whose numbers are remembered.
+    pub(crate) fn origins_len(&self) -> usize {
+        self.windows.len()
+    }
+
+    pub(crate) fn forget(&mut self, origin: NodeId) {
+        self.windows.remove(&origin);
+    }
+
+    /// Counts broadcast `number` of the run that is held as `origin`.
+    pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
+        let fresh = || Window::new(origin.epoch);
+        let window = self.windows.entry(origin.id).or_insert_with(fresh);
+        if window.epoch != origin.epoch {
+            *window = fresh();
+        }
+        window.admit(number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// §4.10: each number once, in any order, for as long as the window covers it.
+    #[test]
+    fn a_window_admits_each_number_once_and_no_number_it_cannot_tell() {
+        let mut window = Window::new(Epoch::new(1));
+        let mut admit = |number| window.admit(number);
+        assert_eq!(admit(3), Verdict::New);
+        assert_eq!(admit(3), Verdict::Seen);
+        assert_eq!(admit(1), Verdict::New);
+        assert_eq!(admit(1_100), Verdict::New);
+        assert_eq!(admit(76), Verdict::Unknown);
+        assert_eq!(admit(77), Verdict::New);
+        assert_eq!(admit(77), Verdict::Seen);
+        assert_eq!(admit(1_027), Verdict::New, "the place of number 3 is free again");
+        assert_eq!(admit(u32::MAX), Verdict::New);
+        assert_eq!(admit(u32::MAX), Verdict::Seen);
+        assert_eq!(admit(1_100), Verdict::Unknown);
+    }
+
+    /// §4.10: the window agrees with a set of all numbers that were ever admitted.
+    #[test]
+    fn a_window_is_a_set_of_the_last_numbers() {
+        let mut rng = crate::rng::Rng::new(11);
+        let mut window = Window::new(Epoch::new(1));
+        let (mut all, mut newest) = (alloc::collections::BTreeSet::new(), 0u32);
+        for _ in 0..20_000 {
+            let number = (newest + 40).saturating_sub(u32::try_from(rng.below_u64(1_200)).unwrap());
+            let expected = if number == 0 || newest.saturating_sub(number) >= BROADCAST_WINDOW {
+                Verdict::Unknown
+            } else if all.insert(number) {
+                Verdict::New
+            } else {
+                Verdict::Seen
+            };
+            if number > 0 {
+                assert_eq!(window.admit(number), expected, "{number} of {newest}");
+                newest = newest.max(number);
+            }
+        }
+    }
+}

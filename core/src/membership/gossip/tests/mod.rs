@@ -1,0 +1,4 @@
+mod bursts;
+mod news;
+mod rules;
+mod ticks;

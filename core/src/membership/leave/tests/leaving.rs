@@ -1,0 +1,101 @@
+//! Going in good order (`docs/protocol.md` §4.11).
+
+use crate::membership::tests::net::{Net, id, millis, secs};
+use crate::membership::{Cause, Config, Event, EvictError, State};
+
+/// §4.11.1, §4.11.2: a cluster that stops at once is gone at once, whether processes end as soon as
+/// they have left or not. Nobody waits for who is gone, and nobody is reported dead.
+#[test]
+fn a_whole_cluster_stops_at_once() {
+    for (seed, count) in (0..20).zip([3, 6, 20].into_iter().cycle()) {
+        for ends_at_once in [false, true] {
+            let mut net = Net::converged(seed, Config::lan(), count);
+            for host in 0..count {
+                net.with(host, |machine, now| machine.leave(now));
+                net.run_for(millis(1));
+            }
+            for _ in 0..1_500 {
+                net.run_for(millis(1));
+                for host in 0..count {
+                    if ends_at_once && net.hosts[host].is_up && net.hosts[host].machine.is_done() {
+                        net.crash(host);
+                    }
+                }
+            }
+            let late = net.hosts.iter().filter(|host| !host.machine.is_done()).count();
+            assert_eq!(late, 0, "{seed}: of {count}");
+            assert_eq!(net.count_emitted("died"), 0);
+        }
+    }
+}
+
+/// §4.11.3: a node that leaves while it joins is reported as left, or not at all.
+#[test]
+fn who_leaves_during_its_join_is_never_dead() {
+    for after in 0..12 {
+        let mut net = Net::converged(after, Config::lan(), 4);
+        net.start(4, &[0]);
+        net.run_for(millis(after));
+        net.with(4, |machine, now| machine.leave(now));
+        assert!(net.run_until(secs(2), |net| net.hosts[4].machine.is_done()));
+        net.crash(4);
+        net.run_for(secs(60));
+        assert_eq!(net.count_emitted("died"), 0, "after {after} ms");
+        for observer in 0..4 {
+            let known = net.hosts[observer].machine.get(id(4));
+            assert!(known.is_none_or(|member| member.state == State::Left), "after {after} ms");
+        }
+    }
+}
+
+/// §4.9.8, §1.3: a member that is evicted is out everywhere at once, though it answers, and stays
+/// out; it says so itself. A run that begins later is let in.
+#[test]
+fn an_evicted_run_does_not_come_back() {
+    let mut net = Net::converged(61, Config::lan(), 5);
+    assert_eq!(
+        net.with(0, |machine, now| machine.evict(now, id(9))),
+        Err(EvictError::UnknownMember(id(9)))
+    );
+    net.with(0, |machine, now| machine.evict(now, id(2))).unwrap();
+    let is_out = |net: &Net| {
+        [0, 1, 3, 4].iter().all(|&observer: &usize| {
+            net.hosts[observer].machine.get(id(2)).unwrap().state == State::Dead
+        })
+    };
+    assert!(net.run_until(secs(2), is_out));
+    for observer in [0, 1, 3, 4] {
+        let death = net.hosts[observer].machine.get(id(2)).unwrap().death.unwrap();
+        assert_eq!((death.cause, &death.observers[..]), (Cause::Evicted, &[id(0)][..]));
+    }
+    let is_reported =
+        |net: &Net| net.hosts[2].events.iter().any(|(_, event)| *event == Event::Evicted);
+    assert!(is_reported(&net));
+    for _ in 0..60 {
+        net.run_for(secs(1));
+        assert!(is_out(&net));
+    }
+    net.crash(2);
+    net.start(2, &[0]);
+    assert!(net.run_until(secs(5), Net::is_converged));
+}
+
+/// §4.9.8: one that is cut off when it is evicted hears of it when it is back, and nobody takes it
+/// in.
+#[test]
+fn an_eviction_waits_for_who_is_away() {
+    let mut net = Net::converged(62, Config::lan(), 5);
+    net.partition(&[2], &[0, 1, 3, 4]);
+    net.run_for(secs(1));
+    net.with(0, |machine, now| machine.evict(now, id(2))).unwrap();
+    net.run_for(secs(60));
+    net.cut.clear();
+    net.run_for(secs(60));
+    assert!(net.hosts[2].events.iter().any(|(_, event)| *event == Event::Evicted));
+    for observer in [0, 1, 3, 4] {
+        assert_eq!(net.hosts[observer].machine.get(id(2)).unwrap().state, State::Dead);
+        let joined =
+            net.emitted(observer, 2).iter().filter(|&&emitted| emitted == "joined").count();
+        assert_eq!(joined, 1, "nobody takes it in again");
+    }
+}

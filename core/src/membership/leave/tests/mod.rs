@@ -1,0 +1,3 @@
+mod farewell;
+mod leaving;
+mod rules;

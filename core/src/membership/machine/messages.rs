@@ -1,0 +1,525 @@
+//! Taking messages in: who speaks, may it speak here, and which part of the machine it speaks to
+//! (`docs/protocol.md` §2.3).
+
+use core::mem::replace;
+
+use bytes::Bytes;
+
+use crate::clock::Timestamp;
+use crate::id::Incarnation;
+use crate::membership::claims::holder::{Answers, Decision, decide};
+use crate::membership::claims::{ClaimOutcome, Effect};
+use crate::membership::gossip::broadcasts::Verdict;
+use crate::membership::gossip::rumors::Broadcast;
+use crate::membership::probe::relay;
+use crate::membership::shared::context::context;
+use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
+use crate::membership::shared::pings::{Ping, Purpose};
+use crate::membership::shared::speaker::{Speaker, Via};
+use crate::membership::sync::parts::{Parts, Theirs};
+use crate::membership::sync::{Asker, Exchange};
+use crate::membership::table::LOCAL;
+use crate::membership::table::lookup::Lookahead;
+use crate::membership::table::ring::Slot;
+use crate::membership::types::death::is_own_word;
+use crate::membership::{
+    BROADCAST_LEN_MAX, BROADCASTS_KEPT_MAX, Cause, Event, HEARSAY_MAX, MESSAGE_LEN_MAX,
+    MESSAGES_KEPT_MAX, Membership, RELAYED_BROADCASTS_MAX, State, leave,
+};
+use crate::time::Now;
+use crate::wire::Reader;
+use crate::wire::datagram::{self, ACK_LEN_MAX, Header, HeaderError, Mark, Message, Next, Run};
+use crate::wire::update::{Details, Update};
+
+impl Membership {
+    pub(super) fn receive(&mut self, now: Now, reply: Destination, plane: Plane, bytes: &[u8]) {
+        let mut reader = Reader::new(bytes);
+        let header = match Header::decode(&mut reader) {
+            _ if datagram::is_too_old(bytes, self.fence) => {
+                return self.foreign.hear_too_old(&mut context!(self, now), reply.addr);
+            }
+            Ok(header) => header,
+            Err(HeaderError::Malformed) => return self.out.stats.malformed += 1,
+            Err(HeaderError::ForeignVersion) => return self.out.stats.foreign_version += 1,
+        };
+        if header.fence != self.fence {
+            return self.foreign.hear(&mut context!(self, now), reply.addr, None);
+        }
+        let is_own_run =
+            header.sender == self.local_id() && header.epoch == self.claims.table().local().epoch;
+        if is_own_run || reply.id.is_some_and(|id| id != header.sender) {
+            return self.out.stats.misdirected += 1;
+        }
+        if self.clock.observe(now.wall, header.stamp).is_err() {
+            self.out.stats.stamps_refused += 1;
+        }
+        // On a quiet network every other datagram is the ack of whom the node has just pinged.
+        let (table, guess) = (self.claims.table(), self.prober.probe.round().map(|it| it.slot));
+        let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
+        if self.out.certified.shuts_out(table, &speaker) {
+            return self.out.stats.misdirected += 1;
+        }
+        self.addresses.answer_len_max = bytes.len();
+        if self.is_done() {
+            let mut cx = context!(self, now);
+            return leave::answer_farewells(&mut cx, &mut self.addresses, &speaker, &mut reader);
+        }
+        if speaker.is_proven {
+            self.handle_heard(speaker.run.id, speaker.run.epoch);
+        }
+        self.read_messages(now, &speaker, &mut reader);
+        let mut cx = context!(self, now);
+        self.contact.heard(&mut cx, &speaker);
+        self.leave.review(&mut cx);
+    }
+
+    #[inline(always)]
+    fn read_messages(&mut self, now: Now, speaker: &Speaker, reader: &mut Reader<'_>) {
+        let mut via = speaker.via(self.claims.table());
+        let lives = self.claims.table().local().rank().life();
+        let (mut is_accused, mut has_voted) = (false, false);
+        // §4.9.9: claims about others that a stranger may still make; `None` for whoever is no
+        // stranger.
+        let is_member = speaker.is_proven
+            && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
+        let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
+        let mut finer: &[u8] = &[];
+        let mut ahead = Lookahead::default();
+        loop {
+            let payload = *reader;
+            if let Some(update) = datagram::next_update(reader) {
+                let guess = ahead.next(self.claims.table(), payload);
+                is_accused |= self.claims.is_accusation(&update);
+                self.hear_claim(now, speaker, &update, guess, via, &mut hearsay);
+                continue;
+            }
+            match datagram::next(reader) {
+                Next::Message(Message::Finer(parts)) => finer = parts,
+                Next::Message(Message::SyncRequest { exchange, is_joining, digest, ref own }) => {
+                    let theirs = Theirs { digest, finer };
+                    self.on_sync_request(now, speaker, exchange, is_joining, theirs, own);
+                }
+                Next::Message(Message::SyncChunk { exchange, is_reply, is_last, mask }) => {
+                    let parts = Parts::named(mask, finer);
+                    if is_reply && self.sync.is_asked(speaker, exchange) {
+                        hearsay = None;
+                    }
+                    via = self.on_sync_chunk(now, speaker, exchange, is_reply, is_last, parts);
+                }
+                Next::Message(Message::SyncBusy { exchange }) => {
+                    via = Via::Transfer;
+                    if self.sync.is_asked(speaker, exchange) {
+                        hearsay = None;
+                    }
+                    if self.take_exchange(now, speaker, exchange).is_some() {
+                        self.sync.ask_elsewhere(&mut context!(self, now));
+                    }
+                }
+                // §4.6: an answer is as long as its question, so a stranger gets one and not one
+                // for each that a payload holds.
+                Next::Message(
+                    Message::Ping { .. } | Message::PingReq { .. } | Message::Leave { .. },
+                ) if !speaker.is_proven && self.addresses.answer_len_max == 0 => {
+                    self.out.stats.misdirected += 1;
+                }
+                // §4.15.3: each costs a walk over the table.
+                Next::Message(Message::Vote { .. }) if replace(&mut has_voted, true) => {
+                    self.out.stats.misdirected += 1;
+                }
+                Next::Message(message) => self.on_message(now, speaker, &message),
+                Next::UnknownKind => self.out.stats.unknown_kind += 1,
+                Next::Malformed => {
+                    self.out.stats.malformed += 1;
+                    break;
+                }
+                Next::End => break,
+            }
+        }
+        let mut cx = context!(self, now);
+        self.sync.end(&mut cx);
+        // Nearly all speakers are proven, and spare the node this calculation.
+        if !speaker.is_proven {
+            let wait = self.prober.answer_wait(cx.config);
+            self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+        }
+        self.fitness.hear_of_member(&cx, speaker);
+        if self.crashes.heard(now.mono, speaker) {
+            self.carry_out_refusals(now);
+        }
+        if is_accused || self.claims.table().local().rank().life() != lives {
+            self.answer_accuser(now, speaker);
+        }
+    }
+
+    /// Takes a claim in. `hearsay` is how many about others a stranger's payload may still hold.
+    fn hear_claim(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        update: &Update<'_>,
+        guess: Option<Slot>,
+        via: Via,
+        hearsay: &mut Option<usize>,
+    ) {
+        if let Some(left) = hearsay {
+            if ![self.local_id(), speaker.run.id].contains(&update.id) {
+                let Some(fewer) = left.checked_sub(1) else {
+                    return self.out.stats.updates_refused += 1;
+                };
+                *left = fewer;
+            }
+            // §4.9.9: somebody lives, as it says, of whom nothing is known here.
+            if update.state.is_live() && self.claims.table().find(update.id).is_none() {
+                return self.ask(now, update, via);
+            }
+        }
+        if self.out.certified.refuses(&context!(self, now), speaker.plane, update) {
+            self.out.stats.updates_refused += 1;
+            if self.claims.table().find(speaker.run.id).is_some() {
+                self.carry_out_one(now, Effect::SyncSoon(speaker.run.id));
+            }
+            return;
+        }
+        if self.claims.is_repetition(update, guess) {
+            return self.out.stats.count_claim(ClaimOutcome::Stale);
+        }
+        let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
+        let table = self.claims.table();
+        let is_admitted = !is_refused || self.crashes.admits_claim(now.mono, table, update);
+        self.apply(now, update, if is_admitted { via } else { Via::Gossip });
+    }
+
+    fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
+        let mut cx = context!(self, now);
+        if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
+            self.contact.answered(&mut cx, speaker);
+        }
+        match *message {
+            Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
+            Message::PingReq { seq, target, budget_ms } => {
+                let (addresses, awareness) = (&mut self.addresses, self.prober.awareness);
+                relay::ask(&mut cx, addresses, awareness, speaker, seq, target, budget_ms);
+            }
+            Message::Ack { seq, incarnation } => {
+                self.on_ack(now, speaker, seq, speaker.run, incarnation);
+            }
+            Message::AckFor { seq, subject } => {
+                self.on_ack(now, speaker, seq, subject, Incarnation::ZERO);
+            }
+            Message::Nack { seq, subject } => {
+                let is_probe = matches!(cx.pings.find(seq, subject), Some(Purpose::Probe { .. }));
+                if !is_probe || !self.prober.probe.nacked(now.mono, speaker.run.id) {
+                    self.out.stats.acks_unmatched += 1;
+                }
+            }
+            Message::Broadcast { origin, seq, stamp, payload } => {
+                self.on_broadcast(now, speaker, origin, seq, stamp, payload);
+            }
+            Message::Payload { payload, .. } if payload.len() > MESSAGE_LEN_MAX => {
+                self.out.stats.malformed += 1;
+            }
+            // §4.10.1: it is given to the run that it was meant for, whoever has the address now,
+            // and the user is shown who sent it, so it must have come from there, as far as can be
+            // known without keys.
+            Message::Payload { target, .. }
+                if target != cx.table.run(LOCAL) || speaker.slot.is_none() =>
+            {
+                self.out.stats.misdirected += 1;
+            }
+            Message::Payload { payload, .. } if !speaker.is_proven => {
+                let wait = self.prober.answer_wait(cx.config);
+                self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
+                match cx.pings.question(speaker).map(|question| &mut question.messages) {
+                    Some(kept) if kept.len() < MESSAGES_KEPT_MAX => {
+                        kept.push(Bytes::copy_from_slice(payload));
+                    }
+                    _ => cx.out.stats.misdirected += 1,
+                }
+            }
+            Message::Payload { payload, .. } => {
+                let payload = Bytes::copy_from_slice(payload);
+                self.out.emit(Event::Message { from: speaker.run.id, payload });
+            }
+            Message::Leave { seq } => {
+                leave::acknowledge(&mut cx, &mut self.addresses, speaker, seq);
+            }
+            Message::Vote { subject, vote } => {
+                let ping_wait = self.prober.round_trip.refusal_wait();
+                self.crashes.voted(&mut cx, ping_wait, speaker, subject, vote);
+                self.carry_out_refusals(now);
+            }
+            Message::Conflict { rival, addr, is_awaited } => {
+                self.checks.reports.hear_conflict(&mut cx, rival, addr, is_awaited);
+            }
+            Message::Unreached { addr } => {
+                if speaker.plane == Plane::Stream {
+                    self.checks.reports.hear_unreached(&mut cx, addr);
+                }
+            }
+            Message::Update(_)
+            | Message::Finer(_)
+            | Message::SyncRequest { .. }
+            | Message::SyncChunk { .. }
+            | Message::SyncBusy { .. } => {
+                unreachable!("read_messages takes these itself, and updates before them")
+            }
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn on_ping(&mut self, speaker: &Speaker, seq: u32, target: Mark) {
+        let own = Mark::from(self.claims.table().run(LOCAL));
+        if target.id != own.id {
+            self.out.stats.misdirected += 1;
+            // §4.9.1: the address has another node now. The header of the ack says which one.
+            if speaker.plane == Plane::Stream {
+                self.out.answer(speaker.reply, Plane::Stream, Body::Ack { seq });
+            }
+            return;
+        }
+        if !self.addresses.take_answer(speaker, ACK_LEN_MAX) {
+            return;
+        }
+        self.out.send(Intent {
+            to: speaker.reply,
+            plane: speaker.plane,
+            body: Body::Ack { seq },
+            peer: speaker.slot.filter(|_| speaker.is_proven),
+            // Whoever asks for an earlier run has missed the restart.
+            // In quarantine (§4.16), so has whoever takes the node for a member.
+            has_own_claim: speaker.is_proven
+                && (target.epoch != own.epoch || self.fitness.is_in_quarantine()),
+            carries_rumors: speaker.is_proven,
+        });
+    }
+
+    /// Whoever accuses the local node is answered with its own word: on the ack to the same
+    /// datagram if there is one.
+    fn answer_accuser(&mut self, now: Now, speaker: &Speaker) {
+        if self.has_left() {
+            return;
+        }
+        if !speaker.is_proven {
+            // It is answered once its address has.
+            if let Some(question) = self.pings.question(speaker) {
+                question.is_accuser = true;
+            }
+            return;
+        }
+        let table = self.claims.table();
+        let last = self.out.last_to(speaker.reply.addr);
+        if let Some(intent) = last.filter(|intent| !matches!(intent.body, Body::Payload { .. })) {
+            intent.has_own_claim = true;
+        } else if let Some(slot) = table.find(speaker.run.id).filter(|&slot| slot != LOCAL) {
+            // Looked up afresh: the payload itself may have pushed the speaker's tombstone out of
+            // the table.
+            let gossip = Intent::to_member(table, slot, Plane::Datagram, Body::Gossip);
+            self.out.send(Intent { has_own_claim: true, ..gossip });
+        }
+        self.arm_gossip(now);
+    }
+
+    /// An ack about `subject`. What it says of an incarnation is the speaker's own.
+    pub(super) fn on_ack(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        seq: u32,
+        subject: Run,
+        incarnation: Incarnation,
+    ) {
+        let until = now.mono + self.prober.round_trip.refusal_wait();
+        let is_direct = speaker.run == subject;
+        let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
+        let mut cx = context!(self, now);
+        let Some(Ping { purpose, sent, ends, .. }) = cx.pings.answer(speaker, seq, subject) else {
+            let is_matched = is_occupant || self.leave.acked(&mut cx, speaker.run.id, seq, subject);
+            return self.out.stats.acks_unmatched += u64::from(!is_matched);
+        };
+        match purpose {
+            Purpose::Probe { is_timed } if self.prober.takes_ack(speaker.run) => {
+                if is_direct && is_timed {
+                    self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
+                }
+                self.prober.awareness.better();
+                self.prober.rest(&mut context!(self, now));
+                if !self.has_left() && self.fitness.answered() {
+                    self.come_back(now);
+                }
+            }
+            Purpose::Probe { .. } => self.out.stats.acks_unmatched += 1,
+            Purpose::Relay(relay) => relay::acked(&mut cx, &relay, subject, ends),
+            Purpose::Check => {
+                if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
+                    self.resolve(now, at);
+                }
+            }
+            Purpose::Address(question) => {
+                for it in self.addresses.acked(&mut cx, subject, *question) {
+                    self.take_broadcast(now, it.origin, it.seq, it.stamp, &it.payload);
+                }
+            }
+            Purpose::Reconnect => self.sync.begin_with_dead(&mut cx, subject.id),
+            Purpose::Link => self.fitness.acked(sent),
+            Purpose::Observe => self.crashes.refusals.acked(subject, sent),
+            // Any ack shows contact, and was counted for that.
+            Purpose::Contact => {}
+        }
+    }
+
+    /// A broadcast comes, from its origin or passed on (§4.10).
+    pub(super) fn on_broadcast(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        origin: Run,
+        number: u32,
+        stamp: Timestamp,
+        payload: &[u8],
+    ) {
+        if number == 0 || payload.len() > BROADCAST_LEN_MAX {
+            return self.out.stats.broadcasts_stale += 1;
+        }
+        if speaker.is_proven && speaker.slot.is_some() {
+            return self.take_broadcast(now, origin, number, stamp, payload);
+        }
+        // A forged broadcast would use up the number of a true one.
+        let wait = self.prober.answer_wait(&self.config);
+        self.addresses.ask_unproven(&mut context!(self, now), wait, &self.checks, speaker);
+        match self.pings.question(speaker).map(|question| &mut question.broadcasts) {
+            Some(kept) if kept.len() < BROADCASTS_KEPT_MAX => {
+                let payload = Bytes::copy_from_slice(payload);
+                kept.push(Broadcast { origin, seq: number, stamp, payload });
+            }
+            _ => self.out.stats.broadcasts_stale += 1,
+        }
+    }
+
+    /// Emits a broadcast that came from the proven address of a member, and passes it on.
+    pub(super) fn take_broadcast(
+        &mut self,
+        now: Now,
+        origin: Run,
+        number: u32,
+        stamp: Timestamp,
+        payload: &[u8],
+    ) {
+        if self.claims.table().find_run(origin).is_none_or(|slot| slot == LOCAL) {
+            return self.out.stats.broadcasts_stale += 1;
+        }
+        match self.broadcasts.admit(origin, number) {
+            Verdict::Seen => self.out.stats.broadcasts_seen += 1,
+            Verdict::Unknown => self.out.stats.broadcasts_stale += 1,
+            Verdict::New => {
+                let payload = Bytes::copy_from_slice(payload);
+                let [_, relayed] = self.claims.broadcasts();
+                if relayed < RELAYED_BROADCASTS_MAX {
+                    let payload = payload.clone();
+                    self.spread(now, Broadcast { origin, seq: number, stamp, payload });
+                } else {
+                    self.out.stats.broadcasts_shed += 1;
+                }
+                self.out.emit(Event::Broadcast { from: origin.id, number, stamp, payload });
+            }
+        }
+    }
+
+    pub(super) fn on_sync_request(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        exchange: u32,
+        is_joining: bool,
+        theirs: Theirs<'_>,
+        own: &Update<'_>,
+    ) {
+        // A whole table is never sent to an address that has not proved itself, and never as a
+        // datagram.
+        let Some(details) = own.details.as_ref().filter(|_| speaker.plane == Plane::Stream) else {
+            return self.out.stats.malformed += 1;
+        };
+        // §4.16: in quarantine it says that it is dead, and asks all the same.
+        let is_there = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
+        let is_own_word = own.id == speaker.run.id && is_there;
+        if !is_own_word || self.has_left() {
+            return self.out.stats.misdirected += 1;
+        }
+        if own.id == self.local_id() {
+            return self.meet_rival(now, speaker, details);
+        }
+        let asker = Asker { to: speaker.reply, exchange, is_joining };
+        let case = self.claims.case(own, Via::FirstHand);
+        let is_disputed =
+            !case.is_same_address && decide(case, Answers::default()) == Decision::Ask;
+        let outcome = self.apply(now, own, Via::FirstHand);
+        if is_disputed {
+            // §4.9.1: it gets the table once its claim is decided, if there is room to decide it.
+            // One that is refused as it stands says nothing for an earlier one of its run.
+            if outcome != ClaimOutcome::Refused {
+                self.checks.await_decision(speaker.run, asker, &mut self.out);
+            }
+            return;
+        }
+        if is_joining && own.state.is_live() && outcome == ClaimOutcome::Applied {
+            let wait = self.prober.answer_wait(&self.config);
+            self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
+        }
+        let parts = Parts::differing(theirs, self.claims.table());
+        if parts.is_empty() {
+            self.claims.end_burst(&self.config);
+        }
+        self.sync.reply(&mut context!(self, now), asker, parts);
+    }
+
+    /// Somebody with the local node's own id asks for the table.
+    fn meet_rival(&mut self, now: Now, speaker: &Speaker, details: &Details<'_>) {
+        let mut cx = context!(self, now);
+        let (rival, addr) = (cx.table.run(LOCAL), cx.table.addr(LOCAL));
+        if details.addr == addr {
+            // The node's own past: it dialled itself, or a packet was late.
+            return self.out.stats.misdirected += 1;
+        }
+        self.checks.reports.conflict(&mut cx, speaker.run, addr, details.addr);
+        let body = Body::Conflict { rival, addr, is_awaited: false };
+        self.out.answer(speaker.reply, Plane::Stream, body);
+        self.arm_gossip(now);
+    }
+
+    /// A chunk begins; the claims that follow it came the way this answers.
+    pub(super) fn on_sync_chunk(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        exchange: u32,
+        is_reply: bool,
+        is_last: bool,
+        parts: Parts,
+    ) -> Via {
+        // §4.9: what a live member says over its own connection.
+        let is_member = speaker.via(self.claims.table()) == Via::Link;
+        let via = if is_member { Via::MemberTransfer } else { Via::Transfer };
+        let ours = if is_reply { self.take_exchange(now, speaker, exchange) } else { None };
+        let Some(ours) = ours else { return via };
+        if parts.is_empty() {
+            self.out.stats.syncs_equal += 1;
+            self.claims.end_burst(&self.config);
+        }
+        let mut cx = context!(self, now);
+        self.sync.answered(&mut cx, speaker, ours, parts, is_last);
+        if ours.is_joining { Via::FirstTransfer } else { via }
+    }
+
+    /// The exchange of this node that the speaker answers, if there is one.
+    pub(super) fn take_exchange(
+        &mut self,
+        now: Now,
+        speaker: &Speaker,
+        exchange: u32,
+    ) -> Option<Exchange> {
+        let ours = self.sync.take(exchange, speaker.run.id)?;
+        self.join.answered(now.mono, ours.to.addr, speaker.run.id);
+        let mut cx = context!(self, now);
+        self.sync.start(&mut cx);
+        Some(ours)
+    }
+}

@@ -1,0 +1,266 @@
+//! The membership machine itself: what it is made of, how it is made, and what can be asked of it.
+
+mod commands;
+mod effects;
+mod input;
+mod messages;
+mod output;
+#[cfg(test)]
+mod tests;
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::address::Address;
+use crate::clock::SharedHlc;
+use crate::id::{Fence, Incarnation, NodeId};
+use crate::membership::admission::Checks;
+use crate::membership::admission::addresses::Addresses;
+use crate::membership::admission::foreign::Foreigners;
+use crate::membership::claims::{Changed, Claims};
+use crate::membership::crash::CrashDetector;
+use crate::membership::gossip::Ticks;
+use crate::membership::gossip::broadcasts::Broadcasts;
+use crate::membership::join::{Join, Reconnect};
+use crate::membership::leave::Leave;
+use crate::membership::probe::Prober;
+use crate::membership::probe::contact::Contact;
+use crate::membership::quarantine::Fitness;
+use crate::membership::shared::outbox::Outbox;
+use crate::membership::shared::pings::Pings;
+use crate::membership::sync::AntiEntropy;
+use crate::membership::table::{Entry, LOCAL};
+use crate::membership::types::local::is_reachable;
+use crate::membership::types::member::Rank;
+use crate::membership::types::since::{Since, jitter};
+use crate::membership::{
+    Config, ConfigError, GoneMember, Local, Member, Sizes, Snapshot, State, Stats,
+};
+use crate::rng::Rng;
+use crate::rpc::{self, Connection, Hello, Receiver, Side};
+use crate::time::Now;
+use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
+
+/// The membership machine of one node. See the [module](crate::membership) for the loop that drives
+/// it.
+///
+/// `handle_*` methods take the world in and never fail; `poll_*` methods give out what the machine
+/// wants; verbs are the user's commands; the rest are getters.
+#[derive(Debug)]
+pub struct Membership {
+    pub(super) config: Config,
+    pub(super) fence: Fence,
+    pub(super) clock: Arc<SharedHlc>,
+    pub(super) rng: Rng,
+    pub(super) out: Outbox,
+    pub(super) pings: Pings,
+    pub(super) claims: Claims,
+    /// What the claim that is being applied asks for; empty between two.
+    pub(super) changed: Changed,
+    pub(super) checks: Checks,
+    pub(super) addresses: Addresses,
+    pub(super) prober: Prober,
+    pub(super) crashes: CrashDetector,
+    pub(super) fitness: Fitness,
+    pub(super) contact: Contact,
+    pub(super) gossip: Ticks,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) sync: AntiEntropy,
+    pub(super) join: Join,
+    pub(super) reconnect: Reconnect,
+    pub(super) leave: Leave,
+    pub(super) foreign: Foreigners,
+}
+
+/// What the local node says it speaks, and whether a refusal at its address says that it has ended.
+const fn versions(counts_refusals: bool) -> u8 {
+    VERSION_MIN << 4 | VERSION_MAX | if counts_refusals { REFUSAL_COUNTS } else { 0 }
+}
+
+impl Membership {
+    /// A node that knows only itself. `seed` decides everything that is left to chance.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if `config` breaks one of its rules or `local.addr` has port 0.
+    pub fn new(
+        config: Config,
+        local: Local,
+        clock: Arc<SharedHlc>,
+        seed: u64,
+        now: Now,
+    ) -> Result<Self, ConfigError> {
+        config.validate()?;
+        let config = config.modernized();
+        let addr = Address::from(local.addr).into();
+        if !is_reachable(addr) {
+            return Err(ConfigError {
+                field: "local.addr",
+                rule: "must be the address of one host, with a port that others can reach",
+            });
+        }
+        let mut rng = Rng::new(seed);
+        let claims = Claims::new(Entry {
+            id: local.id,
+            rank: Rank { epoch: local.epoch, incarnation: Incarnation::ZERO, state: State::Alive },
+            details: Incarnation::ZERO,
+            addr,
+            metadata: local.metadata,
+            versions: versions(config.counts_refusals()),
+            since: Since::at(now.mono),
+        });
+        // Nodes that start together must not probe together.
+        let first_probe = now.mono + jitter(&mut rng, config.probe_interval);
+        #[expect(clippy::cast_possible_truncation, reason = "any 32 bits will do")]
+        let first_seq = rng.next_u64() as u32;
+        Ok(Self {
+            fence: Fence::of(&config.cluster),
+            clock,
+            out: Outbox::new(config.planes, first_seq),
+            pings: Pings::default(),
+            claims,
+            changed: Changed::default(),
+            checks: Checks::default(),
+            addresses: Addresses::default(),
+            prober: Prober::new(&config, first_probe),
+            crashes: CrashDetector::default(),
+            fitness: Fitness::default(),
+            contact: Contact::default(),
+            gossip: Ticks::default(),
+            broadcasts: Broadcasts::default(),
+            sync: AntiEntropy::new(&config, now.mono),
+            join: Join::new(&config),
+            reconnect: Reconnect::default(),
+            leave: Leave::default(),
+            foreign: Foreigners::default(),
+            rng,
+            config,
+        })
+    }
+
+    /// The local node as it presents itself; its epoch moves if the cluster knows a later one.
+    pub fn local(&self) -> Member {
+        self.claims.table().member(LOCAL)
+    }
+
+    /// The machine of a stream that this node dials or takes now, and its receiver: with this
+    /// node's hello, and on its clock. To be made when the stream is there: the node's run is
+    /// another one once it has learned of a later run of its id.
+    pub fn connection(
+        &self,
+        side: Side,
+        config: Arc<rpc::Config>,
+        now: Now,
+    ) -> (Connection, Receiver) {
+        let local = self.local();
+        let cluster = self.config.cluster.clone();
+        let (id, epoch, addr) = (local.id, local.epoch, local.addr);
+        let hello = Hello { cluster, id, epoch, addr, is_guest: false };
+        Connection::new(side, config, hello, self.clock.clone(), now)
+    }
+
+    /// Rises with every change of the view or of the local node.
+    #[inline]
+    pub fn version(&self) -> u64 {
+        self.claims.table().version()
+    }
+
+    /// The view as an immutable value: the one call, with a table transfer, whose cost follows the
+    /// size.
+    pub fn snapshot(&self) -> Snapshot {
+        let others =
+            self.claims.table().iter().skip(1).filter(|(_, record)| record.state.is_live());
+        let mut members: Vec<Member> =
+            others.map(|(slot, _)| self.claims.table().member(slot)).collect();
+        members.sort_unstable_by_key(|member| member.id);
+        let gone = self.claims.table().tombstones();
+        let gone = gone.map(|(since, slot)| {
+            let member = self.claims.table().member(slot);
+            GoneMember { member, since }
+        });
+        Snapshot { version: self.version(), local: self.local(), members, gone: gone.collect() }
+    }
+
+    /// What is known of `id`, dead and left members included.
+    pub fn get(&self, id: NodeId) -> Option<Member> {
+        self.claims.table().find(id).map(|slot| self.claims.table().member(slot))
+    }
+
+    /// Returns the number of live members other than this node.
+    #[inline]
+    pub fn live_count(&self) -> usize {
+        self.claims.table().live_count()
+    }
+
+    /// Whether there is another live member.
+    #[inline]
+    pub fn is_joined(&self) -> bool {
+        self.live_count() > 0
+    }
+
+    /// Whether [`leave`](Self::leave) has been called, or the node was evicted.
+    #[inline]
+    pub fn has_left(&self) -> bool {
+        self.claims.table().has_left()
+    }
+
+    /// Whether this run was evicted: see [`Event::Evicted`].
+    pub const fn is_evicted(&self) -> bool {
+        self.leave.is_evicted
+    }
+
+    /// The awareness score: 0 is healthy, each point stretches probes by one interval.
+    pub fn awareness(&self) -> u8 {
+        self.prober.awareness.score()
+    }
+
+    /// What has been counted since the start.
+    #[inline]
+    pub fn stats(&self) -> Stats {
+        self.out.stats
+    }
+
+    /// What it holds at the moment.
+    pub fn sizes(&self) -> Sizes {
+        let (messages, events) = self.out.lens();
+        Sizes {
+            members: self.claims.table().live_count(),
+            tombstones: self.claims.table().tombstone_count(),
+            suspicions: self.claims.suspicions().len(),
+            rumors: self.claims.rumors().len(),
+            broadcasts: self.claims.broadcasts().iter().sum(),
+            origins: self.broadcasts.origins_len(),
+            messages,
+            events,
+            relays: self.pings.relays_len(),
+            checks: self.checks.kept_len(),
+            addresses: self.pings.addresses().count(),
+            refusals: self.crashes.refusals.len(),
+            conflicts: self.checks.reports.len(),
+            exchanges: self.sync.exchanges_len(),
+            transfers: self.sync.transfers_len(),
+            foreign: self.foreign.len(),
+        }
+    }
+
+    /// The configuration it was made with.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(super) fn local_id(&self) -> NodeId {
+        self.claims.table().local().id
+    }
+
+    /// Whether the farewell is over: the node only answers the farewells of others.
+    #[inline]
+    pub(super) fn is_done(&self) -> bool {
+        self.has_left() && !self.leave.is_running()
+    }
+
+    /// Whether no member has answered this node for longer than the cluster forgives: true from
+    /// [`Event::CutOff`] to [`Event::Reconnected`], or to [`Event::Isolated`] if the others are
+    /// known to have ended.
+    pub const fn is_cut_off(&self) -> bool {
+        self.contact.is_cut_off()
+    }
+}

@@ -1,0 +1,265 @@
+//! The outputs of the machine: events, deadlines, dials and payloads. A payload is encoded at the
+//! moment it is sent (`docs/protocol.md` §2.3, §4.6).
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::clock::SharedHlc;
+#[cfg(feature = "fuzzing")]
+use crate::id::Incarnation;
+use crate::id::{Epoch, Fence, NodeId};
+use crate::membership::claims::Claims;
+use crate::membership::shared::context::context;
+use crate::membership::shared::outbox::{Body, Destination, Intent, Plane, Transmit};
+use crate::membership::sync::AntiEntropy;
+use crate::membership::table::LOCAL;
+use crate::membership::types::due::First;
+use crate::membership::{Config, Event, Membership, STREAM_LEN_MAX, State, TimeoutReason};
+use crate::rng::Rng;
+use crate::time::{Instant, Now};
+use crate::wire::datagram::{Header, encode};
+
+/// Members named to an asker that is sent on.
+const ALTERNATIVES: usize = 8;
+
+impl Membership {
+    /// The next event, if there is one.
+    #[inline]
+    pub fn poll_event(&mut self) -> Option<Event> {
+        self.out.next_event()
+    }
+
+    /// When [`handle_timeout`](Self::handle_timeout) is wanted; `None`: never, until something else
+    /// happens.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.next_timeout().map(|(at, _)| at)
+    }
+
+    /// Returns the reason for the next timeout, if there is one.
+    pub fn timeout_reason(&self) -> Option<TimeoutReason> {
+        self.next_timeout().map(|(_, reason)| reason)
+    }
+
+    // Inlined, `poll_timeout` does not keep track of the reason.
+    #[inline(always)]
+    pub(super) fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
+        let (has_left, farewell) = (self.has_left(), self.leave.due());
+        if has_left && farewell.is_none() {
+            return None;
+        }
+        let mut first =
+            First { at: Instant::from_nanos(u64::MAX), reason: TimeoutReason::Tombstone };
+        if self.is_joined() && !has_left {
+            first.offer(Some(self.prober.probe.due()), TimeoutReason::Probe);
+        }
+        first.offer(self.claims.suspicions().next_deadline(), TimeoutReason::Suspicion);
+        first.offer(self.pings.due(), TimeoutReason::Relay);
+        first.offer(self.checks.due(), TimeoutReason::Check);
+        first.offer(self.crashes.due(), TimeoutReason::Refusal);
+        first.offer(self.fitness.due().filter(|_| !has_left), TimeoutReason::Quarantine);
+        first.offer(self.contact.due().filter(|_| !has_left), TimeoutReason::Contact);
+        first.offer(self.gossip.due(), TimeoutReason::Gossip);
+        first.offer(self.sync.due(), TimeoutReason::Sync);
+        first.offer(self.join.due(), TimeoutReason::Join);
+        first.offer(self.reconnect.due(), TimeoutReason::Reconnect);
+        first.offer(farewell, TimeoutReason::Leave);
+        let tombstone = self.claims.table().oldest_tombstone();
+        first.offer(
+            tombstone.map(|(since, _)| since.plus(self.config.tombstone_lifetime)),
+            TimeoutReason::Tombstone,
+        );
+        (first.at < Instant::from_nanos(u64::MAX)).then_some((first.at, first.reason))
+    }
+
+    /// Writes the next message into `buf`, whose earlier contents are discarded, and says where it
+    /// goes. A datagram is never longer than the configured maximum; a stream payload never
+    /// longer than [`STREAM_LEN_MAX`].
+    pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
+        let Self { config, fence, clock, rng, claims, sync, .. } = self;
+        let mut encoder = Encoder { now, config, fence: *fence, clock, rng, claims, sync };
+        while let Some(intent) = self.out.next() {
+            buf.clear();
+            if encoder.write(&intent, buf) {
+                self.out.stats.count_out(intent.plane, buf.len());
+                return Some(Transmit { to: intent.to, plane: intent.plane });
+            }
+        }
+        buf.clear();
+        let to = encoder.sync.next_receiver()?;
+        encoder.write_header(encoder.claims.table().version_of(to.id, None), buf);
+        let cx = context!(self, now);
+        self.sync.write_chunk(&cx, buf);
+        self.out.stats.count_out(Plane::Stream, buf.len());
+        Some(Transmit { to, plane: Plane::Stream })
+    }
+
+    /// An address to which a new connection is wanted for what becomes of it, and for nothing else:
+    /// dial it, drop the connection if there is one, and say so to
+    /// [`handle_dialed`](Self::handle_dialed). One that has come to nothing after 1.5 s, in which
+    /// a first packet that is lost is sent again, has failed.
+    pub fn poll_dial(&mut self) -> Option<SocketAddr> {
+        self.crashes.dials.pop()
+    }
+
+    /// Whether the seeds are wanted: true once each time. Look their names up, afresh, and call
+    /// [`handle_seeds`](Self::handle_seeds).
+    #[inline]
+    pub fn poll_lookup(&mut self) -> bool {
+        self.join.poll_lookup()
+    }
+
+    /// The members to which this node keeps a connection, also while there is nothing to say: that
+    /// it ends is the first sign that the member's process has. Dial each that has none; keep all
+    /// of them; close others when they have been idle.
+    /// [`lifelines_version`](Self::lifelines_version) says when they are others.
+    pub fn lifelines(&self) -> &[Destination] {
+        &self.crashes.lifelines
+    }
+
+    /// Rises when [`lifelines`](Self::lifelines) change.
+    pub const fn lifelines_version(&self) -> u64 {
+        self.crashes.version
+    }
+
+    /// The run that is on trial, and since when: bytes that came from it since then over any
+    /// connection are for [`handle_heard`](Self::handle_heard), before the next
+    /// [`handle_timeout`](Self::handle_timeout).
+    pub fn on_trial(&self) -> Option<(NodeId, Epoch, Instant)> {
+        let round = self.prober.probe.round()?;
+        Some((round.target.id, round.target.epoch, round.began))
+    }
+
+    /// The member on trial: its id, the life that is tried, and when the round ends.
+    #[cfg(feature = "fuzzing")]
+    pub fn probed(&self) -> Option<(NodeId, (Epoch, Incarnation), Instant)> {
+        let round = self.prober.probe.round()?;
+        Some((round.target.id, round.life, round.ends))
+    }
+}
+
+/// Writes messages from what the node knows at this moment.
+struct Encoder<'a> {
+    now: Now,
+    config: &'a Config,
+    fence: Fence,
+    clock: &'a SharedHlc,
+    rng: &'a mut Rng,
+    claims: &'a mut Claims,
+    sync: &'a AntiEntropy,
+}
+
+impl Encoder<'_> {
+    /// Writes one message; false if there turned out to be nothing to say.
+    #[inline(always)]
+    fn write(&mut self, intent: &Intent, buf: &mut Vec<u8>) -> bool {
+        let version = self.claims.table().version_of(intent.to.id, intent.peer);
+        self.write_header(version, buf);
+        let header_len = buf.len();
+        self.write_body(intent, buf);
+        // A message of the user may leave no room for what goes along. A later one will have some.
+        let limit = match intent.plane {
+            Plane::Datagram => self.config.datagram_len_max,
+            Plane::Stream => STREAM_LEN_MAX,
+        };
+        let mut write_fitting = |slot, with_details| {
+            let len = buf.len();
+            self.claims.write_record(slot, self.now.mono, with_details, buf);
+            if buf.len() > limit {
+                buf.truncate(len);
+            }
+        };
+        // `docs/protocol.md` §4.5.2
+        if (self.config.buddy || matches!(intent.body, Body::Warning { .. }))
+            && let Some(slot) = intent.peer
+            && self.claims.table().try_get(slot).is_some_and(|record| {
+                Some(record.id) == intent.to.id && record.state != State::Alive
+            })
+        {
+            write_fitting(slot, false);
+        }
+        if intent.has_own_claim {
+            write_fitting(LOCAL, true);
+        }
+        if intent.carries_rumors {
+            // A stream payload takes no more of them than a datagram would: the rest go to others.
+            let limit = limit.min(self.config.datagram_len_max);
+            self.claims.write_rumors(self.now.mono, self.config, limit, buf);
+        }
+        debug_assert!(buf.len() <= limit, "a payload fits its datagram or gossip frame");
+        buf.len() > header_len
+    }
+
+    fn write_header(&self, version: u8, buf: &mut Vec<u8>) {
+        let own = self.claims.table().local();
+        let header = Header {
+            version,
+            fence: self.fence,
+            sender: own.id,
+            epoch: own.epoch,
+            stamp: self.clock.tick(self.now.wall),
+        };
+        header.encode(buf);
+    }
+
+    #[inline(always)]
+    fn write_body(&mut self, intent: &Intent, buf: &mut Vec<u8>) {
+        match &intent.body {
+            Body::Ping { seq, target } | Body::Warning { seq, target } => {
+                encode::ping(buf, *seq, *target);
+            }
+            Body::PingReq { seq, target, budget_ms } => {
+                encode::ping_req(buf, *seq, *target, *budget_ms);
+            }
+            Body::Ack { seq } => {
+                encode::ack(buf, *seq, self.claims.table().local().incarnation);
+            }
+            Body::AckFor { seq, subject } => encode::ack_for(buf, *seq, *subject),
+            Body::Nack { seq, subject } => encode::nack(buf, *seq, *subject),
+            Body::Gossip => {}
+            Body::Broadcasts(all) => {
+                for it in all {
+                    encode::broadcast(buf, it.origin, it.seq, it.stamp, &it.payload);
+                }
+            }
+            Body::Claim(id) => {
+                if let Some(slot) = self.claims.table().find(*id) {
+                    self.claims.write_record(slot, self.now.mono, false, buf);
+                }
+            }
+            Body::Over { run, incarnation } => encode::over(buf, *run, *incarnation),
+            Body::Vote { subject, vote } => encode::vote(buf, *subject, *vote),
+            Body::Payload { target, payload } => encode::payload(buf, *target, payload),
+            Body::SyncRequest { exchange, is_joining } => {
+                if !is_joining
+                    && let Some(finer) = self.sync.finer_digest(self.config, self.claims.table())
+                {
+                    encode::finer(buf, &finer);
+                }
+                let own = self.claims.update_of(LOCAL, self.now.mono, true);
+                if let Some(own) = own {
+                    encode::sync_request(
+                        buf,
+                        *exchange,
+                        *is_joining,
+                        self.claims.table().digest(),
+                        &own,
+                    );
+                }
+            }
+            Body::SyncBusy { exchange } => {
+                encode::sync_busy(buf, *exchange);
+                let table = self.claims.table();
+                let asker = intent.to.id.and_then(|id| table.find(id)).unwrap_or(LOCAL);
+                let others = table.draw_live(self.rng, ALTERNATIVES, asker);
+                for slot in core::iter::once(LOCAL).chain(others) {
+                    self.claims.write_record(slot, self.now.mono, true, buf);
+                }
+            }
+            Body::Leave { seq } => encode::leave(buf, *seq),
+            Body::Conflict { rival, addr, is_awaited } => {
+                encode::conflict(buf, *rival, *addr, *is_awaited);
+            }
+            Body::Unreached { addr } => encode::unreached(buf, *addr),
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Whether any member still answers this node (`docs/protocol.md` §4.17).
+//!
+//! ```text
+//! in contact ──no answer for long──> pinging ──no answer──> cut off
+//!      ^                                │                      │
+//!      └─────────── an ack or a nack of any member ────────────┘
+//! ```
+//!
+//! A node that is cut off accuses its members one at a time, and ever more slowly (§4.4), so its
+//! view is full for minutes. This timer does not depend on the size of the cluster, and accuses
+//! nobody. Only answers count, because a node that hears others may still not be heard.
+
+use core::time::Duration;
+
+use crate::id::NodeId;
+use crate::membership::shared::context::Context;
+use crate::membership::shared::outbox::{Body, Destination, Plane};
+use crate::membership::shared::pings::{Ping, Purpose};
+use crate::membership::shared::speaker::Speaker;
+use crate::membership::table::LOCAL;
+use crate::membership::{Cause, Config, Event};
+use crate::time::Instant;
+use crate::wire::datagram::Run;
+
+/// Rounds of pings before the verdict. With half of all packets lost each way, the 20 pings of a
+/// cluster of five or more are all unanswered once in 300 times.
+const ROUNDS: u32 = 4;
+/// Random members that a round pings, beside the one that answered last.
+const FANOUT: usize = 4;
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Stage {
+    /// No answer is expected: the node has not joined, or the others are known to have ended.
+    #[default]
+    Alone,
+    /// Unless an answer comes, the next round or the verdict is `due`.
+    InContact { due: Instant, rounds_left: u32 },
+    /// A member that is heard is pinged, from `ping_at` on.
+    CutOff { ping_at: Instant },
+}
+
+/// The time since the last answer of a member, and the pings that ask for one.
+#[derive(Debug, Default)]
+pub(crate) struct Contact {
+    stage: Stage,
+    /// The member that answered last. In a small part of a split cluster, random pings miss it.
+    last: Option<NodeId>,
+    /// The number of all pings since the last first round.
+    seq: Option<u32>,
+    /// Whether a host has refused a connection since the last answer, so that the network works.
+    is_refused: bool,
+}
+
+/// Returns the time from the last answer to the first round. The verdict falls when the others
+/// declare this node dead, and within twice the forgiven pause. But two probes can be two intervals
+/// apart, and a node whose probes are answered sends no pings from here.
+fn quiet(config: &Config) -> Duration {
+    let Config { pause_forgiven: pause, probe_interval: interval, .. } = *config;
+    let timeout = config.probe_timeout_max;
+    let wanted = pause - timeout + interval.min(pause.saturating_sub(2 * timeout));
+    wanted.max(2 * interval + timeout)
+}
+
+fn ping(cx: &mut Context<'_>, seq: u32, target: Run, to: Destination, plane: Plane) {
+    let (sent, ends) = (cx.now, cx.now + quiet(cx.config));
+    cx.pings.insert(Ping { seq, target, purpose: Purpose::Contact, sent, ends });
+    cx.out.answer(to, plane, Body::Ping { seq, target });
+}
+
+impl Contact {
+    #[inline]
+    pub(crate) const fn due(&self) -> Option<Instant> {
+        match self.stage {
+            Stage::InContact { due, .. } => Some(due),
+            Stage::Alone | Stage::CutOff { .. } => None,
+        }
+    }
+
+    pub(crate) const fn is_cut_off(&self) -> bool {
+        matches!(self.stage, Stage::CutOff { .. })
+    }
+
+    fn restart(&mut self, cx: &Context<'_>) {
+        self.stage = match cx.table.live_count() {
+            0 => Stage::Alone,
+            _ => Stage::InContact { due: cx.now + quiet(cx.config), rounds_left: ROUNDS },
+        };
+    }
+
+    /// The view has changed. After a last member that fell silent the timer runs on, because the
+    /// fault may be this node's.
+    pub(crate) fn review(&mut self, cx: &Context<'_>, event: &Event) {
+        let is_new_start = match (event, cx.table.live_count()) {
+            (Event::Left(_), 0) => true,
+            (Event::Died(member), 0) => {
+                let cause = member.death.as_ref().map(|death| death.cause);
+                self.is_refused || cause != Some(Cause::Silence)
+            }
+            (Event::Joined(_), 1) => !self.is_cut_off(),
+            (Event::Joined(_), _) => matches!(self.stage, Stage::Alone),
+            _ => false,
+        };
+        if is_new_start {
+            self.restart(cx);
+        }
+    }
+
+    /// A host has refused a connection.
+    pub(crate) const fn refused(&mut self) {
+        self.is_refused = true;
+    }
+
+    /// `speaker` has sent an ack or a nack.
+    #[inline]
+    pub(crate) fn answered(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
+        if !speaker.is_proven || speaker.slot.is_none() || cx.table.has_left() {
+            return;
+        }
+        if self.is_cut_off() {
+            cx.out.emit(Event::Reconnected);
+        }
+        (self.last, self.is_refused) = (Some(speaker.run.id), false);
+        self.restart(cx);
+    }
+
+    /// A payload of `speaker` has been read. The probes of a node that is cut off are rare, so it
+    /// asks at once whether it is heard, too.
+    #[inline(always)]
+    pub(crate) fn heard(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
+        if let (Stage::CutOff { ping_at }, Some(seq)) = (&mut self.stage, self.seq)
+            && *ping_at <= cx.now
+            && speaker.is_proven
+            && cx.table.find_live(speaker.run).is_some()
+            && !cx.table.has_left()
+        {
+            *ping_at = cx.now + cx.config.probe_timeout_max;
+            ping(cx, seq, speaker.run, speaker.reply, speaker.plane);
+        }
+    }
+
+    /// Sends a round of pings, or passes the verdict.
+    pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
+        let Stage::InContact { rounds_left, .. } = self.stage else { return };
+        if rounds_left == 0 {
+            self.stage = Stage::CutOff { ping_at: cx.now };
+            return cx.out.emit(Event::CutOff);
+        }
+        let due = cx.now + 2 * cx.config.probe_timeout_max / ROUNDS;
+        self.stage = Stage::InContact { due, rounds_left: rounds_left - 1 };
+        if rounds_left == ROUNDS {
+            self.seq = None;
+        }
+        let (table, seq) = (cx.table, *self.seq.get_or_insert_with(|| cx.out.next_seq()));
+        let mut asked = table.draw_live(cx.rng, FANOUT, LOCAL);
+        let last = self.last.and_then(|id| table.find(id));
+        asked.extend(last.filter(|last| table.get(*last).state.is_live() && !asked.contains(last)));
+        // Datagrams alone may be blocked.
+        let plane = if rounds_left == ROUNDS - 1 { Plane::Stream } else { Plane::Datagram };
+        for slot in asked {
+            ping(cx, seq, table.run(slot), table.destination(slot), plane);
+        }
+    }
+
+    /// The node was asleep for so long, and could take no answer.
+    pub(crate) fn extend(&mut self, by: Duration) {
+        if let Stage::InContact { due, .. } = self.stage {
+            self.stage = Stage::InContact { due: due + by, rounds_left: ROUNDS };
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The probes that are relayed for others at this moment (`docs/protocol.md` §4.3).
+//!
+//! The nack leaves at 80 % of the time that the asker has left, which the request says: it arrives
+//! before the asker's verdict (defect D1 of other implementations, whose nack always comes too
+//! late). An ack after the nack is still passed on, and counts.
+
+use core::time::Duration;
+
+use crate::membership::RELAYS_MAX;
+use crate::membership::admission::addresses::Addresses;
+use crate::membership::probe::awareness::Awareness;
+use crate::membership::shared::context::Context;
+use crate::membership::shared::outbox::{Body, Plane};
+use crate::membership::shared::pings::{Purpose, Relay};
+use crate::membership::shared::speaker::Speaker;
+use crate::membership::table::LOCAL;
+use crate::time::Instant;
+use crate::wire::datagram::{NACK_LEN, Run};
+
+/// A member asks for a ping on its behalf (§4.3.3).
+pub(crate) fn ask(
+    cx: &mut Context<'_>,
+    addresses: &mut Addresses,
+    awareness: Awareness,
+    speaker: &Speaker,
+    seq: u32,
+    target: Run,
+    budget_ms: u32,
+) {
+    let table = cx.table;
+    // Only members may ask, and only about members: else anybody could make this node send
+    // anywhere.
+    let is_member =
+        speaker.slot.is_some() && (speaker.is_proven || table.find_run(speaker.run).is_some());
+    let known = table.find_run(target).filter(|&slot| slot != LOCAL && is_member);
+    let Some(slot) = known.filter(|_| cx.pings.relays_len() < RELAYS_MAX) else {
+        cx.out.stats.relays_refused += 1;
+        if budget_ms > 0 && addresses.take_answer(speaker, NACK_LEN) {
+            cx.out.answer(speaker.reply, speaker.plane, Body::Nack { seq, subject: target });
+        }
+        return;
+    };
+    if !addresses.take_answer(speaker, NACK_LEN) {
+        return;
+    }
+    let interval = cx.config.probe_interval;
+    let budget = Duration::from_millis(u64::from(budget_ms)).min(awareness.scale(interval));
+    let nack_at = (budget_ms > 0).then(|| cx.now + budget * 4 / 5);
+    let ends = cx.now + if budget_ms == 0 { interval } else { budget };
+    let relay = Relay { asker: *speaker, asker_seq: seq, nack_at };
+    let seq = cx.expect_ack(target, Purpose::Relay(relay.into()), ends);
+    if speaker.is_proven {
+        cx.out.ping(table, slot, seq, Plane::Datagram);
+    } else {
+        // §4.6: no longer than what was sent here, also to a third one.
+        cx.out.answer(table.destination(slot), Plane::Datagram, Body::Ping { seq, target });
+    }
+}
+
+/// Passes the ack of `subject` on to whoever asked for the ping, unless it comes after `ends`.
+pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Instant) {
+    if ends >= cx.now {
+        let ack = Body::AckFor { seq: relay.asker_seq, subject };
+        cx.out.answer(relay.asker.reply, relay.asker.plane, ack);
+    }
+}
+
+/// Sends the nacks that are due, and ends what is over.
+pub(crate) fn pass(cx: &mut Context<'_>) {
+    cx.pings.pass_relays(|relay, subject, ends| {
+        let is_nacked = relay.nack_at.take_if(|at| *at <= cx.now).is_some();
+        if is_nacked {
+            let nack = Body::Nack { seq: relay.asker_seq, subject };
+            cx.out.answer(relay.asker.reply, relay.asker.plane, nack);
+        }
+        // §4.6: whose address is not known to be its own gets no ack after a nack.
+        ends > cx.now && (relay.asker.is_proven || !is_nacked)
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::tests::bench::Bench;
+
+    #[test]
+    fn s4_3_3_an_ack_after_the_nack_is_passed_on() {
+        let mut bench = Bench::new(2);
+        let table = bench.claims.table();
+        let (run, reply, target) = (table.run(1), table.destination(1), table.run(2));
+        let asker = Speaker { run, reply, plane: Plane::Datagram, slot: Some(1), is_proven: true };
+        let (addresses, awareness) = (&mut Addresses::default(), Awareness::new(8));
+        ask(&mut bench.at(0), addresses, awareness, &asker, 7, target, 100);
+        assert!(matches!(bench.out.next().unwrap().body, Body::Ping { seq: 1, .. }));
+        pass(&mut bench.at(80));
+        assert!(matches!(bench.out.next().unwrap().body, Body::Nack { seq: 7, .. }));
+        let ping = bench.pings.answer(&Speaker { run: target, ..asker }, 1, target).unwrap();
+        let Purpose::Relay(relay) = ping.purpose else { panic!("{ping:?}") };
+        acked(&mut bench.at(90), &relay, target, ping.ends);
+        assert!(matches!(bench.out.next().unwrap().body, Body::AckFor { seq: 7, .. }));
+    }
+}

@@ -1,0 +1,4 @@
+mod contact;
+mod pace;
+mod rules;
+mod silence;

@@ -1,0 +1,2 @@
+mod fitness;
+mod stories;

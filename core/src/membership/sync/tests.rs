@@ -1,0 +1,203 @@
+//! Edge cases of table exchanges (`docs/protocol.md` §4.7).
+
+use alloc::vec::Vec;
+
+use crate::id::{Epoch, Incarnation, NodeId};
+use crate::membership::tests::claims::ask_for_table;
+use crate::membership::tests::forge::{Forge, messages};
+use crate::membership::tests::net::{Net, addr, id, millis, secs};
+use crate::membership::{Config, Metadata, Plane, StreamPeer};
+use crate::wire::datagram::{HEADER_LEN, Message, encode};
+
+/// §4.7: a node that was found, and has never asked anybody, exchanges tables too.
+#[test]
+fn a_node_that_was_found_exchanges_too() {
+    let mut net = Net::converged(9, Config::lan(), 4);
+    net.run_for(secs(120));
+    for host in &net.hosts {
+        assert!(host.machine.stats().syncs >= 3, "{}", host.machine.stats().syncs);
+    }
+}
+
+/// §4.7: a difference that no exchange can settle does not make exchanges go on without pause.
+#[test]
+fn a_lasting_difference_is_not_asked_about_without_end() {
+    let mut net = Net::converged(10, Config::lan(), 4);
+    // A later run of node 3 lives elsewhere, and everybody is notified; node 3 stays (§4.9.2).
+    let rival = Epoch::at(net.clock().wall);
+    let claim = Forge::of(&net, 1).alive(id(3), rival, Incarnation::ZERO, addr(50));
+    for host in 0..3 {
+        net.inject(host, addr(1), &claim);
+    }
+    // The rival answers whatever it is asked: its own machine.
+    net.start_as(4, id(3), addr(50), rival, &[0]);
+    net.run_for(secs(60));
+    let before: Vec<u64> = net.hosts.iter().map(|host| host.machine.stats().syncs).collect();
+    net.run_for(secs(60));
+    for (host, before) in net.hosts.iter().zip(before).take(4) {
+        let grown = host.machine.stats().syncs - before;
+        assert!(grown <= 12, "{grown} exchanges in a minute");
+    }
+}
+
+/// §4.7: a joiner gets the living and no tombstones.
+#[test]
+fn a_joiner_gets_no_tombstones() {
+    let mut net = Net::converged(24, Config::lan(), 4);
+    net.crash(3);
+    assert!(net.run_until(secs(30), |net| net.emitted(0, 3).contains(&"died")));
+    net.run_for(secs(30));
+    net.start(4, &[0]);
+    net.run_for(millis(20));
+    assert_eq!(net.hosts[4].machine.live_count(), 3);
+    assert_eq!(net.hosts[4].machine.get(id(3)), None);
+}
+
+/// §4.7: a node that has sent its share sends the next asker on.
+#[test]
+fn tables_are_sent_at_a_rate() {
+    let mut net = Net::converged(25, Config { sync_rate_max: 4_096, ..Config::lan() }, 2);
+    let mut forge = Forge::of(&net, 1);
+    for count in 0..400 {
+        let bytes =
+            forge.alive(NodeId::new(1_000 + count), Epoch::new(5), Incarnation::ZERO, addr(500));
+        net.inject(0, addr(1), &bytes);
+    }
+    for host in 2..4 {
+        net.start(host, &[0]);
+        net.run_for(millis(20));
+    }
+    assert_eq!(net.hosts[2].machine.live_count(), 402);
+    assert_eq!(net.hosts[0].machine.stats().syncs_busy, 1);
+    let known = net.hosts[3].machine.live_count();
+    assert!((2..=9).contains(&known), "the one it asked and a few more, not {known}");
+}
+
+/// §4.7: the asker gives what it had when it asked, and not what it has learnt since.
+#[test]
+fn the_asker_gives_what_it_had() {
+    let mut net = Net::converged(26, Config::lan(), 2);
+    net.run_for(secs(30));
+    // Gossip would be faster.
+    net.no_datagrams = true;
+    let mut forge = Forge::of(&net, 0);
+    let [early, late] = [1_000, 1_001].map(NodeId::new);
+    for member in [early, late] {
+        let bytes = forge.alive(member, Epoch::new(5), Incarnation::ZERO, addr(500));
+        net.inject(1, addr(0), &bytes);
+    }
+    net.tap = Some(Vec::new());
+    net.with(1, ask_for_table);
+    let bytes = forge.alive(late, Epoch::new(5), Incarnation::new(1), addr(500));
+    net.inject(1, addr(0), &bytes);
+    net.run_for(millis(30));
+    let sent = net.tap.take().unwrap();
+    let emitted: Vec<NodeId> = sent
+        .iter()
+        .filter(|(from, plane, _)| (*from, *plane) == (1, Plane::Stream))
+        .flat_map(|(_, _, bytes)| messages(bytes))
+        .filter_map(|message| match message {
+            Message::Update(update) => Some(update.id),
+            _ => None,
+        })
+        .collect();
+    assert!(emitted.contains(&early) && !emitted.contains(&late), "{emitted:?}");
+}
+
+/// §4.7: an exchange is answered by whom it was asked of, and fails when its stream does.
+#[test]
+fn an_exchange_is_between_two() {
+    let mut net = Net::converged(27, Config::lan(), 3);
+    net.run_for(secs(300));
+    net.tap = Some(Vec::new());
+    net.with(1, ask_for_table);
+    let sent = net.tap.take().unwrap();
+    let number = sent.iter().find_map(|(_, _, bytes)| {
+        messages(bytes).iter().find_map(|message| match message {
+            Message::SyncRequest { exchange, .. } => Some(*exchange),
+            _ => None,
+        })
+    });
+    let chunk = |net: &Net, host| {
+        Forge::of(net, host)
+            .payload(|bytes| encode::sync_chunk(bytes, number.unwrap(), true, true, 0))
+    };
+    for (host, open) in [(2, 1), (0, 0)] {
+        let bytes = chunk(&net, host);
+        let local = net.hosts[host].machine.local();
+        let peer = StreamPeer { id: local.id, epoch: local.epoch, addr: local.addr };
+        net.with(1, |machine, now| machine.handle_stream(now, peer, &bytes));
+        assert_eq!(net.hosts[1].machine.sizes().exchanges, open);
+    }
+    net.crash(0);
+    net.with(1, ask_for_table);
+    assert_eq!(net.hosts[1].machine.sizes().exchanges, 1);
+    net.run_for(millis(10));
+    assert_eq!(net.hosts[1].machine.sizes().exchanges, 0, "and not only after the timeout");
+    assert_eq!(net.hosts[1].machine.stats().syncs_failed, 1);
+}
+
+/// §4.7.1: a finer digest goes along where differences are expected: with the first question, and
+/// after one that has taught something.
+#[test]
+fn a_finer_digest_is_sent_where_differences_are_expected() {
+    let mut net = Net::converged(31, Config::lan(), 2);
+    let mut forge = Forge::of(&net, 1);
+    let mut payload = forge.payload(|_| {});
+    for other in 100..300 {
+        let claim = forge.alive(id(other), Epoch::new(1), Incarnation::ZERO, addr(other));
+        payload.extend_from_slice(&claim[HEADER_LEN..]);
+    }
+    let local = net.hosts[1].machine.local();
+    let peer = StreamPeer { id: local.id, epoch: local.epoch, addr: local.addr };
+    net.with(0, |machine, now| machine.handle_stream(now, peer, &payload));
+    let machine = &mut net.hosts[0].machine;
+    assert_eq!(machine.live_count(), 201);
+    for (interval, is_sent) in
+        [(machine.config.sync_interval_min, true), (machine.config.sync_interval, false)]
+    {
+        machine.sync.interval = interval;
+        assert_eq!(
+            machine.sync.finer_digest(&machine.config, machine.claims.table()).is_some(),
+            is_sent
+        );
+    }
+}
+
+/// §4.7: everybody begins exchanges, also a node that was joined and joined nobody.
+#[test]
+fn the_first_node_begins_exchanges_too() {
+    let mut net = Net::converged(2, Config::lan(), 3);
+    net.run_for(secs(120));
+    for host in 0..3 {
+        assert!(net.hosts[host].machine.stats().syncs_equal > 0, "node {host} asks others");
+    }
+}
+
+/// §4.7: equal tables are found equal by one digest, and exchanges grow rare; a difference that
+/// gossip missed is found.
+#[test]
+fn exchanges_move_only_what_differs() {
+    let mut net = Net::converged(12, Config::lan(), 8);
+    net.run_for(secs(300));
+    let before: Vec<u64> =
+        net.hosts.iter().map(|host| host.machine.stats().stream_bytes_out).collect();
+    net.run_for(secs(300));
+    for (host, before) in net.hosts.iter().zip(before) {
+        let grown = host.machine.stats().stream_bytes_out - before;
+        // Ten digests of 512 bytes and their empty answers, asked and answered; no records.
+        assert!(grown < 40 * 700, "{grown} bytes in 300 s");
+    }
+    // V3: with no gossip at all, exchanges alone carry a change to everybody.
+    net.hosts.iter_mut().for_each(|host| host.machine.claims.drop_rumors());
+    net.loss_percent = 0;
+    net.with(2, |machine, now| {
+        machine.set_metadata(now, Metadata::new().with("k", "w").unwrap()).unwrap();
+        machine.claims.drop_rumors();
+    });
+    assert!(net.run_until(secs(300), |net| {
+        (0..8).all(|host| {
+            host == 2 || net.hosts[host].machine.get(id(2)).unwrap().metadata.get("k") == Some("w")
+        })
+    }));
+}

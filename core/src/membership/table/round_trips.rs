@@ -1,0 +1,117 @@
+//! How far away each member is: the smoothed round trip of the probes that it answered
+//! (`docs/protocol.md` §4.3.5).
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::membership::table::ring::Slot;
+use crate::time::Instant;
+
+/// A change that is smaller is no reason for a new view, however short the round trip: a busy host
+/// answers so much later.
+const NOISE_MICROS: u32 = 500;
+
+/// How long no new view is made for round trips alone, for each member: a view of 10,000 members is
+/// made every ten seconds at most, and one of three as soon as there is something new.
+const QUIET_PER_MEMBER: Duration = Duration::from_millis(1);
+
+/// The round trips to all members, by their slots: eight bytes a member.
+#[derive(Debug, Default)]
+pub(crate) struct RoundTrips {
+    by_slot: Vec<RoundTrip>,
+    /// Some have changed noticeably since the last view that was made for them.
+    has_news: bool,
+    /// Before this instant no view is made for them.
+    quiet_until: Option<Instant>,
+}
+
+/// Microseconds; 0 until there is a sample.
+#[derive(Clone, Copy, Debug, Default)]
+struct RoundTrip {
+    smoothed: u32,
+    /// As it was when it last was news.
+    reported: u32,
+}
+
+impl RoundTrips {
+    /// The smoothed round trip to the member in `slot`, if it has answered a probe.
+    pub(crate) fn get(&self, slot: Slot) -> Option<Duration> {
+        let smoothed = self.by_slot.get(slot as usize)?.smoothed;
+        (smoothed > 0).then(|| Duration::from_micros(smoothed.into()))
+    }
+
+    /// Takes a sample in. Returns whether it is time for a view with what has changed.
+    pub(crate) fn observe(
+        &mut self,
+        slot: Slot,
+        sample: Duration,
+        now: Instant,
+        members: usize,
+    ) -> bool {
+        let at = slot as usize;
+        if self.by_slot.len() <= at {
+            // As the table's records: by an eighth, not by doubling.
+            self.by_slot.reserve_exact(at + at / 8 + 16 - self.by_slot.len());
+            self.by_slot.resize(at + 1, RoundTrip::default());
+        }
+        self.has_news |= self.by_slot[at].observe(sample);
+        if !self.has_news || self.quiet_until.is_some_and(|until| now < until) {
+            return false;
+        }
+        self.has_news = false;
+        let members = u32::try_from(members).unwrap_or(u32::MAX);
+        self.quiet_until = Some(now + QUIET_PER_MEMBER.saturating_mul(members));
+        true
+    }
+
+    /// The member in `slot` is another one, or elsewhere.
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        if let Some(known) = self.by_slot.get_mut(slot as usize) {
+            *known = RoundTrip::default();
+        }
+    }
+}
+
+impl RoundTrip {
+    /// Returns whether it is noticeably different from the value last reported. A sample counts for
+    /// a quarter, not for an eighth as in TCP: there is one in as many probe intervals as there are
+    /// members.
+    fn observe(&mut self, sample: Duration) -> bool {
+        let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
+        self.smoothed = match self.smoothed {
+            0 => sample,
+            known => (known - known / 4 + sample / 4).max(1),
+        };
+        let is_news = self.reported == 0
+            || self.smoothed.abs_diff(self.reported)
+                > (self.reported / 4).saturating_add(NOISE_MICROS);
+        if is_news {
+            self.reported = self.smoothed;
+        }
+        is_news
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// §4.3.5: small changes, and changes that come too soon, make no new view.
+    #[test]
+    fn s4_3_5_only_what_is_noticeable_and_not_too_soon_makes_a_view() {
+        let mut trips = RoundTrips::default();
+        let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
+        assert_eq!(trips.get(3), None);
+        assert!(trips.observe(3, 10 * MS, at(0), 100), "the first sample of a member is news");
+        assert_eq!(trips.get(3), Some(10 * MS));
+        assert!(!trips.observe(3, 60 * MS, at(50), 100), "so is 22.5 ms, but it is too soon");
+        assert!(trips.observe(3, 22 * MS, at(100), 100), "100 members, 100 ms");
+        assert!(!trips.observe(3, 26 * MS, at(400), 100), "23 ms is about as much as 22.5 ms");
+        assert!(!trips.observe(3, 40 * MS, at(500), 100), "27 ms too");
+        assert!(trips.observe(3, 40 * MS, at(600), 100), "30 ms is not");
+        trips.forget(3);
+        assert_eq!((trips.get(3), trips.get(4)), (None, None));
+    }
+}
