@@ -5,6 +5,18 @@
 //! Such a body is decoded once, where its handler runs, and is not read in place. It has the
 //! fingerprint of [`Raw`], so a raw caller or handler can be the other end. Two ends with
 //! different codecs refuse each other. Changes of the type follow the rules of the format.
+//!
+//! With the three codecs here, a value arrives equal or its call fails at the sender. The
+//! exception is a type whose own implementation loses information, for example by skipping a field.
+
+#[cfg(feature = "cbor")]
+mod cbor;
+#[cfg(feature = "json")]
+mod json;
+#[cfg(feature = "prost")]
+mod proto;
+#[cfg(any(feature = "cbor", feature = "json"))]
+mod survey;
 
 use std::error::Error;
 use std::fmt;
@@ -17,6 +29,13 @@ use chinwag_core::layout::{Description, Layout, TypeLayout};
 
 use crate::message::malformed::Malformed;
 use crate::message::method::{Body, Described, Raw, sealed::Sealed};
+
+#[cfg(feature = "cbor")]
+pub use cbor::{Cbor, CborCodec};
+#[cfg(feature = "json")]
+pub use json::{Json, JsonCodec};
+#[cfg(feature = "prost")]
+pub use proto::{Proto, ProtoCodec};
 
 /// Why a [`Codec`] failed. The peer sees the text of an error in decoding.
 pub type CodecError = Box<dyn Error + Send + Sync>;
@@ -133,83 +152,5 @@ impl<T, C> Clone for Encoded<T, C> {
 impl<T: fmt::Debug, C> fmt::Debug for Encoded<T, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value.fmt(f)
-    }
-}
-
-/// A serde type as JSON, nested at most 127 deep.
-#[cfg(feature = "json")]
-pub type Json<T> = Encoded<T, JsonCodec>;
-
-/// The codec of [`Json`].
-#[cfg(feature = "json")]
-#[derive(Clone, Copy, Debug)]
-pub enum JsonCodec {}
-
-#[cfg(feature = "json")]
-impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for JsonCodec {
-    const NAME: &'static str = "JSON";
-
-    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
-        Ok(serde_json::to_vec(value)?)
-    }
-
-    fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        Ok(serde_json::from_slice(&bytes)?)
-    }
-}
-
-/// A serde type as CBOR, nested at most 256 deep. Like JSON it names fields and variants, so none
-/// is taken for another. Unlike JSON it holds bytes, every float, and maps with any key.
-#[cfg(feature = "cbor")]
-pub type Cbor<T> = Encoded<T, CborCodec>;
-
-/// The codec of [`Cbor`].
-#[cfg(feature = "cbor")]
-#[derive(Clone, Copy, Debug)]
-pub enum CborCodec {}
-
-#[cfg(feature = "cbor")]
-impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for CborCodec {
-    const NAME: &'static str = "CBOR";
-
-    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
-        Ok(cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?)
-    }
-
-    fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        use cbor4ii::core::dec::{self, Read, Reference};
-        use cbor4ii::serde::{DecodeError, Deserializer};
-
-        let mut deserializer = Deserializer::new(cbor4ii::core::utils::SliceReader::new(&bytes));
-        let value = T::deserialize(&mut deserializer).map_err(|why| match why {
-            DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
-            why => why.to_string(),
-        })?;
-        match deserializer.into_inner().fill(1) {
-            Ok(Reference::Long([])) => Ok(value),
-            _ => Err("bytes follow the value".into()),
-        }
-    }
-}
-
-/// A prost type as protobuf, nested at most 100 deep.
-#[cfg(feature = "prost")]
-pub type Proto<T> = Encoded<T, ProtoCodec>;
-
-/// The codec of [`Proto`].
-#[cfg(feature = "prost")]
-#[derive(Clone, Copy, Debug)]
-pub enum ProtoCodec {}
-
-#[cfg(feature = "prost")]
-impl<T: prost::Message + Default> Codec<T> for ProtoCodec {
-    const NAME: &'static str = "protobuf";
-
-    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
-        Ok(value.encode_to_vec())
-    }
-
-    fn decode(bytes: Bytes) -> Result<T, CodecError> {
-        Ok(T::decode(bytes)?)
     }
 }

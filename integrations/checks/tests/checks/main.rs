@@ -4,6 +4,7 @@
 mod bodies;
 mod golden;
 mod layers;
+mod values;
 
 use std::collections::HashMap;
 use std::time::Duration;

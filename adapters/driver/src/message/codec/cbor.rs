@@ -1,0 +1,114 @@
+//! [`Cbor`]: serde types as CBOR.
+//!
+//! Plain CBOR is what cbor4ii writes. It has the same bytes for `()` and an empty list, and for
+//! `None` and `Some(None)`. It also asks types for their compact form, but serde expects the
+//! readable one inside tagged enums and flattened structs. A value that plain CBOR would change
+//! travels in the [exact] form instead.
+
+mod exact;
+mod read;
+mod write;
+
+use bytes::Bytes;
+use cbor4ii::core::dec::{self, Read as _, Reference};
+use cbor4ii::core::error::Never;
+use cbor4ii::core::utils::SliceReader;
+use cbor4ii::serde::{DecodeError, Deserializer};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use self::exact::Style;
+use super::survey::Survey;
+use super::{Codec, CodecError, Encoded};
+
+/// A serde type as CBOR, nested at most 256 deep. Like JSON it names fields and variants, so none
+/// is taken for another. Unlike JSON it holds bytes, every float, nested options, and maps with any
+/// key.
+///
+/// A value that plain CBOR would change, such as `Some(None)`, is sent in a tagged form. Releases
+/// up to 0.1.2 refuse that form.
+pub type Cbor<T> = Encoded<T, CborCodec>;
+
+/// The codec of [`Cbor`].
+#[derive(Clone, Copy, Debug)]
+pub enum CborCodec {}
+
+impl<T: Serialize + DeserializeOwned> Codec<T> for CborCodec {
+    const NAME: &'static str = "CBOR";
+
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
+        let sent = survey(value)?;
+        let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
+        if is_fragile(&sent) { choose_form(value, &sent, plain) } else { Ok(plain) }
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, CodecError> {
+        decode(&bytes)
+    }
+}
+
+/// Returns whether plain CBOR may change the value.
+fn is_fragile(survey: &Survey) -> bool {
+    let Survey { units, some_nones, wide_integers, odd_keys, two_forms, is_deep, .. } = survey;
+    *is_deep
+        || [units, some_nones, wide_integers, odd_keys, two_forms].iter().any(|it| !it.is_empty())
+}
+
+/// Returns the bytes of the first form in which `value` arrives unchanged.
+fn choose_form<T: Serialize + DeserializeOwned>(
+    value: &T,
+    sent: &Survey,
+    plain: Vec<u8>,
+) -> Result<Vec<u8>, CodecError> {
+    let arrival = |bytes: &[u8]| survey(&decode::<T>(bytes)?);
+    let plain_arrival = arrival(&plain).ok();
+    if plain_arrival.as_ref() == Some(sent) {
+        return Ok(plain);
+    }
+    let compact = write::to_vec(value, Style::Compact)?;
+    if arrival(&compact).is_ok_and(|arrival| arrival == *sent) {
+        return Ok(compact);
+    }
+    let readable = write::to_vec(value, Style::Readable)?;
+    let best = arrival(&readable).map_err(|why| format!("its CBOR cannot be read back: {why}"))?;
+    if best == *sent {
+        Ok(readable)
+    } else if !sent.wide_integers.is_empty() && best.wide_integers != sent.wide_integers {
+        let location = sent.wide_integers.location();
+        Err(format!("serde cannot read the 128-bit integer{location} back").into())
+    } else if plain_arrival == Some(best) {
+        // The type changes the value in every form, for example by skipping a field.
+        Ok(plain)
+    } else {
+        Err("it would arrive as another value; check the type's untagged variants".into())
+    }
+}
+
+/// Surveys `value` without the number of its keys, which CBOR never changes.
+fn survey<T: Serialize>(value: &T) -> Result<Survey, CodecError> {
+    Ok(Survey { keys: 0, ..Survey::of(value)? })
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    let (value, mut rest) = match Style::strip(bytes) {
+        Some((style, content)) => read::from_slice(content, style),
+        None => decode_plain(bytes),
+    }
+    .map_err(|why| match why {
+        DecodeError::Core(dec::Error::DepthOverflow { .. }) => "it is nested too deeply".into(),
+        DecodeError::Custom(why) => why.into(),
+        why => why.to_string(),
+    })?;
+    match rest.fill(1) {
+        Ok(Reference::Long([])) => Ok(value),
+        _ => Err("bytes follow the value".into()),
+    }
+}
+
+/// Returns the value at the start of `bytes`, and the bytes after it.
+fn decode_plain<T: DeserializeOwned>(
+    bytes: &[u8],
+) -> Result<(T, SliceReader<'_>), DecodeError<Never>> {
+    let mut deserializer = Deserializer::new(SliceReader::new(bytes));
+    Ok((T::deserialize(&mut deserializer)?, deserializer.into_inner()))
+}

@@ -1,0 +1,71 @@
+//! [`Json`]: serde types as JSON.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::survey::{Survey, Tally};
+use super::{Codec, CodecError, Encoded};
+
+/// A serde type as JSON, nested at most 127 deep.
+///
+/// A value that JSON would change is not sent: NaN, infinity, `Some(None)`, `Some(())`, or a map
+/// with numbers as keys inside a tagged enum. `Cbor` holds all of those.
+pub type Json<T> = Encoded<T, JsonCodec>;
+
+/// The codec of [`Json`].
+#[derive(Clone, Copy, Debug)]
+pub enum JsonCodec {}
+
+impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
+    const NAME: &'static str = "JSON";
+
+    fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
+        let sent = Survey::of(value)?;
+        let bytes = serde_json::to_vec(value)?;
+        if !sent.is_deep && fragile_parts(&sent).iter().all(|(parts, _)| parts.is_empty()) {
+            return Ok(bytes);
+        }
+        match serde_json::from_slice::<T>(&bytes) {
+            Ok(copy) => compare(&sent, Survey::of(&copy)?).map(|()| bytes),
+            Err(_) if !sent.non_finite.is_empty() => Err(cannot_hold(&sent.non_finite, NON_FINITE)),
+            Err(why) => Err(format!("its JSON cannot be read back: {why}").into()),
+        }
+    }
+
+    fn decode(bytes: Bytes) -> Result<T, CodecError> {
+        Ok(serde_json::from_slice(&bytes)?)
+    }
+}
+
+const NON_FINITE: &str = "NaN or infinity";
+
+/// Returns the parts that JSON may change, each with its name.
+fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
+    [
+        (&survey.non_finite, NON_FINITE),
+        (&survey.some_nones, "`Some(None)`"),
+        (&survey.some_units, "`Some` of `()` or of null"),
+        (&survey.wide_integers, "the 128-bit integer"),
+        (&survey.rounded_twice, "the `f32`"),
+        (&survey.bytes, "the byte string"),
+        (&survey.odd_keys, "the keys of the map"),
+    ]
+}
+
+/// Fails if JSON has changed a part of the value.
+fn compare(sent: &Survey, mut copy: Survey) -> Result<(), CodecError> {
+    // JSON drops no entry of a map. If entries are missing, the type has dropped them itself.
+    if copy.keys != sent.keys {
+        copy.odd_keys = sent.odd_keys;
+    }
+    let mut pairs = fragile_parts(sent).into_iter().zip(fragile_parts(&copy));
+    match pairs.find(|((sent, _), (copy, _))| !sent.is_empty() && sent != copy) {
+        Some(((parts, name), _)) => Err(cannot_hold(parts, name)),
+        None => Ok(()),
+    }
+}
+
+fn cannot_hold(parts: &Tally, name: &str) -> CodecError {
+    format!("JSON cannot hold {name}{}", parts.location()).into()
+}

@@ -1,0 +1,384 @@
+//! [`Survey`]: the parts of a serde value that a format may change.
+//!
+//! Numbers, texts, lists and structs survive every format, so most values are sent unchecked. A
+//! value with a fragile part is decoded at the sender, and the surveys of the value and of the copy
+//! are compared. That needs no `PartialEq`, and does not depend on the order of a hash map. It also
+//! ignores the ordinary fields that a type drops on purpose.
+
+use std::cell::Cell;
+use std::fmt::Display;
+
+use chinwag_core::rng::mix;
+use serde::de::value::Error;
+use serde::ser::{self, Error as _, Serialize, Serializer};
+
+/// The depth up to which every format decodes every value.
+const DEPTH_SAFE: u32 = 100;
+
+/// The depth at which a survey stops, to protect the stack. No format decodes such a value.
+const DEPTH_MAX: u32 = 1_024;
+
+/// The only `f32` whose shortest decimal form gives another `f32` when it is read as an `f64`
+/// first. serde reads it so inside tagged enums and flattened structs.
+const ROUNDED_TWICE: f32 = 7.038_531e-26;
+
+/// The fragile parts of one value.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Survey {
+    /// `()` and unit structs.
+    pub(super) units: Tally,
+    /// `Some(None)`, with any number of layers.
+    pub(super) some_nones: Tally,
+    /// `Some(())`, with any number of layers.
+    pub(super) some_units: Tally,
+    /// NaN and the infinities.
+    pub(super) non_finite: Tally,
+    /// Numbers that tagged enums and flattened structs cannot take: `i128` and `u128`.
+    pub(super) wide_integers: Tally,
+    /// Occurrences of [`ROUNDED_TWICE`].
+    pub(super) rounded_twice: Tally,
+    /// Byte strings.
+    pub(super) bytes: Tally,
+    /// Map keys that are not texts.
+    pub(super) odd_keys: Tally,
+    /// The number of all map keys.
+    pub(super) keys: u64,
+    /// The content of values that have both a readable and a compact form, such as addresses.
+    pub(super) two_forms: Tally,
+    /// Whether the value is nested deeper than [`DEPTH_SAFE`].
+    pub(super) is_deep: bool,
+}
+
+/// The parts of one kind. Two tallies are equal if they hold the same parts, in any order.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    count: u64,
+    hash_sum: u64,
+    /// The struct field that holds the first part.
+    field: Option<&'static str>,
+}
+
+impl Survey {
+    /// Surveys `value` in its readable form.
+    ///
+    /// # Errors
+    /// The value refuses to be serialized, or is nested too deeply for every format.
+    pub(super) fn of<T: Serialize>(value: &T) -> Result<Self, Error> {
+        let mut survey = Self::default();
+        value.serialize(Surveyor::new(&mut survey, Place::default()))?;
+        Ok(survey)
+    }
+}
+
+impl Tally {
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Returns words for an error message that say where the first part is.
+    pub(super) fn location(&self) -> String {
+        self.field.map_or_else(String::new, |field| format!(" in the field `{field}`"))
+    }
+
+    fn add(&mut self, place: Place, content: &[u8]) {
+        let hash = content.iter().fold(1, |hash, byte| mix(hash ^ u64::from(*byte)));
+        self.count += 1;
+        self.hash_sum = self.hash_sum.wrapping_add(hash);
+        self.field = self.field.or(place.field);
+    }
+}
+
+impl PartialEq for Tally {
+    fn eq(&self, other: &Self) -> bool {
+        (self.count, self.hash_sum) == (other.count, other.hash_sum)
+    }
+}
+
+/// The position of a part within the whole value.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    depth: u32,
+    /// The number of `Some` directly around the part.
+    somes: u32,
+    is_key: bool,
+    /// The innermost struct field around the part.
+    field: Option<&'static str>,
+    /// Whether a value around the part has asked if the format is human-readable.
+    has_two_forms: bool,
+}
+
+/// A serializer that writes nothing, and adds one part of a value to a survey.
+struct Surveyor<'a> {
+    survey: &'a mut Survey,
+    place: Cell<Place>,
+}
+
+/// The serializer of the elements of a list, map or struct.
+struct Elements<'a> {
+    survey: &'a mut Survey,
+    place: Place,
+}
+
+impl<'a> Surveyor<'a> {
+    fn new(survey: &'a mut Survey, place: Place) -> Self {
+        Self { survey, place: Cell::new(place) }
+    }
+
+    fn add(&mut self, tally: fn(&mut Survey) -> &mut Tally, content: &[u8]) {
+        tally(self.survey).add(self.place.get(), content);
+    }
+
+    fn text(mut self, content: &[u8]) -> Result<(), Error> {
+        if self.place.get().has_two_forms {
+            self.add(|survey| &mut survey.two_forms, content);
+        }
+        Ok(())
+    }
+
+    /// Notes a part that has no elements and is no text.
+    fn scalar(mut self, content: &[u8]) -> Result<(), Error> {
+        self.note_odd_key();
+        self.text(content)
+    }
+
+    /// Notes a part that JSON writes as `null`. `wrapped` counts it if it is inside a `Some`.
+    fn null(mut self, wrapped: fn(&mut Survey) -> &mut Tally) -> Result<(), Error> {
+        let somes = self.place.get().somes;
+        if somes > 0 {
+            self.add(wrapped, &somes.to_le_bytes());
+        }
+        self.scalar(&[])
+    }
+
+    fn note_odd_key(&mut self) {
+        if self.place.get().is_key {
+            self.add(|survey| &mut survey.odd_keys, &[]);
+        }
+    }
+
+    /// Returns the current place, `levels` deeper.
+    fn deeper(&mut self, levels: u32) -> Result<Place, Error> {
+        let depth = self.place.get().depth + levels;
+        if depth > DEPTH_MAX {
+            return Err(Error::custom("it is nested too deeply"));
+        }
+        self.survey.is_deep |= depth > DEPTH_SAFE;
+        Ok(Place { depth, ..self.place.get() })
+    }
+
+    fn elements(mut self, levels: u32) -> Result<Elements<'a>, Error> {
+        self.note_odd_key();
+        let place = Place { somes: 0, is_key: false, ..self.deeper(levels)? };
+        Ok(Elements { survey: self.survey, place })
+    }
+}
+
+macro_rules! integers {
+    ($($method:ident $type:ty),*) => {$(
+        fn $method(self, number: $type) -> Result<(), Error> {
+            self.scalar(&number.to_le_bytes())
+        }
+    )*};
+}
+
+impl<'a> Serializer for Surveyor<'a> {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = Elements<'a>;
+    type SerializeTuple = Elements<'a>;
+    type SerializeTupleStruct = Elements<'a>;
+    type SerializeTupleVariant = Elements<'a>;
+    type SerializeMap = Elements<'a>;
+    type SerializeStruct = Elements<'a>;
+    type SerializeStructVariant = Elements<'a>;
+
+    integers!(serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64);
+    integers!(serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64);
+
+    fn serialize_i128(self, number: i128) -> Result<(), Error> {
+        self.serialize_u128(number.cast_unsigned())
+    }
+
+    fn serialize_u128(mut self, number: u128) -> Result<(), Error> {
+        self.add(|survey| &mut survey.wide_integers, &number.to_le_bytes());
+        self.scalar(&number.to_le_bytes())
+    }
+
+    fn serialize_f32(mut self, number: f32) -> Result<(), Error> {
+        if number.abs() == ROUNDED_TWICE {
+            self.add(|survey| &mut survey.rounded_twice, &[]);
+        }
+        self.serialize_f64(number.into())
+    }
+
+    fn serialize_f64(mut self, number: f64) -> Result<(), Error> {
+        let content = if number.is_nan() { f64::NAN } else { number }.to_le_bytes();
+        if !number.is_finite() {
+            self.add(|survey| &mut survey.non_finite, &content);
+        }
+        self.scalar(&content)
+    }
+
+    fn serialize_bool(self, value: bool) -> Result<(), Error> {
+        self.scalar(&[value.into()])
+    }
+
+    fn serialize_char(self, letter: char) -> Result<(), Error> {
+        self.serialize_str(letter.encode_utf8(&mut [0; 4]))
+    }
+
+    fn serialize_str(self, text: &str) -> Result<(), Error> {
+        self.text(text.as_bytes())
+    }
+
+    fn collect_str<T: Display + ?Sized>(self, text: &T) -> Result<(), Error> {
+        match self.place.get().has_two_forms {
+            true => self.serialize_str(&text.to_string()),
+            false => Ok(()),
+        }
+    }
+
+    fn serialize_bytes(mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.add(|survey| &mut survey.bytes, &[]);
+        self.scalar(bytes)
+    }
+
+    fn serialize_none(self) -> Result<(), Error> {
+        self.null(|survey| &mut survey.some_nones)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Error> {
+        let place = self.deeper(1)?;
+        value.serialize(Surveyor::new(self.survey, Place { somes: place.somes + 1, ..place }))
+    }
+
+    fn serialize_unit(mut self) -> Result<(), Error> {
+        self.add(|survey| &mut survey.units, &[]);
+        self.null(|survey| &mut survey.some_units)
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
+        self.serialize_unit()
+    }
+
+    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Result<(), Error> {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T>(self, _: &str, value: &T) -> Result<(), Error>
+    where
+        T: Serialize + ?Sized,
+    {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T>(self, _: &str, _: u32, _: &str, value: &T) -> Result<(), Error>
+    where
+        T: Serialize + ?Sized,
+    {
+        self.elements(1)?.element(value)
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Elements<'a>, Error> {
+        self.elements(1)
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Elements<'a>, Error> {
+        self.elements(1)
+    }
+
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Elements<'a>, Error> {
+        self.elements(1)
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        _: &str,
+        _: u32,
+        _: &str,
+        _: usize,
+    ) -> Result<Elements<'a>, Error> {
+        self.elements(2)
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Elements<'a>, Error> {
+        self.elements(1)
+    }
+
+    fn serialize_struct(self, _: &str, _: usize) -> Result<Elements<'a>, Error> {
+        self.elements(1)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &str,
+        _: u32,
+        _: &str,
+        _: usize,
+    ) -> Result<Elements<'a>, Error> {
+        self.elements(2)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.place.set(Place { has_two_forms: true, ..self.place.get() });
+        true
+    }
+}
+
+impl Elements<'_> {
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        value.serialize(Surveyor::new(self.survey, self.place))
+    }
+
+    fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Error> {
+        value.serialize(Surveyor::new(self.survey, Place { field: Some(name), ..self.place }))
+    }
+}
+
+/// Implements one of serde's traits for elements, whose `$method` calls `$ours`.
+macro_rules! elements {
+    ($($trait:ident::$method:ident => $ours:ident($($name:ident)?);)*) => {$(
+        impl ser::$trait for Elements<'_> {
+            type Ok = ();
+            type Error = Error;
+
+            fn $method<T>(&mut self, $($name: &'static str,)? value: &T) -> Result<(), Error>
+            where
+                T: Serialize + ?Sized,
+            {
+                self.$ours($($name,)? value)
+            }
+
+            fn end(self) -> Result<(), Error> {
+                Ok(())
+            }
+        }
+    )*};
+}
+
+elements! {
+    SerializeSeq::serialize_element => element();
+    SerializeTuple::serialize_element => element();
+    SerializeTupleStruct::serialize_field => element();
+    SerializeTupleVariant::serialize_field => element();
+    SerializeStruct::serialize_field => field(name);
+    SerializeStructVariant::serialize_field => field(name);
+}
+
+impl ser::SerializeMap for Elements<'_> {
+    type Ok = ();
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        self.survey.keys += 1;
+        key.serialize(Surveyor::new(self.survey, Place { is_key: true, ..self.place }))
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        self.element(value)
+    }
+
+    fn end(self) -> Result<(), Error> {
+        Ok(())
+    }
+}
