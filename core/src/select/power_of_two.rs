@@ -23,7 +23,8 @@ pub struct PowerOfTwo {
 }
 
 impl PowerOfTwo {
-    /// A selector whose draws follow from `seed`.
+    /// A selector whose draws follow from `seed` and from the [topology's](Topology::seeded). So
+    /// all nodes may use the same number.
     pub const fn new(seed: u64) -> Self {
         Self { state: AtomicU64::new(seed) }
     }
@@ -34,7 +35,7 @@ impl PowerOfTwo {
             return;
         }
         let len = members.len();
-        let cut = if count == 1 { 0 } else { below(self.draw(), len).0 };
+        let cut = if count == 1 { 0 } else { below(self.draw(on), len).0 };
         let member =
             |at: usize| members.start + if at + cut >= len { at + cut - len } else { at + cut };
         // Part sizes differ by one at most: the first `longer` parts have one more.
@@ -58,7 +59,7 @@ impl PowerOfTwo {
         size: usize,
         member: impl Fn(usize) -> usize,
     ) -> usize {
-        let (first, rest) = below(self.draw(), size);
+        let (first, rest) = below(self.draw(on), size);
         // The second is drawn from the others, by its distance from the first.
         let second = first + 1 + below(rest, size - 1).0;
         let second = if second >= size { second - size } else { second };
@@ -66,9 +67,9 @@ impl PowerOfTwo {
         if on.load_at(member(second)) < on.load_at(member(first)) { second } else { first }
     }
 
-    fn draw(&self) -> u64 {
+    fn draw(&self, on: &Topology) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        mix(self.state.fetch_add(STEP, Relaxed).wrapping_add(STEP))
+        mix(self.state.fetch_add(STEP, Relaxed).wrapping_add(STEP) ^ on.seed())
     }
 }
 

@@ -573,3 +573,27 @@ fn threads_share_a_topology_and_its_turns() {
     // No turn is lost or given twice, so 4,000 calls over 40 members are exactly 100 each.
     assert!(load.len() == 40 && load.values().all(|&n| n == 100), "{load:?}");
 }
+
+#[test]
+fn nodes_with_different_seeds_spread_their_first_selections() {
+    for (index, (name, _)) in selectors(0).into_iter().enumerate() {
+        if name == "rendezvous" {
+            continue;
+        }
+        // A guest begins with no members, and a group is a part of its later topology.
+        let first_pick = |seed, is_part: bool| {
+            let empty = Topology::new(0, node(7, 0), "dc-7", members(&[])).without_local();
+            let all = empty.seeded(seed).next(1, node(7, 0), "dc-7", members(&[4, 4]));
+            let on = if is_part { all.part(None, |_| true) } else { all };
+            pick(&*selectors(0)[index].1, &on, Consistency::One).unwrap()[0]
+        };
+        for is_part in [false, true] {
+            let mut counts = BTreeMap::<_, u32>::new();
+            (0..800).for_each(|seed| *counts.entry(first_pick(seed, is_part)).or_default() += 1);
+            // `Nearest` stays within one data centre.
+            let len = if name == "nearest" { 4 } else { 8 };
+            assert_eq!(counts.len(), len, "{name}: {counts:?}");
+            assert!(counts.values().all(|count| *count > 60), "{name}: {counts:?}");
+        }
+    }
+}

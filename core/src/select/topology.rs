@@ -10,6 +10,7 @@ use core::time::Duration;
 use super::{Load, Picks};
 use crate::id::NodeId;
 use crate::membership::Member;
+use crate::rng::mix;
 
 /// The live members other than the local node, grouped by data centre: an immutable snapshot to
 /// select from.
@@ -36,6 +37,8 @@ pub struct Topology {
     /// Whose turn it is among the other data centres, and among all of them (for `Quorum`).
     turn_others: AtomicU32,
     turn_all: AtomicU32,
+    /// Decides where new cursors begin. Without one they begin at 0.
+    seed: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -100,7 +103,7 @@ impl Topology {
         local_dc: &str,
         members: impl IntoIterator<Item = impl Into<Candidate<'a>>>,
     ) -> Self {
-        Self::build(None, version, (local, true), local_dc, members)
+        Self::build((None, None), version, (local, true), local_dc, members)
     }
 
     /// The topology that follows `self`: cursors and loads of the data centres and members that
@@ -112,7 +115,7 @@ impl Topology {
         local_dc: &str,
         members: impl IntoIterator<Item = impl Into<Candidate<'a>>>,
     ) -> Self {
-        Self::build(Some(self), version, (local, self.has_local), local_dc, members)
+        Self::build((Some(self), self.seed), version, (local, self.has_local), local_dc, members)
     }
 
     /// This topology without the local node, and so are those that follow it: for a guest, which
@@ -120,6 +123,20 @@ impl Topology {
     #[must_use]
     pub fn without_local(self) -> Self {
         Self { has_local: false, ..self }
+    }
+
+    /// Moves the cursors to places that follow from `seed`, also in the topologies and parts that
+    /// follow this one. Nodes with different seeds then spread their first selections over all
+    /// members, instead of all choosing the same one.
+    #[must_use]
+    pub fn seeded(mut self, seed: u64) -> Self {
+        self.seed = Some(seed);
+        self.turn_others = first_turn(self.seed, TURN_OTHERS).into();
+        self.turn_all = first_turn(self.seed, TURN_ALL).into();
+        for zone in &mut self.zones {
+            zone.cursor = first_turn(self.seed, zone.name.as_bytes()).into();
+        }
+        self
     }
 
     /// The part of this topology whose nodes satisfy `is_in`. It is asked about the local node too:
@@ -139,7 +156,7 @@ impl Topology {
         let members: Vec<_> = candidates.filter(|member| is_in(member.id)).collect();
         let local_dc = self.local_data_center();
         let local = (self.local, has_local);
-        let mut part = Self::build(before, self.version, local, local_dc, members);
+        let mut part = Self::build((before, self.seed), self.version, local, local_dc, members);
         for member in &mut part.members {
             if let Some(load) = self.load(member.id) {
                 member.load = Arc::clone(load);
@@ -149,7 +166,7 @@ impl Topology {
     }
 
     fn build<'a>(
-        before: Option<&Self>,
+        (before, seed): (Option<&Self>, Option<u64>),
         version: u64,
         (local, has_local): (NodeId, bool),
         local_dc: &str,
@@ -166,13 +183,13 @@ impl Topology {
         let mut zones: Vec<Zone> = Vec::new();
         for of_zone in list.chunk_by(|one, next| one.data_center == next.data_center) {
             let start = zones.last().map_or(0, |zone| zone.start + zone.len);
-            zones.push(Zone::new(before, of_zone[0].data_center, start, of_zone));
+            zones.push(Zone::new(before, seed, of_zone[0].data_center, start, of_zone));
         }
         let local_zone = match zones.binary_search_by(|zone| (*zone.name).cmp(local_dc)) {
             Ok(at) => at,
             Err(at) => {
                 // Where an empty range begins does not matter.
-                zones.insert(at, Zone::new(before, local_dc, 0, &[]));
+                zones.insert(at, Zone::new(before, seed, local_dc, 0, &[]));
                 at
             }
         };
@@ -184,8 +201,9 @@ impl Topology {
         // Stable: by name where nothing is known, after all that is known.
         by_distance.sort_by_key(|zone| zones[*zone as usize].rtt.unwrap_or(Duration::MAX));
         let entry = |of: Candidate<'_>| Entry { id: of.id, rtt: of.rtt, load: load(of.id) };
-        let turn =
-            |of: fn(&Self) -> &AtomicU32| AtomicU32::new(before.map_or(0, |b| of(b).load(Relaxed)));
+        let turn = |name, of: fn(&Self) -> &AtomicU32| {
+            before.map_or_else(|| first_turn(seed, name), |before| of(before).load(Relaxed)).into()
+        };
         Self {
             version,
             local,
@@ -195,8 +213,9 @@ impl Topology {
             local_zone,
             by_distance: by_distance.into_boxed_slice(),
             by_id: by_id.into_boxed_slice(),
-            turn_others: turn(|topology| &topology.turn_others),
-            turn_all: turn(|topology| &topology.turn_all),
+            turn_others: turn(TURN_OTHERS, |topology| &topology.turn_others),
+            turn_all: turn(TURN_ALL, |topology| &topology.turn_all),
+            seed,
         }
     }
 
@@ -277,6 +296,10 @@ impl Topology {
     }
 
     // What selectors are made of. Zones and members go by index.
+
+    pub(super) fn seed(&self) -> u64 {
+        self.seed.unwrap_or(0)
+    }
 
     pub(super) fn id_at(&self, member: usize) -> NodeId {
         self.members[member].id
@@ -403,15 +426,23 @@ impl Topology {
 }
 
 impl Zone {
-    fn new(before: Option<&Topology>, name: &str, start: u32, members: &[Candidate<'_>]) -> Self {
+    fn new(
+        before: Option<&Topology>,
+        seed: Option<u64>,
+        name: &str,
+        start: u32,
+        members: &[Candidate<'_>],
+    ) -> Self {
         let mut rtts: Vec<Duration> = members.iter().filter_map(|member| member.rtt).collect();
         rtts.sort_unstable();
         let old = before.and_then(|topology| topology.zone_named(name));
+        let cursor =
+            old.map_or_else(|| first_turn(seed, name.as_bytes()), |old| old.cursor.load(Relaxed));
         Self {
             start,
             len: u32_of(members.len()),
             rtt: rtts.get(rtts.len() / 2).copied(),
-            cursor: AtomicU32::new(old.map_or(0, |zone| zone.cursor.load(Relaxed))),
+            cursor: cursor.into(),
             name: old.map_or_else(|| Arc::from(name), |zone| Arc::clone(&zone.name)),
         }
     }
@@ -420,6 +451,18 @@ impl Zone {
     fn range(&self) -> Range<usize> {
         self.start as usize..self.start as usize + self.len as usize
     }
+}
+
+/// Names of the cursors that choose among data centres. They are no UTF-8, unlike a zone's name.
+const TURN_OTHERS: &[u8] = b"\xfe";
+const TURN_ALL: &[u8] = b"\xff";
+
+/// Returns where the cursor `name` begins. Each cursor has its own draw: with one for all, the
+/// choice of a data centre would decide the choice of its member. The result has 24 bits, so a
+/// cursor is far from wrapping.
+fn first_turn(seed: Option<u64>, name: &[u8]) -> u32 {
+    let draw = |seed| name.iter().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(*byte)));
+    seed.map_or(0, |seed| (draw(seed) >> 40) as u32)
 }
 
 /// Counts of members and data centres fit: `build` takes at most `u32::MAX` members.

@@ -62,13 +62,14 @@ struct Watches {
 }
 
 impl Board {
-    pub(crate) fn new(snapshot: Snapshot) -> Self {
+    /// `seed` decides which members the node selects first.
+    pub(crate) fn new(snapshot: Snapshot, seed: u64) -> Self {
         let (version, local) = (snapshot.version(), snapshot.local());
         let topology = Topology::new(version, local.id, local.data_center(), snapshot.members());
         let is_guest = !local.state.is_live();
         let topology = if is_guest { topology.without_local() } else { topology };
         Self {
-            topology: ArcSwap::from_pointee(topology),
+            topology: ArcSwap::from_pointee(topology.seeded(seed)),
             has_selected: AtomicBool::new(false),
             topology_writer: Mutex::new(()),
             current: ArcSwap::from_pointee(snapshot),

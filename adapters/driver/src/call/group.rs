@@ -13,7 +13,7 @@ use crate::serve::shared::Shared;
 /// [`Node::group`](crate::Node::group).
 ///
 /// It follows the view, and selects as the node does. Keep it: members take turns within a group,
-/// and a new one begins with the first. Clones are one group. It does not keep the node alive.
+/// and a new one repeats the same first turn. Clones are one group. It does not keep the node alive.
 #[derive(Clone)]
 pub struct Group {
     shared: Arc<Shared>,

@@ -150,7 +150,7 @@ impl Shared {
             Self {
                 endpoint: membership.map(|it| Mutex::new(Endpoint::with_parts(it, seal, table))),
                 links,
-                board: Board::new(view),
+                board: Board::new(view, seed),
                 selector: ArcSwap::from_pointee(selector),
                 registry,
                 mailboxes: Mailboxes::default(),

@@ -187,7 +187,7 @@ impl Selection {
         let (version, id, data_center) = (members.version(), local.id, local.data_center());
         let next = Arc::new(match &*last {
             Some(before) => before.next(version, id, data_center, others),
-            None => Topology::new(version, id, data_center, others),
+            None => Topology::new(version, id, data_center, others).seeded(id.get()),
         });
         *last = Some(next.clone());
         next

@@ -37,7 +37,7 @@ fn a_watch_is_registered_until_it_is_dropped() {
     let now = Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1 << 60) };
     let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
     let machine = Membership::new(Config::lan(), local, clock, 1, now).expect("a valid config");
-    let board = Board::new(machine.snapshot());
+    let board = Board::new(machine.snapshot(), 0);
     for _ in 0..10_000 {
         drop(board.watch());
     }
