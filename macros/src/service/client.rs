@@ -17,8 +17,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
     let (parameters, _, bounds) = generics.split_for_impl();
     let default = generics.params.is_empty().then(|| quote!(= #root::Client<#called>));
     let direct = calls.iter().map(|call| method(root, call));
-    let unary = calls.iter().filter(|call| !call.is_one_way && !call.wire.is_streaming());
-    let balanced = unary.map(|call| method(root, call));
+    let balanced = calls.iter().filter(|call| !call.is_one_way).map(|call| method(root, call));
     quote! {
         #[doc = #doc]
         #[derive(Clone, Debug)]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
@@ -19,15 +20,16 @@ use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
 use crate::base::retries::RetryBudget;
-use crate::base::runtime::Alarm;
+use crate::base::runtime::{Alarm, BoxFuture};
 use crate::call::client::{outbound, receive};
 use crate::call::group::Group;
 use crate::call::options::call_options;
+use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;
-use crate::message::method::{Message, Method, Received};
-use crate::serve::service::{Handler, Service};
+use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
+use crate::serve::service::{Handler, Service, StreamHandler};
 use crate::serve::shared::Shared;
 
 /// How often a choice asks the selector for one member before it asks for several.
@@ -139,43 +141,79 @@ impl<S: Service> Balanced<S> {
         S: Handler<M>,
     {
         let outbound = outbound::<S, M>(request, self.target.options.headers.clone())?;
-        let shared = &self.target.shared;
-        let deadline = self.target.deadline(shared.node.runtime.now().mono);
-        self.budget.deposit();
-        let mut tried = Picks::new();
-        let (mut attempts, mut overloaded) = (0, 0);
-        let mut last = Status::unsent(Code::Unavailable, "there is no other member");
-        let mut may_have_run = false;
-        while let Some(member) = self.choose_for(&last, &mut tried, deadline).await {
-            if attempts > 0 {
-                if is_charged(&last) && !self.budget.withdraw() {
-                    shared.links.counters.retries_unaffordable.add(1);
-                    break;
-                }
-                if last.code == Code::Overloaded {
-                    overloaded += 1;
-                    if !self.pause(overloaded, deadline).await {
-                        break;
-                    }
-                }
-                shared.links.counters.retries.add(1);
-            }
-            attempts += 1;
-            last = match self.attempt(member, &mut tried, &outbound, deadline).await {
+        let mut attempts = Attempts::begin(self);
+        while let Some(member) = attempts.next(self).await {
+            match self.attempt(member, &mut attempts.tried, &outbound, attempts.deadline).await {
                 Ok(arrived) => return receive::<M>(arrived.body),
-                Err(status) => status,
-            };
-            may_have_run |= last.may_have_run();
-            if attempts >= self.attempts || !is_worth_another(&last, M::IDEMPOTENT) {
-                break;
+                Err(status) => attempts.fail(status, M::IDEMPOTENT),
             }
-            tracing::debug!(
-                target: "chinwag::call",
-                %member, status = %last, "the call is tried on another member"
-            );
         }
-        shared.node.quick_calls.extend().await;
-        Err(if may_have_run { last.having_run() } else { last })
+        Err(attempts.give_up(self).await)
+    }
+
+    /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
+    ///
+    /// If the caller sends no chunks, as in a subscription, a call that a member refuses before
+    /// its handler runs moves to another member. A call that sends chunks stays with the first
+    /// member that is reached, so use [`among`](Balanced::among) if only some have the service.
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn open<M: Streaming<Request = M>>(
+        &self,
+        request: &M,
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        self.open_with::<M>(request, &[]).await
+    }
+
+    /// [`Balanced::open`] of any [`Streaming`] method, with bytes beside the request.
+    ///
+    /// # Errors
+    /// As [`Balanced::call`].
+    pub async fn open_with<M: Streaming>(
+        &self,
+        request: &M::Request,
+        attachments: &[Bytes],
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        let outbound = OutboundRequest {
+            fingerprint: stream_fingerprint::<M>(),
+            attachments: attachments.to_vec(),
+            ..outbound::<S, M>(request, self.target.options.headers.clone())?
+        };
+        self.clone().open_next(outbound, Attempts::begin(self)).await
+    }
+
+    /// Opens the call on the next member that takes it. The future is boxed because the call that
+    /// it returns can come back here.
+    fn open_next<M: Streaming>(
+        self,
+        request: OutboundRequest,
+        mut attempts: Attempts,
+    ) -> BoxFuture<Result<StreamCall<M>, Status>> {
+        Box::pin(async move {
+            while let Some(member) = attempts.next(&self).await {
+                attempts.tried.push(member);
+                let mut target = self.target.at(member);
+                target.end_all_at(attempts.deadline);
+                match stream_call::open::<M>(&target, request.clone()) {
+                    Ok(call) if M::SHAPE.streams_in => return Ok(call),
+                    Ok(call) => {
+                        return Ok(call.when_refused(move |status| {
+                            attempts.fail(status, false);
+                            self.open_next(request, attempts)
+                        }));
+                    }
+                    Err(status) => attempts.fail(status, false),
+                }
+            }
+            Err(attempts.give_up(&self).await)
+        })
     }
 
     /// Calls `member`, and adds to `tried` whom it has called in the end. A call that has waited
@@ -354,6 +392,76 @@ impl<S: Service> Balanced<S> {
             }
         }
         None
+    }
+}
+
+/// The attempts at one call so far.
+struct Attempts {
+    deadline: Option<Instant>,
+    tried: Picks,
+    count: u32,
+    /// The number of attempts that ended with `Overloaded`.
+    overloaded: u32,
+    /// The status of the last attempt.
+    last: Status,
+    /// Whether the last attempt has failed in a way that rules out another one.
+    is_final: bool,
+    /// Whether a handler may have run in any attempt.
+    may_have_run: bool,
+}
+
+impl Attempts {
+    fn begin<S>(client: &Balanced<S>) -> Self {
+        client.budget.deposit();
+        Self {
+            deadline: client.target.deadline(client.target.shared.node.runtime.now().mono),
+            tried: Picks::new(),
+            count: 0,
+            overloaded: 0,
+            last: Status::unsent(Code::Unavailable, "there is no other member"),
+            is_final: false,
+            may_have_run: false,
+        }
+    }
+
+    /// Returns the member for the next attempt, or `None` if there is to be none.
+    async fn next<S: Service>(&mut self, client: &Balanced<S>) -> Option<NodeId> {
+        if self.is_final || self.count >= client.attempts {
+            return None;
+        }
+        let member = client.choose_for(&self.last, &mut self.tried, self.deadline).await?;
+        if self.count > 0 {
+            let counters = &client.target.shared.links.counters;
+            if is_charged(&self.last) && !client.budget.withdraw() {
+                counters.retries_unaffordable.add(1);
+                return None;
+            }
+            if self.last.code == Code::Overloaded {
+                self.overloaded += 1;
+                if !client.pause(self.overloaded, self.deadline).await {
+                    return None;
+                }
+            }
+            counters.retries.add(1);
+            tracing::debug!(
+                target: "chinwag::call",
+                %member, status = %self.last, "the call is tried on another member"
+            );
+        }
+        self.count += 1;
+        Some(member)
+    }
+
+    fn fail(&mut self, status: Status, is_idempotent: bool) {
+        self.may_have_run |= status.may_have_run();
+        self.is_final = !is_worth_another(&status, is_idempotent);
+        self.last = status;
+    }
+
+    /// Returns the status of the whole call.
+    async fn give_up<S>(self, client: &Balanced<S>) -> Status {
+        client.target.shared.node.quick_calls.extend().await;
+        if self.may_have_run { self.last.having_run() } else { self.last }
     }
 }
 

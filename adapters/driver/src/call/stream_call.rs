@@ -2,16 +2,18 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::marker::PhantomData;
+use std::mem;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::Outstanding;
 use chinwag_core::time::Instant;
 
+use crate::base::runtime::BoxFuture;
+use crate::base::sync::lock;
 use crate::call::client::{Reply, receive};
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
@@ -26,6 +28,8 @@ use crate::stats::interceptor::Entered;
 use crate::stats::meter::{Measured, Meter};
 
 /// A call whose ends send chunks; see [`Client::open`](crate::Client::open). Dropping it cancels.
+///
+/// It is a [`Stream`](futures_core::Stream) of the handler's chunks.
 pub struct StreamCall<M: Streaming> {
     // First, so that a call that is dropped is cancelled by its reader, which knows whether it is
     // over.
@@ -79,35 +83,105 @@ impl<M: Streaming> StreamCall<M> {
     pub fn split(self) -> (Outgoing<M::In>, CallReader<M>) {
         (self.outgoing, self.reader)
     }
+
+    /// Makes the call go on as the one that `reopen` returns, if its member refuses it before a
+    /// handler runs. Only for a call that sends no chunks, because those would be lost.
+    pub(super) fn when_refused(
+        self,
+        reopen: impl FnOnce(Status) -> Reopening<M> + Send + 'static,
+    ) -> Self {
+        debug_assert!(!M::SHAPE.streams_in);
+        *lock(&self.reader.failover) = Failover::Ready(Box::new(reopen));
+        self
+    }
+}
+
+impl<M: Streaming> futures_core::Stream for StreamCall<M> {
+    type Item = Result<Received<M::Out>, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        Pin::new(&mut self.reader).poll_next(cx)
+    }
 }
 
 /// The receiving direction of a [`StreamCall`], with its answer. Dropping it cancels the call.
 pub struct CallReader<M: Streaming> {
     incoming: Incoming<M::Out>,
     answer: Pending,
-    method: PhantomData<fn(M)>,
+    /// The mutex only keeps the reader `Sync`.
+    failover: Mutex<Failover<M>>,
+}
+
+type Reopening<M> = BoxFuture<Result<StreamCall<M>, Status>>;
+
+/// How a balanced call moves to another member after a refusal.
+#[derive(Default)]
+enum Failover<M: Streaming> {
+    #[default]
+    None,
+    Ready(Box<dyn FnOnce(Status) -> Reopening<M> + Send>),
+    Reopening(Reopening<M>),
+    /// No member took the call, for this reason.
+    Failed(Status),
 }
 
 impl<M: Streaming> CallReader<M> {
     /// Returns the next chunk, like [`Incoming::next`].
     pub async fn next(&mut self) -> Option<Result<Received<M::Out>, Status>> {
-        self.incoming.next().await
+        self.next_with().await.map(|chunk| chunk.map(|chunk| chunk.body))
     }
 
     /// Returns the next chunk with its attachments, like [`Incoming::next_with`].
     pub async fn next_with(&mut self) -> Option<Result<Chunk<M::Out>, Status>> {
-        self.incoming.next_with().await
+        poll_fn(|cx| self.poll_chunk(cx)).await
     }
 
     /// Waits for the answer. Chunks that were not taken are dropped.
     ///
     /// # Errors
     /// As [`Client::call`](crate::Client::call).
-    pub async fn reply(self) -> Result<Reply<M>, Status> {
+    pub async fn reply(mut self) -> Result<Reply<M>, Status> {
+        // The first chunk, or the end, shows which member has taken the call.
+        while matches!(self.failover(), Failover::Ready(_) | Failover::Reopening(_)) {
+            self.next_with().await;
+        }
+        if let Failover::Failed(status) = self.failover() {
+            return Err(status.clone());
+        }
         let Self { incoming, mut answer, .. } = self;
         drop(incoming);
         let ReplyParts { headers, attachments, body } = answer.end().await.into_parts()?;
         Ok(Reply { headers, attachments, body: receive::<M>(body)? })
+    }
+
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {
+        loop {
+            if let Failover::Reopening(reopening) = self.failover() {
+                match ready!(reopening.as_mut().poll(cx)) {
+                    Ok(call) => *self = call.reader,
+                    Err(status) => {
+                        *self.failover() = Failover::Failed(status.clone());
+                        return Poll::Ready(Some(Err(status)));
+                    }
+                }
+            }
+            match (ready!(self.incoming.poll_chunk(cx)), mem::take(self.failover())) {
+                (Some(Err(status)), Failover::Ready(reopen)) if is_refusal(&status) => {
+                    let at = self.answer.shared.node.runtime.now().mono;
+                    self.answer.ended(at, &status.clone().into());
+                    *self.failover() = Failover::Reopening(reopen(status));
+                }
+                (next, failed @ Failover::Failed(_)) => {
+                    *self.failover() = failed;
+                    return Poll::Ready(next);
+                }
+                (next, _) => return Poll::Ready(next),
+            }
+        }
+    }
+
+    fn failover(&mut self) -> &mut Failover<M> {
+        self.failover.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -115,8 +189,14 @@ impl<M: Streaming> futures_core::Stream for CallReader<M> {
     type Item = Result<Received<M::Out>, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        Pin::new(&mut self.incoming).poll_next(cx)
+        self.poll_chunk(cx).map(|next| next.map(|chunk| chunk.map(|chunk| chunk.body)))
     }
+}
+
+/// Returns whether `status` has ended a call before its handler ran. `SchemaMismatch` does not
+/// count, because a malformed chunk has that code too.
+fn is_refusal(status: &Status) -> bool {
+    !status.may_have_run() && status.code != Code::SchemaMismatch
 }
 
 /// The answer of a call that is under way, with all that is around the call.
@@ -206,7 +286,7 @@ pub(crate) fn open<M: Streaming>(
         _outstanding: outstanding,
     };
     let incoming = Incoming::new(end.twin(), meter.clone());
-    let reader = CallReader { incoming, answer, method: PhantomData };
+    let reader = CallReader { incoming, answer, failover: Mutex::default() };
     Ok(StreamCall { reader, outgoing: Outgoing::new(end, meter, true) })
 }
 

@@ -96,7 +96,10 @@ impl<B: Body> Incoming<B> {
         poll_fn(|cx| self.poll_chunk(cx)).await
     }
 
-    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<B>, Status>>> {
+    pub(crate) fn poll_chunk(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Chunk<B>, Status>>> {
         // Nobody finishes a direction that has no chunks: who takes them all would wait for the end
         // of the call, and that for it.
         if !B::IS_CHUNK {
