@@ -101,6 +101,12 @@ impl Story {
         self.lines.push_back(line());
     }
 
+    /// Another name of [`Story::record`].
+    #[deprecated(note = "use `record`")]
+    pub fn tell(&mut self, line: impl FnOnce() -> String) {
+        self.record(line);
+    }
+
     /// The lines that are left.
     pub fn into_lines(self) -> Vec<String> {
         self.lines.into()

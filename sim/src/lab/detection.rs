@@ -5,6 +5,7 @@
 //! so nothing but silence reveals that. What counts is when half of the others have declared a host
 //! dead. Other [`Ends`] can be asked for.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chinwag_core::membership::Config;
@@ -110,6 +111,28 @@ fn end_in_turn(
         known.get(wanted - 1).copied().unwrap_or(u64::MAX)
     };
     ended.iter().enumerate().map(known).collect()
+}
+
+/// Pauses `hosts` members for `span`, one after another. Returns how many are declared dead.
+pub fn stand_still(
+    config: &Config,
+    members: usize,
+    hosts: u32,
+    span: Duration,
+    seed: u64,
+) -> usize {
+    let mut rng = Rng::new(seed);
+    let apart = span * 2 + config.probe_interval * 5;
+    let mut plan = Plan::default();
+    for (node, turn) in (0..hosts).zip(0..) {
+        let chance = Duration::from_nanos(rng.below_u64(nanos(config.probe_interval * 4)));
+        let at = SETTLES_FOR + apart * turn + chance;
+        plan = plan.with(at, span, Fault::FullPause(node));
+    }
+    let mut world = world(config, members, plan, rng.next_u64(), true);
+    world.record_deaths();
+    world.run_until(nanos(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
+    world.take_deaths().iter().map(|declared| declared.subject).collect::<BTreeSet<_>>().len()
 }
 
 /// Bytes that a node sends a second, on both planes, when nothing has happened for ten minutes.

@@ -121,6 +121,10 @@ pub struct ClusterFindings {
     pub failure: Option<Counterexample>,
 }
 
+/// Another name of [`ClusterFindings`].
+#[deprecated(note = "use `ClusterFindings`")]
+pub type Found = ClusterFindings;
+
 /// What holds in every state that is reached.
 pub const INVARIANTS: [&str; 13] = [
     "incarnation_lattice",

@@ -198,6 +198,11 @@ impl Row {
     }
 }
 
+/// Runs [`compare`] with all [`configurations`].
+pub fn experiment(grid: &Grid, jobs: usize) -> Vec<(&'static str, Row)> {
+    compare(&configurations(), grid, jobs)
+}
+
 /// Makes all runs of `grid` with each of `configurations`, on `jobs` threads with one world each.
 /// The result does not depend on `jobs`.
 pub fn compare(

@@ -76,6 +76,11 @@ impl Engine {
         crate::network::addr(host, 0)
     }
 
+    /// Takes the choices other than 0, if they are recorded.
+    pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
+        self.with(|state| state.choices.take_tape())
+    }
+
     /// Runs `story` to its end, and the world meanwhile. When nothing in the world can happen any
     /// more, it waits for a thread outside to wake somebody in it, for however long that takes.
     pub fn block_on<T>(&self, mut story: Pin<Box<dyn Future<Output = T> + '_>>) -> T {

@@ -43,6 +43,13 @@ pub struct Calls {
     pub streams: u64,
 }
 
+impl Calls {
+    /// Returns the counts as JSON.
+    pub fn report(&self) -> serde_json::Value {
+        serde_json::json!(self)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
     Answered,

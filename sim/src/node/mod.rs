@@ -22,6 +22,10 @@
 //! No runtime of the outside is entered, so what asks for one (a stray `tokio::time::sleep`) panics
 //! instead of letting real time in.
 
+// Its code belongs to the layer `search`. Only its public path is here.
+#[cfg(feature = "lab")]
+#[path = "../search/at_node_level.rs"]
+mod at_node_level;
 #[cfg(feature = "lab")]
 mod clear;
 mod cluster;
@@ -42,6 +46,8 @@ mod udp;
 #[cfg(feature = "lab")]
 pub(crate) mod workload;
 
+#[cfg(feature = "lab")]
+pub use at_node_level::{run, run_with};
 pub(crate) use cluster::{Boot, Cluster, Configure, Hook, Setup};
 pub(crate) use disks::Access;
 pub use engine::Engine;

@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Whether the well can find each other at all.
-    pub(crate) fn can_meet(&self) -> bool {
+    pub fn can_meet(&self) -> bool {
         let well: Vec<u32> = self.well_views().iter().map(|(node, _)| *node).collect();
         let known = |a: u32, b| Some(self.hosts[a as usize].machine.as_ref()?.get(id(b))?.addr);
         let port = |node: u32| self.hosts[node as usize].port;

@@ -8,12 +8,15 @@ pub(crate) mod kernel;
 mod mutation;
 mod names;
 mod node;
+mod released;
 
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Destination, Membership, Plane};
 use chinwag_core::time::Now;
 
 use self::host::{Host, Payload, Spares};
+#[expect(deprecated, reason = "programs may name them")]
+pub use self::released::{Burial, TOLD};
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::queue::{Queue, Timers};
 use crate::base::trace::TraceHash;

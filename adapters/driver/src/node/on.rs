@@ -82,6 +82,13 @@ impl<R: Ambient> Node<R> {
     pub fn current() -> Option<Self> {
         handle::Node::current().map(Self::from)
     }
+
+    /// Returns the node without the name of its runtime.
+    #[doc(hidden)]
+    #[deprecated(note = "use `into`")]
+    pub fn into_inner(self) -> handle::Node {
+        self.inner
+    }
 }
 
 impl<R: Ambient> Guest<R> {

@@ -253,6 +253,17 @@ impl Trace {
         }
     }
 
+    /// Another name of [`Trace::record`].
+    #[deprecated(note = "use `record`")]
+    pub fn tell(
+        &mut self,
+        at: u64,
+        node: impl Into<Option<u32>>,
+        what: impl FnOnce() -> RecordKind,
+    ) {
+        self.record(at, node, what);
+    }
+
     #[cold]
     fn add(&mut self, record: Record) {
         if self.records.len() == RECORDS_MAX {

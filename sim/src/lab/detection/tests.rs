@@ -1,7 +1,5 @@
 //! How soon each preset detects a death, and what it forgives.
 
-use std::collections::BTreeSet;
-
 use super::*;
 use crate::checker::deaths::seconds;
 use crate::fault::Quality;
@@ -86,21 +84,4 @@ fn heavy_loss_kills_nobody_also_without_streams() {
         assert!(world.take_deaths().is_empty());
         assert!((120..=bytes_max).contains(&bytes), "{bytes} B/s");
     }
-}
-
-/// How many of `hosts` members that stand still for `span`, one after another, are declared dead by
-/// anybody.
-fn stand_still(config: &Config, members: usize, hosts: u32, span: Duration, seed: u64) -> usize {
-    let mut rng = Rng::new(seed);
-    let apart = span * 2 + config.probe_interval * 5;
-    let mut plan = Plan::default();
-    for (node, turn) in (0..hosts).zip(0..) {
-        let chance = Duration::from_nanos(rng.below_u64(nanos(config.probe_interval * 4)));
-        let at = SETTLES_FOR + apart * turn + chance;
-        plan = plan.with(at, span, Fault::FullPause(node));
-    }
-    let mut world = world(config, members, plan, rng.next_u64(), true);
-    world.record_deaths();
-    world.run_until(nanos(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
-    world.take_deaths().iter().map(|declared| declared.subject).collect::<BTreeSet<_>>().len()
 }

@@ -1,0 +1,103 @@
+//! Names that programs of earlier releases use, and the simulator itself does not.
+
+use std::collections::BTreeMap;
+
+use super::{DeclaredDeath, EVENT_NAMES, World};
+use crate::base::choices::Tape;
+use crate::checker::Violation;
+use crate::checker::agreement::HostView as _;
+use crate::checker::calm::Simulation;
+use crate::checker::groups::groups;
+use crate::checker::views::id;
+
+/// Another name of [`DeclaredDeath`].
+#[deprecated(note = "use `DeclaredDeath`")]
+pub type Burial = DeclaredDeath;
+
+/// Another name of [`EVENT_NAMES`].
+#[deprecated(note = "use `EVENT_NAMES`")]
+pub const TOLD: [&str; 8] = EVENT_NAMES;
+
+impl World {
+    /// Whether the plan has no fault.
+    pub fn is_faultless(&self) -> bool {
+        self.plan.faults.is_empty()
+    }
+
+    /// Whether the plan forges bytes.
+    pub fn forges(&self) -> bool {
+        self.plan.forges()
+    }
+
+    /// Whether a fault between nodes never ends.
+    pub fn disturbs_for_ever(&self) -> bool {
+        self.plan.disturbs_for_ever()
+    }
+
+    /// Whether a fault that may keep nodes apart never ends.
+    pub fn parts_for_ever(&self) -> bool {
+        self.plan.parts_for_ever()
+    }
+
+    /// Returns how often each family of faults has taken effect.
+    pub fn applied(&self) -> BTreeMap<&'static str, u64> {
+        self.network.applied_by_family()
+    }
+
+    /// Returns the highest awareness score of a healthy node.
+    pub fn awareness_max(&self) -> u8 {
+        Simulation::awareness_max(self)
+    }
+
+    /// Returns the groups of healthy nodes that do not see each other: one, if all have met.
+    pub fn groups(&self) -> Vec<Vec<u32>> {
+        let views = BTreeMap::from_iter(self.well_views());
+        groups(&Vec::from_iter(views.keys().copied()), |a, b| {
+            views[&a].member(id(b)).is_some_and(|seen| seen.epoch == views[&b].own().epoch)
+        })
+    }
+
+    /// From now on, fails the run if one healthy node suspects another.
+    pub fn rest(&mut self) {
+        self.oracles.rests = true;
+    }
+
+    /// Adds the violation that ends the run to the trace.
+    pub fn record_failure(&mut self, violation: &Violation) {
+        self.trace.record(self.now, None, || violation.record());
+    }
+
+    /// Takes the last lines of the story.
+    pub fn take_story(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.oracles.story).into_lines()
+    }
+
+    /// Takes the choices other than 0, if they are recorded.
+    pub fn take_tape(&mut self) -> Option<Tape> {
+        self.choices.take_tape()
+    }
+
+    /// Another name of [`World::applied`].
+    #[deprecated(note = "use `applied`")]
+    pub fn struck(&self) -> BTreeMap<&'static str, u64> {
+        self.applied()
+    }
+
+    /// Another name of [`World::record_failure`].
+    #[deprecated(note = "use `record_failure`")]
+    pub fn tell_failure(&mut self, violation: &Violation) {
+        self.record_failure(violation);
+    }
+
+    /// Another name of [`World::record_deaths`].
+    #[deprecated(note = "use `record_deaths`")]
+    pub fn record_burials(&mut self) {
+        self.record_deaths();
+    }
+
+    /// Another name of [`World::take_deaths`].
+    #[deprecated(note = "use `take_deaths`")]
+    pub fn take_burials(&mut self) -> Vec<DeclaredDeath> {
+        self.take_deaths()
+    }
+}
