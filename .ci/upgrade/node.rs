@@ -1,5 +1,5 @@
 //! One node of the rolling upgrade, under load. This file is compiled against the release and
-//! against the tree, so it may use only what the release has.
+//! against the tree, so it may use only what f48584e1 has. The feature `letters` adds 344bef83's.
 //!
 //! Arguments: `ID PORT FOLDER [SEED]...`. It prints `listening PORT`, `opened COUNT` with the
 //! number of entries in its file, `acked +KEY` or `acked -KEY` for each acknowledged write or
@@ -11,6 +11,9 @@
 //! | `meet` | waits until every kind of traffic has worked again with both other nodes |
 //! | `read ±KEY...` | reads the keys at `Quorum`, and waits until its own replica has them |
 //! | `leave` | ends the load, and leaves the cluster |
+
+#[cfg(feature = "letters")]
+mod letters;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -43,6 +46,7 @@ enum Traffic {
     Stream,
     Broadcast,
     Direct,
+    Letters,
 }
 
 /// The kinds of traffic that have worked with each peer since `meet` began.
@@ -59,10 +63,11 @@ impl Met {
     }
 
     fn missing(&self, local: NodeId) -> Vec<(Traffic, NodeId)> {
-        use Traffic::{Broadcast, Call, Direct, OneWay, Stream};
+        use Traffic::{Broadcast, Call, Direct, Letters, OneWay, Stream};
+        let mut kinds = vec![Call, OneWay, Stream, Broadcast, Direct];
+        kinds.extend(cfg!(feature = "letters").then_some(Letters));
         let peers = (1..=3).map(NodeId::new).filter(|&peer| peer != local);
-        let all =
-            peers.flat_map(|peer| [Call, OneWay, Stream, Broadcast, Direct].map(|it| (it, peer)));
+        let all = peers.flat_map(|peer| kinds.iter().map(move |&kind| (kind, peer)));
         all.filter(|pair| !self.lock().contains(pair)).collect()
     }
 }
@@ -215,6 +220,8 @@ impl Worker {
             .await?;
         self.repeat(tasks, "a call", |it, _| async move { it.calls().await });
         self.repeat(tasks, "a stream", |it, _| async move { it.streams_and_messages().await });
+        #[cfg(feature = "letters")]
+        self.repeat(tasks, "a letter", |it, round| async move { letters::post(&it, round).await });
         self.repeat(tasks, "a write", |it, round| async move { it.write(round).await });
         Ok(())
     }
@@ -326,6 +333,8 @@ async fn start() -> Outcome<Worker> {
         .await?;
     tokio::spawn(follow(watch, met.clone()));
     node.add_service(Echoes(node.id(), met.clone()))?;
+    #[cfg(feature = "letters")]
+    node.add_service(letters::Postbox::default())?;
     node.add_extension(Admin::default()).await?;
     let replica = StoreExtension::new(storage).replicas(3).timeout(PATIENCE);
     let store = node.add_extension(replica.exchange_interval(3 * PAUSE)).await?;

@@ -1,85 +1,137 @@
-//! Runs rustdoc on the libraries of one side. `cargo doc` would check all dependencies again; this
-//! gives rustdoc those that are compiled already.
+//! [`Library`]: a crate for users, and rustdoc's JSON of it. `cargo doc` would check all
+//! dependencies again for each choice of features; this checks them once, and runs rustdoc itself.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
 use crate::{Outcome, list, string};
 
+/// The workspaces of a checkout. Early releases have only the first.
+const WORKSPACES: [&str; 3] = [".", "integrations", "adapters/compio"];
+
+/// The packages that are not for users. The first release marks none as published.
+const PRIVATE: [&str; 6] = ["agent", "benches", "checks", "examples", "fuzz", "tests"];
+
+/// The features that a program has turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    Released,
-    Tree,
+pub enum Features {
+    Default,
+    /// All but `fuzzing`, which promises nothing.
+    All,
 }
 
-/// What cargo has said of the packages and of their compiled files.
-pub struct Workspace {
-    folder: PathBuf,
-    metadata: Value,
-    artifacts: Vec<Value>,
+pub struct Library {
+    package: Value,
+    /// The arguments by which rustdoc finds the compiled dependencies.
+    externs: Vec<String>,
+    target: PathBuf,
 }
 
-impl Workspace {
-    pub fn read(folder: &Path) -> Outcome<Self> {
-        let metadata = serde_json::from_slice(&fs::read(folder.join("metadata.json"))?)?;
-        let messages = fs::read_to_string(folder.join("artifacts.json"))?;
-        let artifacts = messages.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-        Ok(Self { folder: folder.to_owned(), metadata, artifacts })
+impl Library {
+    /// Checks all libraries of a checkout that are for users, and returns them.
+    pub fn all(checkout: &Path) -> Outcome<Vec<Self>> {
+        let manifests = WORKSPACES.map(|folder| checkout.join(folder).join("Cargo.toml"));
+        let found = manifests.iter().filter(|it| it.exists()).map(|it| Self::of_workspace(it));
+        Ok(found.collect::<Outcome<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
-    /// Returns rustdoc's JSON of each library that the release has.
-    pub fn document(&self, side: Side) -> Outcome<Vec<Value>> {
-        let packages = list(&self.metadata["packages"]);
-        let names = packages.iter().filter_map(|it| string(&it["name"]).strip_prefix("released-"));
-        let prefix = if side == Side::Released { "released-" } else { "" };
-        let document = |name| {
-            let package = packages.iter().find(|it| it["name"] == format!("{prefix}{name}"));
-            self.rustdoc(package.ok_or(format!("the package {name} is gone"))?)
+    fn of_workspace(manifest: &Path) -> Outcome<Vec<Self>> {
+        let metadata = cargo(manifest, &["metadata", "--no-deps", "--format-version=1"])?.remove(0);
+        let is_for_users = |it: &&Value| {
+            let name = string(&it["name"]).strip_prefix("chinwag");
+            name.is_some_and(|name| !PRIVATE.contains(&name.trim_start_matches('-')))
+                && library_of(it).is_some()
         };
-        names.map(document).collect()
+        let packages = Vec::from_iter(list(&metadata["packages"]).iter().filter(is_for_users));
+        let mut check = vec!["check", "--all-features", "--message-format=json-render-diagnostics"];
+        packages.iter().for_each(|it| check.extend(["--package", string(&it["name"])]));
+        let artifacts = cargo(manifest, &check)?;
+        let resolved = cargo(manifest, &["metadata", "--all-features", "--format-version=1"])?;
+        let library = |package: &Value| {
+            let nodes = list(&resolved[0]["resolve"]["nodes"]);
+            let node = nodes.iter().find(|it| it["id"] == package["id"]).expect("it is resolved");
+            let externs = list(&node["deps"]).iter().filter_map(|it| {
+                Some(format!("--extern={}={}", string(&it["name"]), compiled(&artifacts, it)?))
+            });
+            let target = string(&metadata["target_directory"]).into();
+            Self { package: package.clone(), externs: externs.collect(), target }
+        };
+        Ok(packages.into_iter().map(library).collect())
     }
 
-    fn rustdoc(&self, package: &Value) -> Outcome<Value> {
-        let library = list(&package["targets"]).iter().find(|it| it["kind"][0] == "lib");
-        let library = library.ok_or(format!("{} has no library", package["name"]))?;
-        let nodes = list(&self.metadata["resolve"]["nodes"]);
-        let node = nodes.iter().find(|it| it["id"] == package["id"]).expect("it is resolved");
-        let (name, out) = (string(&library["name"]), self.folder.join("api"));
+    pub fn name(&self) -> &str {
+        string(&self.package["name"])
+    }
+
+    /// Returns the features of this package that are on.
+    pub fn features(&self, features: Features) -> BTreeSet<&str> {
+        let table = self.package["features"].as_object().expect("a table");
+        let mut next = match features {
+            Features::Default => vec!["default"],
+            Features::All => {
+                table.keys().map(String::as_str).filter(|it| *it != "fuzzing").collect()
+            }
+        };
+        let mut on = BTreeSet::new();
+        while let Some(feature) = next.pop() {
+            if let Some(implied) = table.get(feature).filter(|_| on.insert(feature)) {
+                next.extend(list(implied).iter().map(string));
+            }
+        }
+        on
+    }
+
+    /// Returns rustdoc's JSON, with the hidden items.
+    pub fn document(&self, features: Features) -> Outcome<Value> {
+        let library = library_of(&self.package).expect("only libraries are kept");
+        let (name, version) = (string(&library["name"]), string(&self.package["version"]));
+        let out = self.target.join(format!("compat/api/{version}-{features:?}"));
 
         let mut rustdoc = Command::new("rustdoc");
         // The JSON output is unstable. The variable lets a stable toolchain write it.
-        rustdoc.env("RUSTC_BOOTSTRAP", "1").env("CARGO_PKG_VERSION", string(&package["version"]));
+        rustdoc.env("RUSTC_BOOTSTRAP", "1").env("CARGO_PKG_VERSION", version);
         rustdoc.args(["-Zunstable-options", "--output-format=json", "--cap-lints=allow"]);
-        rustdoc.args(["--crate-name", name, "--edition", string(&package["edition"])]);
+        rustdoc.args(["--crate-name", name, "--edition", string(&self.package["edition"])]);
         rustdoc.arg(string(&library["src_path"])).arg("-o").arg(&out);
-        rustdoc.arg("-L").arg(self.folder.join("../debug/deps"));
+        rustdoc.arg("-L").arg(self.target.join("debug/deps")).args(&self.externs);
         rustdoc.arg("--document-hidden-items");
-        for feature in list(&node["features"]).iter().filter(|it| **it != "fuzzing") {
-            rustdoc.arg(format!("--cfg=feature={feature}"));
-        }
-        for dependency in list(&node["deps"]) {
-            if let Some(file) = self.compiled(&dependency["pkg"]) {
-                rustdoc.arg(format!("--extern={}={file}", string(&dependency["name"])));
-            }
-        }
+        rustdoc.args(self.features(features).iter().map(|it| format!("--cfg=feature={it:?}")));
         if !rustdoc.status()?.success() {
-            return Err(format!("rustdoc failed on {name}").into());
+            return Err(format!("rustdoc failed on {name} {version}").into());
         }
-        let json = fs::read_to_string(out.join(format!("{name}.json")))?;
-        Ok(serde_json::from_str(&json.replace("released_chinwag", "chinwag"))?)
+        Ok(serde_json::from_slice(&fs::read(out.join(format!("{name}.json")))?)?)
     }
+}
 
-    /// Returns the compiled library of a package. If macros use the package too, cargo has built it
-    /// twice, and for them without debug information.
-    fn compiled(&self, package: &Value) -> Option<&str> {
-        let is_library = |it: &&Value| it["target"]["kind"][0] != "custom-build";
-        let builds = self.artifacts.iter().filter(|it| it["package_id"] == *package);
-        let builds = builds.filter(|it| it["reason"] == "compiler-artifact").filter(is_library);
-        let build = builds
-            .max_by_key(|it| (it["profile"]["debuginfo"] != 0, list(&it["features"]).len()))?;
-        build["filenames"][0].as_str()
+fn library_of(package: &Value) -> Option<&Value> {
+    list(&package["targets"]).iter().find(|it| it["kind"][0] == "lib")
+}
+
+/// Runs cargo, and returns the JSON values that it has printed.
+fn cargo(manifest: &Path, arguments: &[&str]) -> Outcome<Vec<Value>> {
+    let mut cargo = Command::new("cargo");
+    cargo.args(arguments).args(["--quiet", "--manifest-path"]).arg(manifest);
+    let output = cargo.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        return Err(format!("`cargo {}` failed on {}", arguments[0], manifest.display()).into());
     }
+    Ok(serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter()
+        .collect::<Result<_, _>>()?)
+}
+
+/// Returns the compiled file of a dependency. If macros use it too, cargo has also built it for
+/// them, as more than metadata.
+fn compiled<'a>(artifacts: &'a [Value], dependency: &Value) -> Option<&'a str> {
+    let is_library = |it: &&Value| {
+        it["reason"] == "compiler-artifact"
+            && it["package_id"] == dependency["pkg"]
+            && !matches!(string(&it["target"]["kind"][0]), "custom-build" | "bin")
+    };
+    let files = artifacts.iter().filter(is_library).map(|it| string(&it["filenames"][0]));
+    files.max_by_key(|file| file.ends_with(".rmeta"))
 }

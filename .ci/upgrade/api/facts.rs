@@ -41,9 +41,6 @@ impl<'a> Facts<'a> {
     }
 
     fn item(&mut self, name: &str, item: Item<'a>) {
-        if !self.api.counts(item) {
-            return;
-        }
         let (types, (kind, it)) = (Types(self.api, item), item.inner());
         let generics = types.generics(&it["generics"]);
         match kind {
@@ -101,7 +98,7 @@ impl<'a> Facts<'a> {
         let (shape, it) = variant(&item.inner().1["kind"]);
         let ids = list(if shape == "tuple" { it } else { &it["fields"] });
         let fields = ids.iter().filter(|id| !id.is_null()).map(|id| item.other(id));
-        for field in fields.clone().filter(|field| self.api.counts(*field)) {
+        for field in fields.clone() {
             let text = Types(self.api, field).text(field.inner().1);
             self.add(format!("field {name}::{} is of {text}", field.name()));
         }
@@ -116,13 +113,13 @@ impl<'a> Facts<'a> {
         let sides = [&it["for"]["resolved_path"]["id"], &it["trait"]["id"]];
         let is_unnamed = sides.into_iter().any(|id| self.api.is_unnamed(item.other(id)));
         let is_stated = it["blanket_impl"].is_null() && it["is_negative"] == false;
-        if is_unnamed || !is_stated || !self.api.counts(item) {
+        if is_unnamed || !is_stated {
             return;
         }
         let (target, generics) = (types.text(&it["for"]), types.generics(&it["generics"]));
         let members = list(&it["items"]).iter().map(|id| item.other(id));
         if it["trait"].is_null() {
-            for member in members.filter(|member| self.api.counts(*member)) {
+            for member in members {
                 self.item(&format!("{target}::{}", member.name()), member);
                 if !generics.is_empty() {
                     self.add(format!("bounds {target}::{}{generics}", member.name()));

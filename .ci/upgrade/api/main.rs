@@ -1,8 +1,8 @@
-//! Compares the public API of the tree with that of the release: each fact that rustdoc states of
-//! the release must hold of the tree too.
+//! Compares the public API of the tree with that of each release: each fact that rustdoc states of
+//! a release must hold of the tree too, with default features and with all.
 //!
-//! Arguments: the folder in which `.ci/compat` has left cargo's `metadata.json` and
-//! `artifacts.json`, and the file of the facts that may change.
+//! Arguments: `ALLOWED TREE RELEASE...`, all of them folders. For each release, `ALLOWED` has a
+//! file of its name with the facts that may change.
 
 mod document;
 mod facts;
@@ -11,12 +11,12 @@ mod types;
 
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::document::{Side, Workspace};
+use crate::document::{Features, Library};
 use crate::paths::Api;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -38,19 +38,32 @@ fn variant(value: &Value) -> (&str, &Value) {
     }
 }
 
-fn compare(folder: &Path, allowed: &str) -> Outcome {
-    let workspace = Workspace::read(folder)?;
-    let (released, tree) = std::thread::scope(|scope| {
-        let released = scope.spawn(|| workspace.document(Side::Released));
-        let tree = workspace.document(Side::Tree);
-        (released.join().expect("no panic"), tree)
-    });
-    let (released, tree) = (released?, tree?);
-    let released = Api::new(&released, None);
-    let (promised, kept) = (facts::of(&released), facts::of(&Api::new(&tree, Some(&released))));
+/// The libraries of a checkout, with one choice of features.
+struct Side {
+    crates: Vec<Value>,
+    /// A fact for each feature that is on.
+    features: BTreeSet<String>,
+}
+
+impl Side {
+    fn new(libraries: &[Library], features: Features) -> Outcome<Self> {
+        let on = libraries.iter().flat_map(|library| {
+            let on = library.features(features).into_iter();
+            on.map(|feature| format!("feature {}/{feature}", library.name()))
+        });
+        let crates = libraries.iter().map(|library| library.document(features));
+        Ok(Self { crates: crates.collect::<Outcome<_>>()?, features: on.collect() })
+    }
+}
+
+/// Prints the facts of a release that no longer hold, and returns their number.
+fn compare(name: &str, released: &Side, tree: &Side, allowed: &str) -> Outcome<usize> {
+    let api = Api::new(&released.crates, None);
+    let promised = &facts::of(&api) | &released.features;
+    let kept = &facts::of(&Api::new(&tree.crates, Some(&api))) | &tree.features;
     // If a later rustdoc writes another format, both lists could be empty alike.
-    let sample = "fn chinwag::Node::id(&Self) -> chinwag_core::id::NodeId";
-    if !promised.contains(sample) {
+    let sample = "fn chinwag::Node::id(&Self) -> ";
+    if !promised.iter().any(|fact| fact.starts_with(sample)) {
         return Err(format!("rustdoc's output was not understood: it lacks `{sample}`").into());
     }
 
@@ -59,15 +72,15 @@ fn compare(folder: &Path, allowed: &str) -> Outcome {
     let is_allowed = |fact: &str| allowed.iter().any(|start| fact.starts_with(start));
     let broken: Vec<&String> = promised.difference(&kept).filter(|it| !is_allowed(it)).collect();
     let added: BTreeSet<&String> = kept.difference(&promised).collect();
+    let mut report = format!("{name}: {} of {} facts are broken\n", broken.len(), promised.len());
     for fact in &broken {
-        eprintln!("- {fact}");
-        added.iter().filter(|it| subject(it) == subject(fact)).for_each(|it| eprintln!("+ {it}"));
+        report += &format!("- {fact}\n");
+        report.extend(
+            added.iter().filter(|it| subject(it) == subject(fact)).map(|it| format!("+ {it}\n")),
+        );
     }
-    if !broken.is_empty() {
-        return Err(format!("{} facts of the released API no longer hold", broken.len()).into());
-    }
-    println!("{} facts of the released API hold, and {} are new", promised.len(), added.len());
-    Ok(())
+    print!("{report}");
+    Ok(broken.len())
 }
 
 /// Returns the start of a fact: its kind and the path of its item.
@@ -75,11 +88,30 @@ fn subject(fact: &str) -> Vec<&str> {
     fact.split([' ', '(']).take(2).collect()
 }
 
+fn check(allowed: &Path, tree: &Path, releases: &[PathBuf]) -> Outcome {
+    let tree = Library::all(tree)?;
+    let libraries = releases.iter().map(|it| Library::all(it)).collect::<Outcome<Vec<_>>>()?;
+    let broken_with = |features| -> Outcome<usize> {
+        let (tree, mut broken) = (Side::new(&tree, features)?, 0);
+        for (folder, libraries) in releases.iter().zip(&libraries) {
+            let release = folder.file_name().ok_or("a release is a folder")?;
+            let allowed = std::fs::read_to_string(allowed.join(release).with_extension("txt"))?;
+            let name = format!("{}, {features:?} features", release.display());
+            broken += compare(&name, &Side::new(libraries, features)?, &tree, &allowed)?;
+        }
+        Ok(broken)
+    };
+    let broken = std::thread::scope(|scope| -> Outcome<usize> {
+        let by_default = scope.spawn(|| broken_with(Features::Default));
+        Ok(broken_with(Features::All)? + by_default.join().expect("no panic")?)
+    })?;
+    if broken > 0 { Err("facts of a released API no longer hold".into()) } else { Ok(()) }
+}
+
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [folder, allowed] = &args[..] else { panic!("arguments: FOLDER ALLOWED") };
-    let allowed = std::fs::read_to_string(allowed).expect("the file of allowed changes");
-    match compare(Path::new(folder), &allowed) {
+    let args: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    let [allowed, tree, releases @ ..] = &args[..] else { panic!("ALLOWED TREE RELEASE...") };
+    match check(allowed, tree, releases) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("compat: {error}");

@@ -47,7 +47,6 @@ type Definition<'a> = (&'a str, Vec<&'a str>);
 
 pub struct Api<'a> {
     crates: &'a [Value],
-    is_released: bool,
     /// Each public path, and the item there.
     pub public: Vec<(String, Item<'a>)>,
     defined: BTreeMap<Definition<'a>, Item<'a>>,
@@ -59,7 +58,7 @@ impl<'a> Api<'a> {
     /// still leads to it.
     pub fn new(crates: &'a [Value], released: Option<&Api<'_>>) -> Self {
         let (public, defined, names) = Default::default();
-        let mut api = Self { crates, is_released: released.is_none(), public, defined, names };
+        let mut api = Self { crates, public, defined, names };
         api.defined = api.items().map(|item| (item.definition(), item)).collect();
         api.defined.retain(|(_, path), _| !path.is_empty());
         for krate in crates {
@@ -85,13 +84,6 @@ impl<'a> Api<'a> {
             let index = krate["index"].as_object().into_iter().flat_map(|index| index.values());
             index.filter(|it| it["crate_id"] == 0).map(move |it| Item { krate, id: &it["id"] })
         })
-    }
-
-    /// Whether facts are stated of an item. A hidden item of the release is no promise, but one of
-    /// the tree may keep a promise.
-    pub fn counts(&self, item: Item<'a>) -> bool {
-        let is_hidden = |attribute: &Value| attribute["other"] == "#[doc(hidden)]";
-        !(self.is_released && list(&item.json()["attrs"]).iter().any(is_hidden))
     }
 
     /// Whether the crates define this item, and no public path leads to it.
@@ -136,7 +128,7 @@ impl<'a> Api<'a> {
         let (mut named, mut globbed) = (Vec::new(), Vec::new());
         for item in list(&module.inner().1["items"]).iter().map(|id| module.other(id)) {
             match item.inner() {
-                _ if item.json()["visibility"] != "public" || !self.counts(item) => {}
+                _ if item.json()["visibility"] != "public" => {}
                 ("use", import) => {
                     let target = self.resolve(item.other(&import["id"]));
                     if import["is_glob"] == true {
