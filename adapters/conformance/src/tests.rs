@@ -1,36 +1,27 @@
 //! The suite runs every case there is.
 
-/// Each file's cases, in the order they are written, against the list in `suite!`.
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+/// Returns the cases that a file defines: the public functions that take a host and nothing else.
+fn cases(source: &str) -> impl Iterator<Item = String> {
+    source.split("\npub async fn ").skip(1).filter_map(|function| {
+        let signature: String = function.split('{').next()?.split_whitespace().collect();
+        let (name, rest) = signature.split_once('(')?;
+        matches!(rest, "host:&dynHost)" | "host:&dynHost,)").then(|| name.to_owned())
+    })
+}
+
 #[test]
 fn every_case_is_in_the_suite() {
-    let parts = [
-        ("timers", include_str!("timers.rs")),
-        ("tasks", include_str!("tasks.rs")),
-        ("udp", include_str!("udp.rs")),
-        ("tcp", include_str!("tcp.rs")),
-        ("names", include_str!("names.rs")),
-        ("threads", include_str!("threads.rs")),
-        ("libraries", include_str!("libraries.rs")),
-        ("membership", include_str!("membership.rs")),
-        ("calls", include_str!("calls.rs")),
-        ("clients", include_str!("clients.rs")),
-        ("streams", include_str!("streams.rs")),
-        ("services", include_str!("services.rs")),
-        ("life", include_str!("life.rs")),
-        ("leaving", include_str!("leaving.rs")),
-    ];
-    let suite = include_str!("lib.rs");
-    for (part, source) in parts {
-        let listed =
-            suite.split_once(&format!("            {part} {{")).expect("the part is listed").1;
-        let listed: Vec<&str> =
-            listed.split_once('}').expect("its end").0.split_whitespace().collect();
-        let written: Vec<&str> = source
-            .lines()
-            .filter_map(|line| {
-                line.strip_prefix("pub async fn ")?.strip_suffix("(host: &dyn Host) {")
-            })
-            .collect();
-        assert_eq!(listed, written, "{part}");
-    }
+    let list = include_str!("lib.rs").split_once("            $host;\n").expect("the list").1;
+    let listed: BTreeSet<&str> =
+        list.split("};").next().expect("its end").split_whitespace().collect();
+    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("a folder");
+    let sources = files.map(|file| fs::read_to_string(file.expect("a file").path()).expect("text"));
+    let written: Vec<String> = sources.flat_map(|source| Vec::from_iter(cases(&source))).collect();
+    assert!(written.len() > 100, "the cases were found: {written:?}");
+    let missing = Vec::from_iter(written.iter().filter(|case| !listed.contains(case.as_str())));
+    assert!(missing.is_empty(), "`suite!` lacks {missing:?}");
 }

@@ -48,16 +48,3 @@ pub fn watched_by(family: &str) -> &'static [&'static str] {
         _ => &[],
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fault::{FAMILIES, ODD_FAMILIES};
-
-    #[test]
-    fn every_family_is_watched() {
-        for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
-            assert!(!watched_by(family).is_empty(), "nothing watches {family}");
-        }
-    }
-}

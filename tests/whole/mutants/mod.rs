@@ -3,7 +3,7 @@
 mod node;
 mod protocol;
 
-use chinwag_sim::fault::Fault;
+use chinwag_sim::fault::{FAMILIES, Fault, ODD_FAMILIES, watched_by};
 use chinwag_sim::mutant::{Defect, Mutant};
 use chinwag_sim::run::{RunOutcome, Scenario, run};
 use chinwag_sim::world::EVENT_NAMES;
@@ -49,4 +49,18 @@ fn catch_all(cases: &[Case], scenario: impl Fn(Option<Mutant>) -> Scenario) {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The command `families` may name only oracles that are shown here to catch a defect.
+#[test]
+fn every_family_is_watched_by_oracles_that_can_fail() {
+    let proven = [protocol::ORACLES, node::ORACLES].into_iter().flat_map(str::split_whitespace);
+    let proven = Vec::from_iter(proven);
+    for family in FAMILIES.into_iter().chain(ODD_FAMILIES) {
+        let oracles = watched_by(family);
+        assert!(!oracles.is_empty(), "nothing watches {family}");
+        for oracle in oracles {
+            assert!(proven.contains(oracle), "{family}: no mutant shows that {oracle} can fail");
+        }
+    }
 }

@@ -9,7 +9,7 @@ use chinwag_sim::run::{Faults, Level, Scenario};
 use super::{Case, SECOND, catch_all, impostor, sound};
 
 /// The oracles of this level.
-const ORACLES: &str = "rpc_once rpc_never_ran rpc_deadline rpc_answer rpc_chunks rpc_removed \
+pub(super) const ORACLES: &str = "rpc_once rpc_never_ran rpc_deadline rpc_answer rpc_chunks rpc_removed \
     services rpc_pending rpc_handlers rpc_heals hlc_causality hlc_rises \
     hlc_bound progress who_is_reached leave one_cluster shutdown leaks panic \
     start vacuity";

@@ -9,7 +9,7 @@ use chinwag_sim::run::{Faults, Scenario};
 use super::{Case, SECOND, catch_all, impostor, sound};
 
 /// The oracles of this level.
-const ORACLES: &str = "incarnation_lattice no_forged_incarnation self_is_alive own_life \
+pub(super) const ORACLES: &str = "incarnation_lattice no_forged_incarnation self_is_alive own_life \
     owners_word suspicion_time no_resurrection event_order events_fold \
     hlc_rises hlc_causality hlc_bound poll_contract mtu resources \
     broadcast_once accuracy refusal convergence one_cluster rests awareness \
