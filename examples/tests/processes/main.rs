@@ -1,17 +1,14 @@
-//! Agents as processes: what one of them says and does, what happens to clusters of them, on one
-//! runtime and on several, and to hosts with a network between them. The other examples
-//! and the recipes are tested here too, so that all their waits overlap.
+//! Agents as processes: what one of them says and does, on one runtime and on several. The other
+//! examples and the recipes are tested here too, so that all their waits overlap.
 
 #![cfg(unix)]
 
 mod agent;
-mod cluster;
+#[allow(dead_code, reason = "`whole` uses the rest")]
 mod common;
 mod crash;
 mod custom_driver;
 mod deploy;
-#[cfg(target_os = "linux")]
-mod hosts;
 mod kv;
 mod leader_hint;
 mod mixed;

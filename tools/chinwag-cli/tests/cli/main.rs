@@ -1,11 +1,9 @@
 //! The tool as a user has it: its binary beside a running cluster.
 
-mod browser;
+#[allow(dead_code, reason = "`whole` uses the rest")]
 mod cluster;
 mod keys;
-mod serve;
 mod store;
-mod top;
 
 use std::process::Stdio;
 
