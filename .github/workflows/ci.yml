@@ -1,4 +1,4 @@
-# Every change: what `.ci/run` checks, with everything installed that it uses where it is there.
+# Every change: what `.ci/run` checks, and the quick suite on macOS and Windows.
 name: ci
 
 on:
@@ -18,21 +18,43 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
-          # The last release is built from the history.
+          # The releases are built from the history.
           fetch-depth: 0
       - name: Toolchains
-        run: .github/toolchains stable oldest nightly
-      - uses: actions/cache@v4
+        run: .github/toolchains stable
+      - uses: actions/cache@v5
         with:
           path: |
             ~/.cargo/bin
             ~/.cargo/registry
+            ~/.cache/chinwag
             target
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ci-${{ runner.os }}-
       - name: Tools
-        run: .github/tools cargo-deny cargo-fuzz
+        run: .github/tools cargo-deny
       - name: Everything that has to hold
         run: .ci/run
+
+  quick:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - name: Keep line ends, since tests compare files by the byte
+        run: git config --global core.autocrlf false
+      - uses: actions/checkout@v6
+      - name: Toolchains
+        run: .github/toolchains stable
+      - name: The quickstart
+        run: cargo run --release --example quickstart
+      - name: The quick suite
+        run: cargo test --workspace

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Toolchains
         run: .github/toolchains stable
       - name: Explore seeds that no earlier night has had
@@ -27,7 +27,7 @@ jobs:
       - name: The store under the swarm, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
-        run: cargo test --locked --release -p chinwag-tests --test store swarm
+        run: cargo test --locked --release -p chinwag-tests --test whole store::swarm
       - name: The store while replicas come and go, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
@@ -42,7 +42,7 @@ jobs:
         run: fuzz/planted/without
       - name: What a failing seed has left
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: simulation
           path: target/sim
@@ -51,12 +51,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Toolchains
-        run: .github/toolchains stable nightly
+        run: .github/toolchains stable
       - name: Tools
         run: .github/tools cargo-fuzz
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: fuzz/corpus
           key: corpus-${{ github.run_number }}
@@ -67,7 +67,7 @@ jobs:
         run: fuzz/run --sanitizer address 600 view
       - name: Failing inputs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: fuzzing
           path: fuzz/artifacts
@@ -76,7 +76,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Toolchains
         run: .github/toolchains stable
       - name: All tests, twenty times, four at once

@@ -17,12 +17,12 @@ jobs:
     timeout-minutes: 300
     environment: release
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
-          # `.ci/compat` builds the last release from the history.
+          # `.ci/compat` builds the releases from the history.
           fetch-depth: 0
       - name: Toolchains
-        run: .github/toolchains stable oldest
+        run: .github/toolchains stable
       - name: Tools
         run: .github/tools cargo-deny
       - name: The tag, the version and the changelog agree
