@@ -4,6 +4,9 @@
 #![forbid(unsafe_code)]
 
 /// How to test services, which faults there are, and how the simulator works.
+///
+/// [The reference]: https://github.com/chinwag-rs/chinwag/blob/main/sim/REFERENCE.md
+///
 #[doc = include_str!("../docs/simulation.md")]
 ///
 /// # The layers

@@ -1,4 +1,4 @@
-//! `chinwag-sim`: virtual clusters from the command line. `docs/simulation.md` shows it at work.
+//! `chinwag-sim`: virtual clusters from the command line. `sim/REFERENCE.md` shows it at work.
 #![forbid(unsafe_code)]
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line speaks to its user")]
 

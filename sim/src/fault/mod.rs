@@ -1,5 +1,5 @@
 //! Faults as data: a plan is a list of them, and what a run is made small by. Plans are written and
-//! read as JSON (`docs/simulation.md`).
+//! read as JSON (`sim/REFERENCE.md`).
 
 pub(crate) mod conditions;
 mod host;

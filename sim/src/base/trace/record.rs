@@ -2,7 +2,7 @@
 //! drawn as a timeline.
 //!
 //! Nothing here knows what kind of world it was: the protocol level and the node level write the
-//! same records. `docs/simulation.md` shows the lines; [`RecordKind`] is their schema.
+//! same records. `sim/REFERENCE.md` shows the lines; [`RecordKind`] is their schema.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
