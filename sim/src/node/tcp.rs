@@ -3,7 +3,7 @@
 //!
 //! A connection is two ends and two pipes; pipe 0 carries what end 0, which dialled, sends.
 //! Everything on a pipe arrives in order. What cannot cross at present waits and tries again, as
-//! TCP does; nothing is lost and nothing is altered.
+//! TCP does. Nothing is altered, and only a reset loses bytes.
 
 mod breaks;
 mod way;
@@ -298,7 +298,7 @@ impl State {
         Ok(())
     }
 
-    /// The holder of an end lets it go. Bytes unread are a reset, as systems have it.
+    /// Closes an end. With unread input, that resets the connection, as a kernel does.
     pub(super) fn drop_end(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         if std::mem::replace(&mut conn.ends[end].phase, Phase::Gone) == Phase::Gone {
@@ -312,7 +312,7 @@ impl State {
         if conn.ends[1 - end].phase == Phase::Gone {
             self.conns.remove(&id);
         } else if has_unread && !is_over {
-            self.send_packet(id, end, Packet::Reset);
+            self.reset_from(id, end);
         } else if !has_ended && !is_over {
             self.send_packet(id, end, Packet::End);
         }

@@ -16,7 +16,7 @@ mod odd;
 use super::Engine;
 use super::tcp::WINDOW;
 use crate::base::choices::{Seeded, Tape};
-use crate::fault::Fault;
+use crate::fault::{Fault, Quality};
 
 const LONG: Duration = Duration::from_secs(1_000);
 
@@ -165,6 +165,38 @@ fn a_process_that_dies_leaves_nothing_behind() {
             let error = read(&mut *one, &mut buf).await.expect_err("nobody knows it");
             assert_eq!(error.kind(), ErrorKind::ConnectionReset);
             engine.runtime(1).bind_udp(addr).await.expect("its port is free for the next process");
+        });
+    }
+}
+
+#[test]
+fn a_closed_end_that_has_or_gets_input_discards_its_undelivered_bytes() {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Input {
+        None,
+        Unread,
+        AfterTheClose,
+    }
+    for input in [Input::None, Input::Unread, Input::AfterTheClose] {
+        let engine = engine(2);
+        engine.run(async {
+            let (mut one, mut two) = engine.streams(0, 1).await;
+            let quality = Quality { delay: Duration::from_secs(1), ..Quality::default() };
+            engine.begin_fault(0, &Fault::Link { from: vec![0], to: vec![1], quality });
+            if input == Input::Unread {
+                write(&mut *two, b"ping").await.expect("there is room");
+                engine.sleep(0, Duration::from_secs(2)).await;
+            }
+            if input == Input::AfterTheClose {
+                write(&mut *two, b"ping").await.expect("there is room");
+                engine.sleep(0, Duration::from_millis(1)).await;
+            }
+            write(&mut *one, b"last words").await.expect("there is room");
+            drop(one);
+            let heard = read_up_to(&mut *two, 10).await.map_err(|error| error.kind());
+            let whole = Ok(b"last words".to_vec());
+            let wanted = if input == Input::None { whole } else { Err(ErrorKind::ConnectionReset) };
+            assert_eq!(heard, wanted, "{input:?}");
         });
     }
 }

@@ -50,6 +50,16 @@ impl State {
         }
     }
 
+    /// Resets the connection from a closed end. A kernel discards its send buffer then, so the
+    /// bytes of that end that have not arrived never do.
+    pub(super) fn reset_from(&mut self, id: u64, end: usize) {
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        let pipe = &mut conn.pipes[end];
+        pipe.under_way.retain(|(_, packet)| !matches!(packet, Packet::Data(..) | Packet::End));
+        pipe.last_at = pipe.under_way.back().map_or(0, |&(at, _)| at);
+        self.send_packet(id, end, Packet::Reset);
+    }
+
     /// What is due on a pipe arrives, or tries again later.
     pub(in crate::node) fn packets_arrive(&mut self, id: u64, pipe: usize) {
         loop {
@@ -110,9 +120,7 @@ impl State {
         let is_gone = conn.ends[end].phase == Phase::Gone;
         match packet {
             Packet::Open => self.open_arrives(id),
-            Packet::Data(..) | Packet::Opened if is_gone => {
-                self.send_packet(id, end, Packet::Reset);
-            }
+            Packet::Data(..) | Packet::Opened if is_gone => self.reset_from(id, end),
             Packet::Opened => {
                 conn.ends[end].phase = Phase::Held;
                 self.wakers.extend(conn.ends[end].reader.take());
