@@ -1,4 +1,6 @@
 //! The promises of calls and messages (`docs/rpc.md`), tested on the public API alone.
 
+mod cases;
 mod leave;
 mod log;
+mod program;

@@ -1,5 +1,9 @@
 //! The tests that are too slow for the quick suite, and more seeds of some that are in it.
 
 mod endings;
+#[path = "../promises/log.rs"]
+mod log;
 mod mutants;
+#[path = "../promises/program/mod.rs"]
+mod program;
 mod store;

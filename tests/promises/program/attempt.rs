@@ -1,0 +1,266 @@
+//! [`Clients`]: they carry out an order, and record how it ended.
+
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Poll};
+use std::time::Duration;
+
+use chinwag::{Client, Context, Handler, Method, NodeRuntime, Raw, Received, Status};
+
+use super::body;
+use super::op::{
+    Host, Kind, Letter, OpId, Order, Outcome, RunId, ServiceName, Timeout, Via, id_of,
+};
+use super::party::Party;
+use super::record::Record;
+use super::services::{
+    Forward, ForwardPass, ForwardRelay, Quick, QuickBanned, QuickCall, QuickDownload,
+    QuickLongBanned, QuickLongNote, QuickNote, QuickUpload, Slow, SlowJob,
+};
+
+/// How a task treats the future of an operation.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Manner {
+    Await,
+    /// It polls the future once, and drops it.
+    PollOnce,
+    /// It races the future with a timer, which it polls first.
+    Race(Duration),
+    /// It polls the future once, and awaits it after this time.
+    Neglect(Duration),
+    /// It polls the future once, and drops it after this time.
+    Forget(Duration),
+}
+
+/// A client for each service of one host.
+pub(super) struct Clients {
+    record: Arc<Record>,
+    runtime: NodeRuntime,
+    pub(super) to: Host,
+    pub(super) via: Via,
+    quick: Client<Quick>,
+    slow: Client<Slow>,
+    forward: Client<Forward>,
+}
+
+fn timed<S>(client: Client<S>, timeout: Timeout) -> Client<S> {
+    match timeout {
+        Timeout::Default => client,
+        Timeout::Short(time) => client.timeout(time),
+        Timeout::Long => client.timeout(Timeout::LONG),
+        Timeout::Never => client.without_timeout(),
+    }
+}
+
+impl Clients {
+    pub(super) fn new(
+        party: &Party,
+        record: &Arc<Record>,
+        run: RunId,
+        to: Host,
+        timeout: Timeout,
+    ) -> Self {
+        Self {
+            quick: timed(party.client(to), timeout),
+            slow: timed(party.client(to), timeout),
+            forward: timed(party.client(to), timeout),
+            via: Via { run, made: record.now(), timeout, parent: None },
+            record: record.clone(),
+            runtime: party.runtime(),
+            to,
+        }
+    }
+
+    pub(super) fn of_handler(cx: &Context, record: &Arc<Record>, to: Host, via: Via) -> Self {
+        Self {
+            quick: timed(cx.client(id_of(to)), via.timeout),
+            slow: timed(cx.client(id_of(to)), via.timeout),
+            forward: timed(cx.client(id_of(to)), via.timeout),
+            via,
+            record: record.clone(),
+            runtime: cx.runtime(),
+            to,
+        }
+    }
+
+    pub(super) fn cloned(&self) -> Self {
+        Self {
+            quick: self.quick.clone(),
+            slow: self.slow.clone(),
+            forward: self.forward.clone(),
+            via: Via { made: self.record.now(), ..self.via },
+            record: self.record.clone(),
+            runtime: self.runtime.clone(),
+            to: self.to,
+        }
+    }
+
+    /// Starts an operation. Nothing is sent before its first poll.
+    pub(super) fn start(&self, order: Order) -> Attempt<'_> {
+        assert_eq!(order.to, self.to);
+        let id = self.record.start(order, self.via);
+        Attempt { record: &self.record, id, future: Some(Box::pin(self.carry_out(id, order))) }
+    }
+
+    pub(super) async fn attempt(&self, order: Order, manner: Manner) {
+        let mut attempt = self.start(order);
+        if attempt.poll_once().await {
+            return;
+        }
+        match manner {
+            Manner::Await => (&mut attempt).await,
+            Manner::PollOnce => {}
+            Manner::Race(time) => attempt.race(self.runtime.sleep(time)).await,
+            Manner::Neglect(time) => {
+                self.runtime.sleep(time).await;
+                (&mut attempt).await;
+            }
+            Manner::Forget(time) => self.runtime.sleep(time).await,
+        }
+        attempt.give_up();
+    }
+
+    async fn carry_out(&self, id: OpId, order: Order) -> Result<(), Status> {
+        let request = &body::request(&self.record, id, order.len);
+        let Self { quick, slow, forward, .. } = self;
+        match order.kind {
+            Kind::Call | Kind::Poll => self.call::<_, QuickCall>(quick, id, order, request).await,
+            Kind::Relay => self.call::<_, ForwardRelay>(forward, id, order, request).await,
+            Kind::Download | Kind::Subscription => self.download(id, order, request).await,
+            Kind::Upload => self.upload(id, order, request).await,
+            Kind::Send(letter) | Kind::OneWay(letter) => {
+                let post = Post { id, kind: order.kind, request };
+                match letter {
+                    Letter::Note => post.by::<_, QuickNote>(quick).await,
+                    Letter::LongNote => post.by::<_, QuickLongNote>(quick).await,
+                    Letter::Banned => post.by::<_, QuickBanned>(quick).await,
+                    Letter::LongBanned => post.by::<_, QuickLongBanned>(quick).await,
+                    Letter::Job => post.by::<_, SlowJob>(slow).await,
+                    Letter::Pass => post.by::<_, ForwardPass>(forward).await,
+                }
+            }
+            Kind::Flush(ServiceName::Quick) => quick.flush().await,
+            Kind::Flush(ServiceName::Slow) => slow.flush().await,
+            Kind::Flush(ServiceName::Forward) => forward.flush().await,
+        }
+    }
+
+    async fn call<S: Handler<M>, M: Method<Request = Raw, Reply = Raw>>(
+        &self,
+        client: &Client<S>,
+        id: OpId,
+        order: Order,
+        request: &Raw,
+    ) -> Result<(), Status> {
+        let reply = if order.len < body::ID_LEN {
+            let numbered = client.request::<M>(request).header(body::HEADER, &body::number(id));
+            numbered.expect("a short header").send().await?.body
+        } else {
+            client.call_method::<M>(request).await?
+        };
+        body::check_part(&self.record, &reply, id, 0, order.part_len);
+        Ok(())
+    }
+
+    async fn download(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
+        let (mut call, mut read) = (self.quick.open_with::<QuickDownload>(request, &[]).await?, 0);
+        while let Some(chunk) = call.next().await {
+            body::check_part(&self.record, &chunk?, id, read, order.part_len);
+            read += 1;
+        }
+        self.check_count(id, &call.reply().await?.body, read);
+        Ok(())
+    }
+
+    async fn upload(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
+        let mut call = self.quick.open_with::<QuickUpload>(request, &[]).await?;
+        for index in 0..order.chunks {
+            call.send(&body::part(id, index, order.part_len)).await?;
+        }
+        self.check_count(id, &call.reply().await?.body, order.chunks);
+        Ok(())
+    }
+
+    fn check_count(&self, id: OpId, of_handler: &Received<u64>, of_caller: usize) {
+        if of_handler.to_native() != of_caller as u64 {
+            self.record.history().damage.push(format!("#{id} has lost or gained chunks"));
+        }
+    }
+}
+
+/// A one-way message that is ready to go.
+struct Post<'a> {
+    id: OpId,
+    kind: Kind,
+    request: &'a Raw,
+}
+
+impl Post<'_> {
+    async fn by<S: Handler<M>, M: Method<Request = Raw>>(
+        self,
+        client: &Client<S>,
+    ) -> Result<(), Status> {
+        if let Kind::Send(_) = self.kind {
+            return client.send_method::<M>(self.request).await;
+        }
+        let request = client.request::<M>(self.request);
+        request.header(body::HEADER, &body::number(self.id)).expect("a short header").send_one_way()
+    }
+}
+
+type Carrying<'a> = Pin<Box<dyn Future<Output = Result<(), Status>> + Send + 'a>>;
+
+/// The future of an operation. It records its outcome, also when it is dropped.
+pub(super) struct Attempt<'a> {
+    record: &'a Record,
+    pub(super) id: OpId,
+    /// `None` once the operation has ended.
+    future: Option<Carrying<'a>>,
+}
+
+impl Attempt<'_> {
+    /// Returns whether the operation has ended.
+    pub(super) async fn poll_once(&mut self) -> bool {
+        poll_fn(|cx| Poll::Ready(Pin::new(&mut *self).poll(cx).is_ready())).await
+    }
+
+    /// Waits until the operation or `rival` has ended.
+    pub(super) async fn race(&mut self, mut rival: impl Future<Output = ()> + Unpin) {
+        poll_fn(|cx| match Pin::new(&mut rival).poll(cx) {
+            Poll::Ready(()) => Poll::Ready(()),
+            Poll::Pending => Pin::new(&mut *self).poll(cx),
+        })
+        .await;
+    }
+
+    /// Drops the future on purpose.
+    pub(super) fn give_up(mut self) {
+        self.end(Outcome::Dropped);
+    }
+
+    fn end(&mut self, outcome: Outcome) {
+        if self.future.take().is_some() {
+            self.record.end(self.id, outcome);
+        }
+    }
+}
+
+impl Future for Attempt<'_> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<()> {
+        let this = self.get_mut();
+        let Some(future) = &mut this.future else { return Poll::Ready(()) };
+        this.record.polls(this.id);
+        let result = task::ready!(future.as_mut().poll(cx));
+        this.end(result.map_or_else(Outcome::Failed, |()| Outcome::Ok));
+        Poll::Ready(())
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        self.end(Outcome::Abandoned);
+    }
+}

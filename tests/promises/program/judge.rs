@@ -1,0 +1,118 @@
+//! The judge: it checks a [`History`] against the seven promises of `docs/rpc.md`.
+//!
+//! Every failure and every loss needs an excuse in the record. `excuses` has all of them.
+
+mod calls;
+mod excuses;
+mod messages;
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+
+use super::op::Op;
+use super::plan::Plan;
+use super::record::History;
+use crate::log::Warnings;
+
+/// What must hold. The first seven are the promises, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rule {
+    AcceptedMessagesBeginOnceAndInOrder,
+    FailedSendsHaveSentNothing,
+    FlushAndLogReportEveryLoss,
+    FailuresHaveAnExcuse,
+    LeavesFinishAcceptedWork,
+    OverloadKeepsSuccessesNearCapacity,
+    SlowWorkDelaysNoOtherWork,
+    StatusIsTruthful,
+    DroppedCallsAreNotSent,
+    RemovedServicesBeginNothing,
+    BytesArriveWhole,
+    EverythingEndsAndIsFreed,
+    TheProgramDidSomething,
+}
+
+/// The rules that a run has broken, each with its cases.
+pub(super) struct Verdict {
+    broken: BTreeMap<Rule, Vec<String>>,
+    /// The plan and the episodes, in words.
+    setting: String,
+}
+
+impl Verdict {
+    pub(super) fn is_kept(&self) -> bool {
+        self.broken.is_empty()
+    }
+
+    #[track_caller]
+    pub(super) fn assert_kept(&self) {
+        assert!(self.is_kept(), "{self}");
+    }
+}
+
+impl Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:?}", self.broken.keys())?;
+        for (rule, cases) in &self.broken {
+            writeln!(f, "  {rule:?}, {} times:", cases.len())?;
+            cases.iter().take(2).try_for_each(|case| writeln!(f, "    {case}"))?;
+        }
+        f.write_str(&self.setting)
+    }
+}
+
+pub(super) fn judge(history: &History, plan: &Plan, warnings: &Warnings) -> Verdict {
+    let mut court = Court { history, plan, broken: BTreeMap::new() };
+    court.judge_calls();
+    court.judge_messages(warnings);
+    for damage in &history.damage {
+        court.find(Rule::BytesArriveWhole, damage);
+    }
+    for remains in &history.remains {
+        court.find(Rule::EverythingEndsAndIsFreed, remains);
+    }
+    for op in history.ops.iter().filter(|op| !op.is_over()) {
+        court.find(Rule::EverythingEndsAndIsFreed, format_args!("it or its handler goes on: {op}"));
+    }
+    let handled = history.ops.iter().filter(|op| op.is_ok() && op.begun().is_some()).count();
+    if handled < 200 {
+        court.find(Rule::TheProgramDidSomething, format_args!("{handled} operations succeeded"));
+    }
+    Verdict { broken: court.broken, setting: setting(history, plan) }
+}
+
+fn setting(history: &History, plan: &Plan) -> String {
+    let Plan { rpc, held_max, .. } = plan;
+    let (slots, budget) = (rpc.in_flight_max, rpc.request_budget);
+    let mut text = format!("  in_flight_max {slots}, request_budget {budget}, held {held_max:?}\n");
+    for burst in &plan.bursts {
+        text += &format!("  burst {:.3?}\n", burst.incidents);
+    }
+    for episode in &history.episodes {
+        text += &format!("  {:.4?} {:?}\n", episode.time, episode.trouble);
+    }
+    for (id, run) in history.runs.iter().enumerate() {
+        if let Some(left) = run.left {
+            text += &format!("  run {id} on host {} has left at {:.4?}\n", run.host, left.time);
+        }
+    }
+    text
+}
+
+struct Court<'a> {
+    history: &'a History,
+    plan: &'a Plan,
+    broken: BTreeMap<Rule, Vec<String>>,
+}
+
+impl Court<'_> {
+    fn find(&mut self, rule: Rule, case: impl Display) {
+        self.broken.entry(rule).or_default().push(case.to_string());
+    }
+
+    fn require(&mut self, holds: bool, rule: Rule, otherwise: &str, op: &Op) {
+        if !holds {
+            self.find(rule, format_args!("{otherwise}: {op}"));
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The excuses that the promises allow, and no others.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chinwag::protocol::rpc::config::COPY_LEN_MAX;
+use chinwag::{Code, Status};
+use chinwag_sim::{millis, secs};
+
+use super::Court;
+use crate::program::op::{GUEST, Host, Kind, Letter, Op, RunId, Timeout};
+use crate::program::record::Trouble;
+
+/// A watch may report a death this long after a call has failed for it.
+const SLACK: Duration = millis(10);
+
+/// Returns the time from the start of an operation to its end.
+pub(super) fn life_of(op: &Op) -> Range<Duration> {
+    op.started.time..op.ended().time
+}
+
+/// Whether an operation travels over the link between two hosts. The guest is beside host 0.
+fn crosses(op: &Op, one: Host, other: Host) -> bool {
+    let way = (if op.from == GUEST { 0 } else { op.from }, op.order.to);
+    way == (one, other) || way == (other, one)
+}
+
+impl Court<'_> {
+    /// Whether some trouble of this kind overlaps `time`.
+    pub(super) fn was(&self, time: &Range<Duration>, is_it: impl Fn(Trouble) -> bool) -> bool {
+        self.history.episodes.iter().any(|episode| {
+            let overlaps = episode.time.start <= time.end.saturating_add(SLACK)
+                && time.start <= episode.time.end;
+            overlaps && is_it(episode.trouble)
+        })
+    }
+
+    fn host_of(&self, run: RunId) -> Host {
+        self.history.runs[run].host
+    }
+
+    /// Whether anybody may have had to wait for seconds. Handlers forward, so trouble on one link
+    /// can take the room of another.
+    pub(super) fn was_slow(&self, time: &Range<Duration>) -> bool {
+        let slows = |trouble| match trouble {
+            Trouble::Thin(..) | Trouble::Broken(..) | Trouble::Overload => true,
+            Trouble::Declared(..) | Trouble::Crashed(_) => true,
+            Trouble::Left(_) | Trouble::Absent(..) | Trouble::KeyRemoval => false,
+        };
+        self.was(time, slows)
+    }
+
+    /// Whether a leave was cut short by `drain_timeout`.
+    pub(super) fn has_run_out(&self, run: RunId) -> bool {
+        let run = &self.history.runs[run];
+        let took = run.leaving.zip(run.left).map(|(from, to)| to.time - from.time);
+        took.is_some_and(|took| took >= self.plan.rpc.drain_timeout)
+    }
+
+    /// Whether a run at either end of `op` was gone during `time`: it crashed, the other end held
+    /// it as dead, or it ended while its leave could not finish.
+    pub(super) fn was_gone(&self, op: &Op, time: &Range<Duration>) -> bool {
+        let is_end = |run| run == op.via.run || self.host_of(run) == op.order.to;
+        let ends = (op.from, op.order.to);
+        self.was(time, |trouble| match trouble {
+            Trouble::Crashed(run) => is_end(run),
+            Trouble::Declared(one, other) => ends == (one, other) || ends == (other, one),
+            Trouble::Left(run) => is_end(run) && self.was_cut_off(op, run),
+            _ => false,
+        })
+    }
+
+    /// Whether the leave of `run` ran out of time, or could not reach the other end of `op`.
+    fn was_cut_off(&self, op: &Op, run: RunId) -> bool {
+        let leaver = &self.history.runs[run];
+        let Some((from, to)) = leaver.leaving.zip(leaver.left) else { return false };
+        self.has_run_out(run) || self.was_broken(op, &(from.time..to.time))
+    }
+
+    pub(super) fn was_broken(&self, op: &Op, time: &Range<Duration>) -> bool {
+        self.was(time, |it| matches!(it, Trouble::Broken(one, other) if crosses(op, one, other)))
+    }
+
+    /// Whether the peer of `op` was leaving, or not known to be back.
+    pub(super) fn has_peer_left(&self, op: &Op, time: &Range<Duration>) -> bool {
+        self.was(time, |it| matches!(it, Trouble::Left(run) if self.host_of(run) == op.order.to))
+    }
+
+    /// Whether the receiver may have refused `op` during `time`.
+    pub(super) fn may_be_refused(&self, op: &Op, time: &Range<Duration>) -> bool {
+        let is_banned = matches!(op.order.kind.letter(), Some(Letter::Banned | Letter::LongBanned));
+        is_banned
+            || self.was(time, |it| it == Trouble::Absent(op.order.to, op.order.kind.service()))
+    }
+
+    /// Whether a call or a send may have failed with `status`.
+    pub(super) fn excuses(&self, op: &Op, status: &Status) -> bool {
+        let (life, never_ran) = (&life_of(op), !status.may_have_run());
+        let is_short = matches!(op.via.timeout, Timeout::Short(_));
+        let is_impatient = is_short || op.via.timeout == Timeout::Default && self.was_slow(life);
+        let was_gone = self.was_gone(op, life);
+        match status.code {
+            Code::UnknownService | Code::AppError => never_ran && self.may_be_refused(op, life),
+            Code::DeadlineExceeded => is_impatient && self.has_timed_out(op),
+            Code::Overloaded => {
+                never_ran && (is_impatient || self.fills_the_queue(op)) || self.needs_memory(op)
+            }
+            Code::Unavailable | Code::PeerGone => {
+                was_gone || never_ran && self.has_peer_left(op, life) || self.has_own_node_left(op)
+            }
+            Code::ConnectionLost => {
+                let is_cut = self.was_broken(op, life) || self.has_lost_its_key(op);
+                was_gone || op.order.kind.is_call() && status.may_have_run() && is_cut
+            }
+            Code::Cancelled => self.has_own_node_left(op),
+            _ => false,
+        }
+    }
+
+    /// Whether the timeout had really passed. A nested call has less time, which it inherits.
+    pub(super) fn has_timed_out(&self, op: &Op) -> bool {
+        let timeout = match op.via.timeout {
+            Timeout::Default => Timeout::DEFAULT,
+            Timeout::Short(time) => time,
+            Timeout::Long | Timeout::Never => return false,
+        };
+        op.via.parent.is_some() || op.ended().time - op.started.time + millis(1) >= timeout
+    }
+
+    /// Whether the operation ended after its own process had.
+    pub(super) fn has_own_node_left(&self, op: &Op) -> bool {
+        self.history.runs[op.via.run].left.is_some_and(|left| left < op.ended())
+    }
+
+    /// Whether a call has outlasted the removal of a key by `drain_timeout`.
+    fn has_lost_its_key(&self, op: &Op) -> bool {
+        let latest = op.ended().time.saturating_sub(self.plan.rpc.drain_timeout - secs(1));
+        op.started.time < latest
+            && self.was(&(op.started.time..latest), |it| it == Trouble::KeyRemoval)
+    }
+
+    /// Whether the call needs memory of a node that the plan has given little.
+    fn needs_memory(&self, op: &Op) -> bool {
+        let is_large = op.order.len.max(op.order.part_len) > COPY_LEN_MAX;
+        let kind = op.order.kind;
+        self.plan.held_max.is_some() && (kind.is_stream() || kind.is_call() && is_large)
+    }
+
+    /// Whether the message does not wait, and does not fit the queue of such messages.
+    fn fills_the_queue(&self, op: &Op) -> bool {
+        let is_queued = matches!(op.order.kind, Kind::OneWay(_));
+        is_queued && self.backlog(op, op.started.time) >= self.plan.rpc.request_budget as usize
+    }
+
+    /// Returns the bytes of `op`, and of the earlier messages between its ends that the sender
+    /// could not know to have begun at `time`. Each counts 256 more.
+    pub(super) fn backlog(&self, op: &Op, time: Duration) -> usize {
+        let report = if self.was_slow(&(time..time)) { secs(30) } else { millis(20) };
+        let is_pending = |other: &&Op| {
+            let is_alike = other.via.run == op.via.run && other.order.to == op.order.to;
+            let settled = other.begun().map_or(other.ended().time + secs(30), |at| at.time);
+            is_alike && other.order.kind.letter().is_some() && settled + report >= time
+        };
+        let accepted = |other: &&Op| other.is_ok() && other.ended() < op.ended();
+        let earlier = self.history.ops.iter().filter(accepted).filter(is_pending);
+        earlier.chain([op]).map(|op| op.order.len + 256).sum()
+    }
+}
