@@ -40,6 +40,12 @@ jobs:
         run: cargo run --locked --release -p chinwag-sim --example wal
       - name: Without any one rule of credit, a story gets stuck
         run: fuzz/planted/without
+      - name: The promises of calls and messages, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
+        run: cargo test --locked -p chinwag-tests --test promises an_ordinary_program
+      - name: Without any one rule for calls and messages, a promise breaks
+        run: fuzz/planted/broken-promises
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6
