@@ -100,10 +100,20 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let _missing = fs::remove_file(&fresh);
     write_new(fresh.as_ref(), text, mode)?;
     fs::rename(&fresh, path)?;
-    // The new name lasts once its folder is synced. Not every system can open a folder.
     let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    let _unsupported = File::open(folder).and_then(|folder| folder.sync_all());
-    Ok(())
+    if cfg!(unix) { sync_folder(folder) } else { Ok(()) }
+}
+
+/// Makes the names in `folder` durable. It is no error if the file system cannot sync a folder, or
+/// if the process may write to this one but not read it.
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    use ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    match File::open(folder).and_then(|folder| folder.sync_all()) {
+        Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 /// Writes a file that is not there yet, with permissions as for [`replace`].

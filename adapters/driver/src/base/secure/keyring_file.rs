@@ -39,6 +39,8 @@ impl KeyringFile {
         given: &[Secret],
         id_of: impl Fn(&Secret) -> KeyId,
     ) -> Result<(Self, Vec<Secret>), SecretError> {
+        #[cfg(unix)]
+        close_to_group(&path);
         let (mut secrets, mut known) = match read_private(&path) {
             Ok(text) => parse(&path, &text)?,
             Err(SecretError::File { error, .. })
@@ -100,6 +102,24 @@ impl KeyringFile {
         text::replace(&self.path, &text, 0o600).map_err(|error| of_file(&self.path, error))?;
         *lock(&self.known) = known;
         Ok(())
+    }
+}
+
+/// Takes back the access that a pod's `fsGroup` gives the group at every mount of a volume. A file
+/// that is open to everybody, or that belongs to another user, stays as it is and is refused.
+#[cfg(unix)]
+fn close_to_group(path: &Path) {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let is_open_to_group =
+        path.is_file() && super::secret::mode_of(path).is_ok_and(|mode| mode == 0o660);
+    if is_open_to_group && fs::set_permissions(path, Permissions::from_mode(0o600)).is_ok() {
+        tracing::info!(
+            target: "chinwag::security",
+            "the group of {} could write it, as after a mount with `fsGroup`: its mode is 600 again",
+            path.display()
+        );
     }
 }
 

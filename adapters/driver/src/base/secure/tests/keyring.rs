@@ -61,6 +61,23 @@ fn a_restart_forgets_no_step_of_a_rotation() {
     assert_eq!(fs::read_dir(folder.path()).expect("listed").count(), 1, "nothing else is left");
 }
 
+#[cfg(unix)]
+#[test]
+fn a_keyring_that_a_mount_has_opened_to_its_group_is_closed_again() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("keyring");
+    started(&path, &[1]).expect("it starts").install(&secret(2)).expect("there is room");
+    for (mode, is_accepted) in [(0o660, true), (0o664, false), (0o666, false)] {
+        fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("it is ours");
+        let keys = started(&path, &[1]).ok().map(|node| node.keys());
+        assert_eq!(keys, is_accepted.then(|| vec![key(1), key(2)]), "{mode:o}");
+        let mode_now = super::super::secret::mode_of(&path).expect("it is there");
+        assert_eq!(mode_now, if is_accepted { 0o600 } else { mode });
+    }
+}
+
 #[test]
 fn a_change_that_cannot_be_saved_is_not_made() {
     let folder = tempfile::tempdir().expect("a folder");
