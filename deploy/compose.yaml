@@ -16,22 +16,15 @@ services:
     <<: *node
     # One service builds it: three builds of one tag can collide.
     build: { context: .., dockerfile: deploy/Dockerfile }
-    environment: { SHARDS_ID: 1, SHARDS_LISTEN: "10.77.0.11:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "two:7001,three:7001" }
-    networks: { nodes: { ipv4_address: 10.77.0.11 } }
+    environment: { SHARDS_ID: 1, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "two:7001,three:7001" }
     ports: ["127.0.0.1:8001:8001"]
   two:
     <<: *node
     depends_on: [one]
-    environment: { SHARDS_ID: 2, SHARDS_LISTEN: "10.77.0.12:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,three:7001" }
-    networks: { nodes: { ipv4_address: 10.77.0.12 } }
+    environment: { SHARDS_ID: 2, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,three:7001" }
     ports: ["127.0.0.1:8002:8001"]
   three:
     <<: *node
     depends_on: [one]
-    environment: { SHARDS_ID: 3, SHARDS_LISTEN: "10.77.0.13:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,two:7001" }
-    networks: { nodes: { ipv4_address: 10.77.0.13 } }
+    environment: { SHARDS_ID: 3, SHARDS_LISTEN: "0.0.0.0:7001", SHARDS_HTTP: "0.0.0.0:8001", SHARDS_SEEDS: "one:7001,two:7001" }
     ports: ["127.0.0.1:8003:8001"]
-
-networks:
-  nodes:
-    ipam: { config: [{ subnet: 10.77.0.0/24 }] }

@@ -11,8 +11,9 @@ spec:
   publishNotReadyAddresses: true
   selector: { app: shards }
   ports:
-    - { name: node-tcp, port: 7001, protocol: TCP }
-    - { name: node-udp, port: 7001, protocol: UDP }
+    # `appProtocol` tells a service mesh not to take the connections for HTTP.
+    - { name: node-tcp, port: 7001, protocol: TCP, appProtocol: tcp }
+    - { name: node-udp, port: 7001, protocol: UDP, appProtocol: udp }
 ---
 # For callers from outside of the cluster of nodes: pods that are ready alone.
 apiVersion: v1
@@ -23,7 +24,7 @@ metadata:
 spec:
   selector: { app: shards }
   ports:
-    - { name: http, port: 80, targetPort: http }
+    - { name: http, port: 80, targetPort: http, appProtocol: http }
 ---
 apiVersion: apps/v1
 kind: StatefulSet

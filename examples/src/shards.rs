@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chinwag::{
-    AppError, Code, Context, Group, Handler, Incoming, Message, Methods, Never, Node, Outgoing,
-    Picks, Service, Status, StreamHandler, Streaming, View, WeakNode,
+    AppError, Code, Context, Group, Handler, Identity, Incoming, Message, Methods, Never, Node,
+    Outgoing, Picks, Service, Status, StreamHandler, Streaming, View, WeakNode,
 };
 use chinwag_admin::Admin;
 use chinwag_tokio::Secret;
@@ -40,13 +40,16 @@ struct Args {
     file: String,
 }
 
-const VARIABLES: &str = "Variables go over the file: SHARDS_ID, SHARDS_LISTEN, SHARDS_IP, \
-    SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, and SHARDS_MEMBERSHIP__PRESET and the like.";
+const VARIABLES: &str = "Variables go over the file: SHARDS_ID, SHARDS_ID_FROM_HOST, \
+    SHARDS_LISTEN, SHARDS_IP, SHARDS_HTTP, SHARDS_SEEDS, SHARDS_SECRET, and \
+    SHARDS_MEMBERSHIP__PRESET and the like.";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
     id: u64,
+    #[serde(default)]
+    id_from_host: bool, // names the node after its host, in place of `id`
     listen: SocketAddr,
     ip: Option<IpAddr>, // takes the place of the one in `listen`
     http: SocketAddr,
@@ -291,8 +294,9 @@ fn refused(status: &Status) -> Answer {
 #[tokio::main(flavor = "current_thread")]
 #[expect(clippy::print_stderr, reason = "ports can be the system's choice")]
 pub async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let Settings { id, listen, ip, mut http, secret, seeds, membership } =
+    let Settings { id, id_from_host, listen, ip, mut http, secret, seeds, membership } =
         settings(&Args::parse().file)?;
+    let id = if id_from_host { Identity::of_host()? } else { id.into() };
     let listen = SocketAddr::new(ip.unwrap_or(listen.ip()), listen.port());
     if ip.is_some_and(|ip| ip.is_ipv6()) && http.ip().is_unspecified() {
         http.set_ip(Ipv6Addr::UNSPECIFIED.into()); // probes come to the pod's address
@@ -311,7 +315,8 @@ pub async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         let cache = cache.clone();
         async move { cache.answer(request).await.unwrap_or_else(|status| refused(&status)) }
     });
-    eprintln!("node {id} is at {} and serves http://{}", node.local_addr(), http.await?);
+    let (view, http) = (node.members(), http.await?);
+    eprintln!("node {} is at {} and serves http://{http}", view.local(), node.advertised_addr());
     stopped.recv().await?;
     node.leave().await?; // /ready says no from here on, and calls in flight end
     node.shutdown().await;

@@ -1,8 +1,10 @@
 //! What keeps nodes from finding each other, and what becomes of it: names that mislead
 //! (`docs/protocol.md` §4.8), and clocks that are behind (§4.9).
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use chinwag::Node;
 use chinwag_sim::fault::{Answers, Fault};
 use chinwag_sim::{World, check, secs, step_back};
 
@@ -66,5 +68,21 @@ fn a_node_whose_clock_is_behind_knows_the_others_at_once() {
         world.now_goes_wrong().lasting(secs(1)).crash(4);
         world.run_for(secs(2)).await;
         assert_eq!(live(&world, 4), 5);
+    });
+}
+
+#[test]
+fn a_node_on_all_interfaces_advertises_the_address_of_its_simulated_host() {
+    check(0..2, |world| async move {
+        let hosts = world.cluster(2, |_| Ok::<(), String>(())).await;
+        let addrs = [0, 1].map(|at| SocketAddr::new(hosts[at].advertised_addr().ip(), 9_000));
+        let mut nodes = Vec::new();
+        for host in 0..2 {
+            let builder = Node::builder(u64::from(host) + 1, ([0, 0, 0, 0], 9_000).into());
+            let builder = builder.cluster("beside").seeds((host > 0).then(|| addrs[0].to_string()));
+            nodes.push(builder.start_on(world.runtime(host)).await.expect("it finds an address"));
+        }
+        assert_eq!([0, 1].map(|at| nodes[at].advertised_addr()), addrs);
+        nodes[0].wait_for(|view| view.live() == 2, secs(10)).await.expect("they meet");
     });
 }

@@ -8,6 +8,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use chinwag_tokio::Identity;
 use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_chinwag-shards");
@@ -24,15 +25,16 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Starts a node with the settings of a recipe, asks whether it is ready, and stops it.
-fn run(settings: impl IntoIterator<Item = (String, String)>) {
+/// Starts a node with the settings of a recipe, asks whether it is ready, and stops it. Returns
+/// the first line that the node prints.
+fn run(settings: impl IntoIterator<Item = (String, String)>) -> String {
     let mut settings: BTreeMap<String, String> = settings.into_iter().collect();
-    for (name, here) in [
-        ("SHARDS_ID", "7"),
-        ("SHARDS_LISTEN", "127.0.0.1:0"),
-        ("SHARDS_HTTP", "127.0.0.1:0"),
-        ("SHARDS_SEEDS", ""),
-    ] {
+    if !settings.contains_key("SHARDS_ID_FROM_HOST") {
+        assert!(settings.insert("SHARDS_ID".into(), "7".into()).is_some(), "a node needs an id");
+    }
+    for (name, here) in
+        [("SHARDS_LISTEN", "127.0.0.1:0"), ("SHARDS_HTTP", "127.0.0.1:0"), ("SHARDS_SEEDS", "")]
+    {
         let given = settings.insert(name.into(), here.into());
         assert!(given.is_some_and(|given| !given.is_empty()), "{name} differs from node to node");
     }
@@ -73,6 +75,7 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) {
     let pid = rustix::process::Pid::from_child(&child);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
     assert!(child.wait().expect("a child").success());
+    said
 }
 
 #[test]
@@ -84,31 +87,49 @@ fn a_node_runs_with_the_settings_of_each_compose_service() {
     for service in services.values() {
         let settings = service["environment"].as_object().expect("settings");
         run(settings.iter().map(|(name, value)| (name.clone(), text(value))));
+        assert!(settings["SHARDS_LISTEN"] == "0.0.0.0:7001" && service["networks"].is_null());
         // Longer than the leave and the calls in flight may take.
         assert_eq!(service["stop_grace_period"], "45s");
     }
 }
 
 #[test]
-fn a_node_runs_with_the_settings_of_the_pod() {
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple(&read("kubernetes.yaml")).expect("YAML");
+fn a_node_runs_with_the_settings_of_the_stateful_set() {
+    let (service, set, _) = run_pod("kubernetes.yaml", "StatefulSet");
+    assert_eq!(set["spec"]["serviceName"], service["metadata"]["name"]);
+}
+
+#[test]
+fn a_node_of_the_deployment_is_named_after_its_host() {
+    let Ok(host) = Identity::of_host() else {
+        return crate::common::skipped("the host has no name");
+    };
+    let (_, deployment, said) = run_pod("kubernetes-deployment.yaml", "Deployment");
+    assert_eq!(said.split(' ').nth(1).map(Identity::from), Some(host), "{said}");
+    assert_eq!(deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], 0);
+}
+
+/// Runs the pod of the workload `kind` in `file`. Returns the headless service, the workload, and
+/// the first line that the node prints.
+fn run_pod(file: &str, kind: &str) -> (Value, Value, String) {
+    let documents: Vec<Value> = serde_saphyr::from_multiple(&read(file)).expect("YAML");
     let of_kind = |kind: &str| documents.iter().find(|of| of["kind"] == kind).expect("it is there");
-    let (service, set) = (of_kind("Service"), of_kind("StatefulSet"));
+    let (service, set) = (of_kind("Service"), of_kind(kind));
     let container = &set["spec"]["template"]["spec"]["containers"][0];
     let settings = container["env"].as_array().expect("settings");
     let settings = settings.iter().map(|of| {
         let value = if of["value"].is_null() { &of["valueFrom"] } else { &of["value"] };
         (text(&of["name"]), text(value))
     });
-    run(settings);
+    let said = run(settings);
     assert_eq!(container["imagePullPolicy"], "IfNotPresent", "the image is in no registry");
     // Seeds are the headless service, under the port that the nodes listen on.
     let port = &service["spec"]["ports"][0]["port"];
     let seeds = format!("{}:{port}", text(&service["metadata"]["name"]));
     let given = container["env"].as_array().expect("settings");
     assert!(given.iter().any(|of| of["name"] == "SHARDS_SEEDS" && of["value"] == seeds.as_str()));
-    assert_eq!(set["spec"]["serviceName"], service["metadata"]["name"]);
+    assert_eq!(service["spec"]["selector"], set["spec"]["template"]["metadata"]["labels"]);
+    assert_eq!(service["spec"]["ports"][0]["appProtocol"], "tcp");
     assert_eq!(service["spec"]["clusterIP"], "None");
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
     let volume = &set["spec"]["template"]["spec"]["volumes"][0]["secret"];
@@ -116,6 +137,7 @@ fn a_node_runs_with_the_settings_of_the_pod() {
     // Else the cluster sets variables that are named like the program's own: SHARDS_PORT and
     // others.
     assert_eq!(set["spec"]["template"]["spec"]["enableServiceLinks"], false);
+    (service.clone(), set.clone(), said)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::Location;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,6 +35,10 @@ pub(crate) struct Virtual {
 impl Virtual {
     pub(crate) fn new(world: Arc<Inner>, host: u32, process: u32) -> Arc<Self> {
         Arc::new(Self { world, host, process })
+    }
+
+    fn ip(&self) -> IpAddr {
+        self.world.state().network.addresses.home(self.host, 0).ip()
     }
 
     fn begin(&self, task: BoxFuture<()>, place: &'static Location<'static>, is_users: bool) {
@@ -160,6 +164,14 @@ impl Runtime for Virtual {
             }
             world.state().resolve(host, &name, answers).ok_or_else(|| ErrorKind::NotFound.into())
         })
+    }
+
+    fn source_ip(&self, to: SocketAddr) -> io::Result<IpAddr> {
+        Ok(if to.ip().is_loopback() { to.ip() } else { self.ip() })
+    }
+
+    fn host_ips(&self) -> io::Result<Vec<IpAddr>> {
+        Ok(vec![self.ip()])
     }
 }
 

@@ -46,11 +46,12 @@
 mod bind;
 #[cfg(test)]
 pub(crate) mod fake;
+mod host;
 
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::Location;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -133,6 +134,25 @@ pub trait Runtime: Send + Sync + 'static {
     /// every try: an implementation does not cache. No addresses is an error or an empty list;
     /// both mean the same.
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
+
+    /// Returns the address from which this host sends to `to`, without sending anything. A node on
+    /// `0.0.0.0` or `[::]` advertises it. The default asks the operating system, so a simulator, or
+    /// a runtime that wraps one, must give its own answer.
+    ///
+    /// # Errors
+    /// There is no route.
+    fn source_ip(&self, to: SocketAddr) -> io::Result<IpAddr> {
+        host::source_ip(to)
+    }
+
+    /// Returns the addresses of this host, for a node that has no route to any seed. The default
+    /// asks the operating system, like [`Runtime::source_ip`].
+    ///
+    /// # Errors
+    /// The addresses cannot be listed.
+    fn host_ips(&self) -> io::Result<Vec<IpAddr>> {
+        host::ips()
+    }
 }
 
 #[cfg(feature = "secure")]

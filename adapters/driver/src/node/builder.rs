@@ -29,6 +29,7 @@ use crate::node::handle::Node;
 use crate::node::identity::Identity;
 use crate::node::member_file::MemberFile;
 use crate::node::on;
+use crate::node::own_address::{self, OwnAddress};
 use crate::node::start::{Place, advertised, announce, bind, is_own_address};
 use crate::node::start_error::StartError;
 use crate::node::task::NodeTask;
@@ -195,8 +196,12 @@ impl<R> Builder<R> {
         self
     }
 
-    /// The address advertised to others, where it is not the one listened on: behind a translator,
-    /// or listening on all interfaces. Port 0 stands for the port that is bound.
+    /// Sets the address that others use for this node, for example behind a NAT. Port 0 stands for
+    /// the port that is bound. The default is the address that the node listens on.
+    ///
+    /// For a node on `0.0.0.0` or `[::]`, the default is the source address of its route to the
+    /// seeds, or else the only address of its host. Its start looks the seeds up for that, and
+    /// fails with [`StartError::AmbiguousAddress`] if several addresses fit.
     #[must_use]
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise = Some(addr);
@@ -300,6 +305,15 @@ impl<R> Builder<R> {
         runtime: Arc<dyn Runtime>,
     ) -> Result<(Node, Watch), StartError> {
         self.check()?;
+        if self.must_find_address() {
+            let seeds = self.seed_list()?;
+            let OwnAddress { ip, reason } =
+                own_address::find(&*runtime, self.listen, &seeds).await?;
+            tracing::info!(
+                target: "chinwag::node", local = %self.id, "the node advertises {ip}: {reason}"
+            );
+            self.advertise = Some(SocketAddr::new(ip, 0));
+        }
         let member_file = self.member_file.take();
         if let Some(file) = &member_file {
             self.seeds.push((file.name(), Some(file.source())));
@@ -323,6 +337,10 @@ impl<R> Builder<R> {
 }
 
 impl<R> Builder<R> {
+    fn must_find_address(&self) -> bool {
+        self.advertise.is_none() && self.listen.ip().is_unspecified()
+    }
+
     /// What can be wrong before a socket is bound.
     fn check(&self) -> Result<(), StartError> {
         self.seed_list()?;
@@ -331,7 +349,11 @@ impl<R> Builder<R> {
         let has_name = self.cluster.is_some() || self.config.cluster != CLUSTER_DEFAULT;
         let addr = self.advertise.unwrap_or(self.listen);
         let is_broadcast = matches!(addr.ip(), IpAddr::V4(ip) if ip.is_broadcast());
-        if addr.ip().is_unspecified() || addr.ip().is_multicast() || is_broadcast {
+        // Without a seed or a cluster of its own, nothing says that other hosts should reach it.
+        let is_default = self.cluster.as_ref().unwrap_or(&self.config.cluster) == CLUSTER_DEFAULT;
+        let may_find_address = self.must_find_address() && !(is_default && self.seeds.is_empty());
+        let is_missing = addr.ip().is_unspecified() && !may_find_address;
+        if is_missing || addr.ip().is_multicast() || is_broadcast {
             return Err(StartError::NoAddress(addr));
         }
         let addrs = [addr, self.listen];

@@ -1,5 +1,7 @@
 //! [`Identity`]: who a node is to be.
 
+use std::io;
+
 use chinwag_core::id::NodeId;
 
 /// Who a node is to be: its id, and the name that people read, if it was given one.
@@ -11,6 +13,35 @@ use chinwag_core::id::NodeId;
 pub struct Identity {
     pub(crate) id: NodeId,
     pub(crate) name: Option<String>,
+}
+
+impl Identity {
+    /// Names a node after its host. In Kubernetes that is the name of the pod, unless the pod uses
+    /// the host's network. Two nodes on one host need other names, and so do simulated nodes.
+    ///
+    /// ```
+    /// use chinwag_tokio::{Identity, Node};
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = Node::builder(Identity::of_host()?, "0.0.0.0:7000".parse()?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The host has no name of its own, such as one that is called `localhost`.
+    pub fn of_host() -> io::Result<Self> {
+        Self::of_host_name(&hostname::get()?.to_string_lossy())
+    }
+
+    fn of_host_name(name: &str) -> io::Result<Self> {
+        let first_label = name.split('.').next().unwrap_or_default().to_ascii_lowercase();
+        if matches!(&*first_label, "" | "localhost" | "(none)") {
+            let why = format!("many hosts have the name {name:?}: give this node a name or an id");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        Ok(name.into())
+    }
 }
 
 impl From<NodeId> for Identity {
@@ -34,5 +65,19 @@ impl From<&str> for Identity {
 impl From<String> for Identity {
     fn from(name: String) -> Self {
         Self { id: NodeId::from_name(&name), name: Some(name) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_name_identifies_a_node_unless_every_host_may_have_it() {
+        let pod = "checkout-service-7d9f8b6c4-x2k9q";
+        assert_eq!(Identity::of_host_name(pod).expect("a name"), Identity::from(pod));
+        for name in ["", "localhost", "LOCALHOST.localdomain", "(none)"] {
+            assert!(Identity::of_host_name(name).is_err(), "{name}");
+        }
     }
 }

@@ -15,6 +15,7 @@ pub(crate) mod leave;
 mod member_file;
 pub(crate) mod membership;
 pub mod on;
+mod own_address;
 #[cfg(feature = "metrics")]
 mod record;
 mod report;

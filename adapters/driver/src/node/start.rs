@@ -160,30 +160,46 @@ pub(super) fn announce(shared: &Shared, is_exposed: bool) {
     }
 }
 
-/// TCP and UDP on one port. The system picks a TCP port without asking whether UDP's is free, so
-/// that may take a few tries.
+/// Binds TCP and UDP on one port. For port 0 that may take a few tries, because the system picks a
+/// TCP port without asking whether UDP's is free.
 pub(super) async fn bind(
     runtime: &dyn Runtime,
     listen: SocketAddr,
     planes: Planes,
 ) -> Result<Sockets, StartError> {
-    let failed = |error| StartError::Bind { addr: listen, error };
-    for attempt in 1..=BIND_ATTEMPTS_MAX {
-        let listener = runtime.listen(listen).await.map_err(failed)?;
-        let addr = listener.local_addr().map_err(failed)?;
-        if planes == Planes::StreamOnly {
-            return Ok(Sockets { addr, listener, udp: None });
-        }
-        match runtime.bind_udp(addr).await {
-            Ok(udp) => return Ok(Sockets { addr, listener, udp: Some(udp) }),
-            Err(error)
-                if error.kind() == io::ErrorKind::AddrInUse
-                    && listen.port() == 0
-                    && attempt < BIND_ATTEMPTS_MAX => {}
-            Err(error) => return Err(failed(error)),
+    let (mut addr, mut attempts) = (listen, 0);
+    loop {
+        attempts += 1;
+        let error = match bind_both(runtime, addr, planes).await {
+            Ok(sockets) => return Ok(sockets),
+            Err(error) => error,
+        };
+        let may_retry = listen.port() == 0 && attempts < BIND_ATTEMPTS_MAX;
+        match error.kind() {
+            io::ErrorKind::AddrInUse if may_retry && addr.port() == 0 => {}
+            // Windows reserves blocks of ports, other ones for UDP than for TCP, and refuses them
+            // with this error. It gives out ports in order, so its next choice would fail too.
+            io::ErrorKind::PermissionDenied | io::ErrorKind::AddrInUse if may_retry => {
+                addr.set_port(random_port(runtime.seed()));
+            }
+            _ => return Err(StartError::Bind { addr: listen, error }),
         }
     }
-    unreachable!("the last attempt returns")
+}
+
+async fn bind_both(runtime: &dyn Runtime, addr: SocketAddr, planes: Planes) -> io::Result<Sockets> {
+    let listener = runtime.listen(addr).await?;
+    let addr = listener.local_addr()?;
+    let udp = match planes {
+        Planes::StreamOnly => None,
+        _ => Some(runtime.bind_udp(addr).await?),
+    };
+    Ok(Sockets { addr, listener, udp })
+}
+
+/// Returns a port of the dynamic range, 49152 to 65535 (RFC 6335).
+fn random_port(seed: u64) -> u16 {
+    0xc000 | (mix(seed) >> 50) as u16
 }
 
 /// Whether `advertised` is an address of this host, where the sockets are bound at `bound`. If it

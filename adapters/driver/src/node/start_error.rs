@@ -1,7 +1,7 @@
 //! [`StartError`]: why a node did not start.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use chinwag_core::membership::{self, MetadataError};
 use chinwag_core::rpc;
@@ -25,10 +25,23 @@ pub enum StartError {
         #[source]
         error: io::Error,
     },
-    /// The address is not that of one host: the node listens on all interfaces, and was not told
-    /// which address to [`advertise`](crate::Builder::advertise), or that is a multicast address.
+    /// The address to [`advertise`](crate::Builder::advertise) is not that of one host, or the node
+    /// listens on all interfaces and has found no address of its own.
     #[error("others cannot reach {0}: say which address of this host they can, with `advertise`")]
     NoAddress(SocketAddr),
+    /// The node listens on all interfaces, and its seeds do not show which address of the host it
+    /// should [`advertise`](crate::Builder::advertise).
+    #[error(
+        "a node on {listen} could be reached at {}: choose one with `advertise`",
+        alternatives(.candidates)
+    )]
+    #[non_exhaustive]
+    AmbiguousAddress {
+        /// The address that the node was to listen on.
+        listen: SocketAddr,
+        /// The addresses that it could advertise, in ascending order.
+        candidates: Vec<IpAddr>,
+    },
     /// A seed is not `host:port`. One that cannot be reached is no error.
     #[error("{0}")]
     Seed(#[source] SeedError),
@@ -82,6 +95,10 @@ impl StartError {
 }
 
 debug_as_display!(StartError);
+
+fn alternatives(ips: &[IpAddr]) -> String {
+    ips.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
+}
 
 fn advice(bind_error: &io::Error) -> &'static str {
     match bind_error.kind() {

@@ -70,7 +70,7 @@ pub(crate) fn at_the_start(lines: &mut Lines) {
     let elsewhere = Node::builder(1, addr("203.0.113.7:7000")).cluster("demo");
     lines.insert("The address is not this host's", plain(&start_on(&whole, elsewhere), &[]));
 
-    let everywhere = Node::builder(1, addr("0.0.0.0:7000")).cluster("demo");
+    let everywhere = Node::builder(1, addr("0.0.0.0:7000"));
     lines.insert("The node listens on all interfaces", start_on(&whole, everywhere));
 
     let nameless = builder(1).advertise(addr("10.0.0.1:7000"));

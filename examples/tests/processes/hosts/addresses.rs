@@ -51,6 +51,33 @@ async fn a_socket_for_both_versions_is_as_good_as_one() {
 }
 
 #[tokio::test]
+async fn nodes_on_all_interfaces_find_their_own_addresses() {
+    let Some(network) = Network::of(3) else { return };
+    let (mut cluster, seed, named) = (Cluster::empty(), listen(1), ["--cluster", "hosts"]);
+    // Only its route to the seed tells the second host which address to take.
+    network.add_address(1, 102).expect("it has both");
+    for (id, any, seeds) in
+        [(1, "0.0.0.0", &[][..]), (2, "0.0.0.0", &[&*seed]), (3, "[::]", &[&*seed])]
+    {
+        let (program, listens) = (network.program(cluster.len()), format!("{any}:{PORT}"));
+        cluster.start_as(&program, id, &listens, seeds, &named).await;
+    }
+    cluster.converges().await;
+    for (observer, others) in [(0, [2, 3]), (1, [1, 3])] {
+        let members = ask(&mut cluster[observer], "members").await;
+        let addrs = [0, 1].map(|at| members["members"][at]["addr"].as_str().map(str::to_owned));
+        assert_eq!(addrs, others.map(|at| Some(listen(at))), "{members}");
+    }
+
+    let mut lone = std::process::Command::new("nsenter");
+    lone.arg(network.entry(1)).arg(env!("CARGO_BIN_EXE_chinwag-shards"));
+    lone.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/shards.toml"));
+    let lone = lone.envs([("SHARDS_LISTEN", "0.0.0.0:0"), ("SHARDS_SEEDS", "")]).output();
+    let error = String::from_utf8(lone.expect("it runs").stderr).expect("text");
+    assert!(error.contains(&format!("{} or {}", addr(2), addr(102))), "{error}");
+}
+
+#[tokio::test]
 async fn hosts_may_send_from_a_second_address() {
     let Some(network) = Network::of(4) else { return };
     for (place, at) in (1..5).enumerate() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,9 @@ pub(crate) struct FakeRuntime {
     /// What the next attempts to bind the UDP socket fail with, the first one last.
     pub(crate) refusals: Mutex<Vec<io::ErrorKind>>,
     /// Addresses of other hosts, to which no socket can be bound.
-    pub(crate) foreign: Mutex<Vec<std::net::IpAddr>>,
+    pub(crate) foreign: Mutex<Vec<IpAddr>>,
+    /// The addresses of this host. Each has a route to the addresses with the same first byte.
+    pub(crate) ips: Mutex<Vec<IpAddr>>,
     /// The addresses of names. A name that is not here is never answered.
     pub(crate) names: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
     /// The names that were looked up.
@@ -155,6 +157,19 @@ impl Runtime for FakeRuntime {
                 None => std::future::pending().await,
             }
         })
+    }
+
+    fn source_ip(&self, to: SocketAddr) -> io::Result<IpAddr> {
+        let network = |ip: IpAddr| match ip {
+            IpAddr::V4(ip) => ip.octets()[0],
+            IpAddr::V6(ip) => ip.octets()[0],
+        };
+        let source = lock(&self.ips).iter().copied().find(|ip| network(*ip) == network(to.ip()));
+        source.ok_or_else(|| io::ErrorKind::NetworkUnreachable.into())
+    }
+
+    fn host_ips(&self) -> io::Result<Vec<IpAddr>> {
+        Ok(lock(&self.ips).clone())
     }
 }
 

@@ -1,0 +1,109 @@
+//! The address of a node that listens on all interfaces and was given none to advertise.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::net::{IpAddr, SocketAddr};
+use std::task::Poll;
+use std::time::Duration;
+
+use crate::base::limits::{LOOKUP_TIMEOUT, LOOKUPS_MAX};
+use crate::base::runtime::{Alarm, Runtime};
+use crate::base::seeds::SeedList;
+use crate::node::start_error::StartError;
+
+/// How long a start waits for further look-ups once one seed has a route.
+const LOOKUP_GRACE: Duration = Duration::from_secs(1);
+
+/// An address of this host, and why it was chosen.
+pub(super) struct OwnAddress {
+    pub(super) ip: IpAddr,
+    pub(super) reason: &'static str,
+}
+
+/// Returns the source address of the routes to the seeds. The first node of a cluster often cannot
+/// look up any seed, so without a route it returns the host's only address.
+///
+/// # Errors
+/// There is no such address, or there are several.
+pub(super) async fn find(
+    runtime: &dyn Runtime,
+    listen: SocketAddr,
+    seeds: &SeedList,
+) -> Result<OwnAddress, StartError> {
+    let Routes { mut sources, is_complete } = routes(runtime, listen, seeds).await;
+    // A seed list often holds the host's own name, which may resolve to a loopback address.
+    if !is_complete || sources.iter().any(|ip| !ip.is_loopback()) {
+        sources.retain(|ip| !ip.is_loopback());
+    }
+    let (candidates, reason) = match sources.is_empty() {
+        false => (Vec::from_iter(sources), "it is the source address of the route to the seeds"),
+        true => (host_ips(runtime, listen), "it is the only address of this host"),
+    };
+    match candidates[..] {
+        [] => Err(StartError::NoAddress(listen)),
+        [ip] => Ok(OwnAddress { ip, reason }),
+        _ => Err(StartError::AmbiguousAddress { listen, candidates }),
+    }
+}
+
+struct Routes {
+    /// The addresses from which this host sends to the seeds.
+    sources: BTreeSet<IpAddr>,
+    /// Whether every seed has a route.
+    is_complete: bool,
+}
+
+async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> Routes {
+    let lookups = seeds.iter().map(|(name, source)| Box::pin(source.addresses(runtime, name)));
+    let (mut waiting, mut open) = (lookups.fuse(), Vec::new());
+    let (mut alarm, mut deadline) = (Alarm::new(runtime), runtime.now().mono + LOOKUP_TIMEOUT);
+    let (mut sources, mut routed) = (BTreeSet::new(), 0);
+    poll_fn(|cx| {
+        loop {
+            open.extend(waiting.by_ref().take(LOOKUPS_MAX - open.len()));
+            let open_before = open.len();
+            open.retain_mut(|lookup| {
+                let Poll::Ready(addrs) = lookup.as_mut().poll(cx) else { return true };
+                let ips = addrs.into_iter().flatten().filter(|to| can_use(listen, to.ip()));
+                let ips = ipv4_if_any(ips.filter_map(|to| runtime.source_ip(to).ok()));
+                if !ips.is_empty() {
+                    routed += 1;
+                    deadline = deadline.min(runtime.now().mono + LOOKUP_GRACE);
+                }
+                sources.extend(ips);
+                false
+            });
+            match open_before {
+                0 => return Poll::Ready(()),
+                _ if open_before == open.len() => return alarm.poll(cx, Some(deadline)),
+                _ => {}
+            }
+        }
+    })
+    .await;
+    Routes { sources, is_complete: routed == seeds.iter().count() }
+}
+
+/// Returns the addresses at which other hosts may reach this one.
+fn host_ips(runtime: &dyn Runtime, listen: SocketAddr) -> Vec<IpAddr> {
+    let ips = runtime.host_ips().unwrap_or_default().into_iter();
+    ipv4_if_any(ips.filter(|ip| !ip.is_loopback() && can_use(listen, *ip)))
+}
+
+/// Returns whether a socket on `listen` carries the family of `ip`. One on `[::]` carries both.
+fn can_use(listen: SocketAddr, ip: IpAddr) -> bool {
+    listen.is_ipv6() || ip.to_canonical().is_ipv4()
+}
+
+/// Sorts `ips`, and drops link-local ones of IPv6, which gossip cannot name. Of a host with both
+/// families it keeps IPv4, which nodes on `0.0.0.0` can reach too.
+fn ipv4_if_any(ips: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
+    let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let ips = ips.map(|ip| ip.to_canonical()).filter(|ip| !is_link_local(ip));
+    let ips = BTreeSet::from_iter(ips);
+    let has_ipv4 = ips.iter().any(IpAddr::is_ipv4);
+    ips.into_iter().filter(|ip| ip.is_ipv4() == has_ipv4).collect()
+}
+
+#[cfg(test)]
+mod tests;
