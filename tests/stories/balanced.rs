@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use chinwag::{Code, Context, Guest, Incoming, Node, Outgoing, Status, service};
-use chinwag_sim::check::{World, check};
+use chinwag_sim::check::{World, check, secs};
 use futures_util::StreamExt as _;
 
 struct Feed;
@@ -53,6 +53,22 @@ fn the_first_calls_of_new_guests_go_to_all_members() {
             *counts.entry(who.to_native()).or_default() += 1;
         }
         assert!(counts.len() == 3 && counts.values().all(|count| *count < 20), "{counts:?}");
+    });
+}
+
+#[test]
+fn a_guest_closes_only_connections_that_it_does_not_use() {
+    check(0..3, |world| async move {
+        let nodes = world.cluster(3, |node: &Node| node.add_service(Feed)).await;
+        let guest = guest(&world, &nodes[0]).await;
+        let [followed, busy, idle] = [0, 1, 2].map(|at| nodes[at].id());
+        let upload = FeedClient(guest.client(busy)).sum().await.expect("opened");
+        FeedClient(guest.client(idle)).who().await.expect("answered");
+        assert_eq!([followed, busy, idle].map(|id| guest.disconnect(id)), [false, false, true]);
+        upload.reply().await.expect("it goes on");
+        world.run_for(secs(1)).await;
+        assert!(nodes[2].connections().iter().all(|connection| !connection.is_guest));
+        FeedClient(guest.client(idle)).who().await.expect("it connects again");
     });
 }
 

@@ -8,6 +8,9 @@ use chinwag_tokio::KeyId;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::members::State;
+use crate::who::Who;
+
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 the cluster or a member refused, 2 the command \
                           line is wrong, 3 no member answered.";
 
@@ -100,8 +103,12 @@ pub(crate) struct Certificate {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the members, and those that died or left
-    Members,
+    /// List the members, and the latest that died or left
+    Members {
+        /// List all members in these states, separated by commas
+        #[arg(long = "state", value_name = "STATE", value_delimiter = ',')]
+        states: Vec<State>,
+    },
     /// Print the members, and then each change
     Watch,
     /// Show the members and their calls live in the terminal, until `q`
@@ -114,36 +121,36 @@ pub(crate) enum Command {
     },
     /// Print what each member has seen of another one: why it was declared dead, for example
     Why {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
     },
     /// Measure round trips to a member
     Ping {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
         /// The number of pings
         #[arg(short, long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
         count: u32,
     },
     /// Print what a member has counted since it started
     Stats {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
     },
     /// Remove a broken member that does not leave; only a new process can return
     Evict {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
     },
     /// Make a member leave gracefully; its process keeps running
     Leave {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
     },
     /// Call a method whose request and reply are raw bytes, and print the reply as it came
     Call {
-        /// The id of the member
-        id: u64,
+        /// The name or id of the member
+        member: Who,
         /// The name of the service
         service: String,
         /// The name of the method
@@ -213,6 +220,6 @@ mod tests {
         let args = Args::try_parse_from(line).expect("parsed");
         assert_eq!(args.cluster.seeds, ["a:1", "b:2"]);
         assert_eq!(args.cluster.timeout, Duration::from_millis(500));
-        assert!(args.json && matches!(args.command, Command::Ping { id: 7, count: 4 }));
+        assert!(args.json && matches!(args.command, Command::Ping { count: 4, .. }));
     }
 }

@@ -3,41 +3,48 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::Duration;
 
-use chinwag_admin::{Count, Counts, Describe, Evict, Leave, ListEvents, MethodCounts, SeenEvent};
+use chinwag_admin::{
+    Count, Counts, Describe, Evict, GoneMember, Leave, ListEvents, MethodCounts, SeenEvent,
+};
 use chinwag_tokio::{Code, Metric, NodeId};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::gone::death;
 use crate::load::quantile;
-use crate::members::{death, silent};
+use crate::members::silent;
+use crate::names::{Names, title_of};
 use crate::output::{self, Table, moment};
 use crate::session::{Answered, Failure, Session, any_answered};
+use crate::who::{Found, Who};
 
 /// How long a leave may take: a node waits for calls in flight for up to 30 s.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(45);
 
 const PING_EVERY: Duration = Duration::from_millis(200);
 
-pub(crate) async fn why(session: &Session, id: NodeId) -> Result<(), Failure> {
-    let answers = session.ask_all(&ListEvents { about: Some(id.get()) }).await?;
-    let seen = history(session, id, &answers);
+pub(crate) async fn why(session: &Session, who: &Who) -> Result<(), Failure> {
+    let member = who.any(session).await?;
+    let answers = session.ask_all(&ListEvents { about: Some(member.id.get()) }).await;
+    let (seen, names) = (history(session, member.id, &answers), session.names());
     let answers = if seen.is_empty() { any_answered(answers)? } else { answers };
     let mut table = Table::new(&["WHEN", "SEEN BY", "EVENT", "DETAIL"]);
     for (by, event) in &seen {
         let at = moment(event.at_nanos);
         if session.json {
             let (by, what, detail) = (by.map(NodeId::get), &event.event, &event.detail);
-            output::json(&json!({ "at": at, "seen_by": by, "event": what, "detail": detail }))?;
+            let line = json!({ "at": at, "seen_by": by, "event": what, "detail": detail });
+            output::json(&names.annotate(line, &["seen_by"]))?;
         } else {
-            let by = by.map_or_else(String::new, |by| by.to_string());
-            table.row([at, by, event.event.clone(), event.detail.clone()]);
+            let by = by.map_or_else(String::new, |by| names.label(by));
+            table.row([at, by, event.event.clone(), names.name_observers(&event.detail)]);
         }
     }
     if !session.json {
         table.print()?;
-        silent(answers.iter())?;
+        silent(&names, &answers)?;
     }
     if seen.is_empty() {
-        return Err(Failure::Refused(format!("no member has seen anything of node {id}")));
+        return Err(Failure::Refused(format!("no member has seen anything of node {member}")));
     }
     Ok(())
 }
@@ -56,19 +63,22 @@ pub(crate) fn history(
     let mut seen: Vec<_> = seen.collect();
     seen.sort_by_key(|(_, event)| event.at_nanos);
     if seen.is_empty() {
-        seen.extend(session.gone().iter().find(|gone| gone.id == id.get()).map(|gone| {
+        let (view, now) = (session.guest.members(), session.guest.now());
+        seen.extend(view.gone().iter().find(|gone| gone.member.id == id).map(|gone| {
+            let gone = GoneMember::new(gone, now);
             let ago_nanos = gone.ago_ms.saturating_mul(1_000_000);
-            let at_nanos = session.guest.now().wall.as_nanos().saturating_sub(ago_nanos);
+            let at_nanos = now.wall.as_nanos().saturating_sub(ago_nanos);
             let event = if gone.cause.is_some() { "died" } else { "left" }.into();
             let by = gone.observers.first().copied().map(NodeId::new);
-            (by, SeenEvent { at_nanos, event, about: Some(gone.id), detail: death(gone) })
+            (by, SeenEvent { at_nanos, event, about: Some(gone.id), detail: death(&gone) })
         }));
     }
     seen
 }
 
-pub(crate) async fn ping(session: &Session, id: NodeId, count: u32) -> Result<(), Failure> {
-    let member = session.member(id)?;
+pub(crate) async fn ping(session: &Session, who: &Who, count: u32) -> Result<(), Failure> {
+    let member = who.live(session)?;
+    let (id, title, names) = (member.id, title_of(&member), session.names());
     // The first question opens the connection, and is not measured.
     let _ = session.ask(id, &Describe).await;
     for number in 0..count {
@@ -82,22 +92,24 @@ pub(crate) async fn ping(session: &Session, id: NodeId, count: u32) -> Result<()
         if let Err(status) = answer
             && status.code != Code::UnknownService
         {
-            return Err(Failure::of(id, &status));
+            return Err(Failure::of(&title, &status));
         }
         if session.json {
-            output::json(&json!({ "id": id.get(), "round_trip_us": round_trip.as_micros() }))?;
+            let line = json!({ "id": id.get(), "round_trip_us": round_trip.as_micros() });
+            output::json(&names.annotate(line, &["id"]))?;
         } else {
-            output::line(&format!("node {member} at {}: {round_trip:.2?}", member.addr))?;
+            output::line(&format!("node {title} at {}: {round_trip:.2?}", member.addr))?;
         }
     }
     Ok(())
 }
 
-pub(crate) async fn stats(session: &Session, id: NodeId) -> Result<(), Failure> {
-    session.member(id)?;
-    let counts = session.ask(id, &Count).await.map_err(|status| Failure::of(id, &status))?;
+pub(crate) async fn stats(session: &Session, who: &Who) -> Result<(), Failure> {
+    let member = who.live(session)?;
+    let counts = session.ask(member.id, &Count).await;
+    let counts = counts.map_err(|status| Failure::of(&title_of(&member), &status))?;
     if session.json {
-        return output::json(&counts_json(&counts));
+        return output::json(&counts_json(&counts, &session.names()));
     }
     let mut totals = Table::new(&["COUNT", "METRIC", "MEANING"]);
     for (name, count) in counts.totals.iter().filter(|(_, count)| *count > 0) {
@@ -133,47 +145,53 @@ fn method_row(method: &MethodCounts) -> [String; 9] {
     ]
 }
 
-pub(crate) async fn evict(session: &Session, id: NodeId) -> Result<(), Failure> {
-    let others: Vec<NodeId> =
-        session.guest.topology().iter().filter(|other| *other != id).collect();
-    let mut failure = Failure::Refused(format!("there is no other member to put node {id} out"));
-    for other in others {
-        match session.ask(other, &Evict { id: id.get() }).await {
-            Ok(()) => return is_gone(session, id, session.timeout, ["was", "evicted"]).await,
-            Err(status) => failure = Failure::of(other, &status),
+pub(crate) async fn evict(session: &Session, who: &Who) -> Result<(), Failure> {
+    let (member, view) = (who.any(session).await?, session.guest.members());
+    let mut failure =
+        Failure::Refused(format!("there is no other member to put node {member} out"));
+    for other in view.members().iter().filter(|other| other.id != member.id) {
+        match session.ask(other.id, &Evict { id: member.id.get() }).await {
+            Ok(()) => return is_gone(session, &member, session.timeout, ["was", "evicted"]).await,
+            Err(status) => failure = Failure::of(&title_of(other), &status),
         }
+        session.release(other.id);
     }
-    Err(failure)
+    // A wrong name is the more likely cause.
+    who.live(session).and(Err(failure))
 }
 
-pub(crate) async fn leave(session: &Session, id: NodeId) -> Result<(), Failure> {
-    session.member(id)?;
-    session.ask(id, &Leave).await.map_err(|status| Failure::of(id, &status))?;
-    is_gone(session, id, LEAVE_TIMEOUT, ["has", "left"]).await
+pub(crate) async fn leave(session: &Session, who: &Who) -> Result<(), Failure> {
+    let member = who.live(session)?;
+    let member = Found { id: member.id, name: member.name().to_owned() };
+    let asked = session.ask(member.id, &Leave).await;
+    asked.map_err(|status| Failure::of(&member.to_string(), &status))?;
+    is_gone(session, &member, LEAVE_TIMEOUT, ["has", "left"]).await
 }
 
-/// Waits until no member with this id is there, and says so.
+/// Waits until the member is no longer live, and says so.
 async fn is_gone(
     session: &Session,
-    id: NodeId,
+    member: &Found,
     timeout: Duration,
     [verb, how]: [&str; 2],
 ) -> Result<(), Failure> {
-    let gone = session.guest.wait_for(|view| view.get(id).is_none(), timeout).await;
-    gone.map_err(|_| Failure::Refused(format!("node {id} is still there after {timeout:?}")))?;
-    match session.json {
-        true => output::json(&json!({ "id": id.get(), "event": how })),
-        false => output::line(&format!("node {id} {verb} {how}")),
+    let gone = session.guest.wait_for(|view| view.get(member.id).is_none(), timeout).await;
+    gone.map_err(|_| Failure::Refused(format!("node {member} is still there after {timeout:?}")))?;
+    if !session.json {
+        return output::line(&format!("node {member} {verb} {how}"));
     }
+    let line = json!({ "id": member.id.get(), "name": member.name, "event": how });
+    output::json(&Names::default().annotate(line, &["id"]))
 }
 
 pub(crate) async fn call(
     session: &Session,
-    id: NodeId,
+    who: &Who,
     (service, method): (String, String),
     body: String,
 ) -> Result<(), Failure> {
-    session.member(id)?;
+    let member = who.live(session)?;
+    let (id, title) = (member.id, title_of(&member));
     let mut body = body.into_bytes();
     if body == b"-" {
         body.clear();
@@ -184,19 +202,20 @@ pub(crate) async fn call(
     let reply = session.guest.call_raw(id, names, body, session.timeout).await;
     let reply = reply.map_err(|status| match status.code {
         Code::SchemaMismatch => Failure::Refused(format!(
-            "node {id}: the request and the reply of this method are typed, and not raw bytes"
+            "node {title}: the request and the reply of this method are typed, and not raw bytes"
         )),
-        _ => Failure::Refused(format!("node {id}: {status}")),
+        _ => Failure::Refused(format!("node {title}: {status}")),
     })?;
     output::bytes(&reply)?;
     if io::stdout().is_terminal() { output::line("") } else { Ok(()) }
 }
 
-fn counts_json(counts: &Counts) -> serde_json::Value {
+fn counts_json(counts: &Counts, names: &Names) -> Value {
+    let connections = counts.connections.iter().map(|it| names.annotate(json!(it), &["peer"]));
     let totals = counts.totals.iter().map(|(name, count)| (name.clone(), json!(count)));
     json!({
         "totals": totals.collect::<serde_json::Map<_, _>>(),
         "methods": counts.methods,
-        "connections": counts.connections,
+        "connections": connections.collect::<Value>(),
     })
 }

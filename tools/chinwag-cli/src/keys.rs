@@ -5,13 +5,15 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use chinwag_admin::{InstallKey, Keys, ListGone, ListKeys, RemoveKey, UseKey};
+use chinwag_admin::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
 use chinwag_tokio::chinwag::text;
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
 use chinwag_tokio::{Cause, KeyId, Member, NodeId, Secret};
 use serde_json::json;
 
+use crate::gone;
 use crate::members::silent;
+use crate::names::title_of;
 use crate::output::{self, Table};
 use crate::session::{Answered, Failure, Session, any_answered, read_secret, reason};
 
@@ -41,21 +43,22 @@ pub(crate) fn generate(file: &Path, is_json: bool) -> Result<(), Failure> {
 }
 
 pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
-    let answers = any_answered(session.ask_all(&ListKeys).await?)?;
-    let standings = standings(&answers);
+    let answers = any_answered(session.ask_all(&ListKeys).await)?;
+    let (standings, names) = (standings(&answers), session.names());
     let mut table = Table::new(&["KEY", "USED BY", "ACCEPTED BY", "LACKED BY"]);
     for (key, Standing { used_by, accepted_by, lacked_by }) in &standings {
         if session.json {
             let [used_by, accepted_by, lacked_by] = [used_by, accepted_by, lacked_by]
                 .map(|ids| ids.iter().map(|id| id.get()).collect::<Vec<_>>());
-            output::json(&json!({
+            let line = json!({
                 "key": key.to_string(),
                 "used_by": used_by, "accepted_by": accepted_by, "lacked_by": lacked_by,
-            }))?;
+            });
+            output::json(&names.annotate(line, &["used_by", "accepted_by", "lacked_by"]))?;
         } else {
             let some = |ids: &[NodeId]| match ids.len() == answers.len() {
                 true => "all".into(),
-                false => ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+                false => names.list(ids).replace(", ", ","),
             };
             table.row([key.to_string(), some(used_by), some(accepted_by), some(lacked_by)]);
         }
@@ -64,7 +67,9 @@ pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
     failures(session, &answers)?;
     match failed(&answers)[..] {
         [] => Ok(()),
-        ref ids => Err(Failure::Refused(format!("the keys of {} are unknown", joined(ids)))),
+        ref ids => {
+            Err(Failure::Refused(format!("the keys of {} are unknown", session.names().list(ids))))
+        }
     }
 }
 
@@ -100,12 +105,12 @@ pub(crate) async fn install(session: &Session, file: &Path) -> Result<(), Failur
     let key = security.install(&read_secret(file)?);
     let key = key.map_err(|error| Failure::Refused(error.to_string()))?;
     let secret = text::read(file, 64 << 10).map_err(Failure::System)?;
-    let answers = session.ask_all(&InstallKey { secret }).await?;
+    let answers = session.ask_all(&InstallKey { secret }).await;
     report(session, answers, key, ["installed", "on"])
 }
 
 pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure> {
-    let listed = any_answered(session.ask_all(&ListKeys).await?)?;
+    let listed = any_answered(session.ask_all(&ListKeys).await)?;
     let (mut lacking, mut unknown, mut answers) = (Vec::new(), Vec::new(), Vec::new());
     for Answered { member, took, result } in listed {
         match result {
@@ -114,14 +119,14 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
             Err(_) if announces(&member, key) => {
                 answers.push(Answered { member, took, result: Ok(()) });
             }
-            Err(status) => unknown.push(format!("node {}: {}", member.id, reason(&status))),
+            Err(status) => unknown.push(format!("node {}: {}", title_of(&member), reason(&status))),
         }
     }
     let mut why = Vec::new();
     if !lacking.is_empty() {
         why.push(format!(
             "key {key} is not accepted by {}, so install it there first",
-            joined(&lacking)
+            session.names().list(&lacking)
         ));
     }
     if !unknown.is_empty() {
@@ -131,7 +136,8 @@ pub(crate) async fn switch(session: &Session, key: KeyId) -> Result<(), Failure>
         return Err(Failure::Refused(why.join("; ")));
     }
     let is_asked = |id| answers.iter().all(|done: &Answered<()>| done.member.id != id);
-    let asked = session.ask_some(&UseKey { key: key.get() }, is_asked).await?;
+    let command = UseKey { key: key.get() };
+    let asked = session.visit(is_asked, |id| session.ask(id, &command)).await;
     answers.extend(asked);
     report(session, answers, key, ["used", "by"])?;
     match session.json {
@@ -158,15 +164,18 @@ pub(crate) async fn remove(
             )));
         }
     }
-    let listed = any_answered(session.ask_all(&ListKeys).await?)?;
+    let listed = any_answered(session.ask_all(&ListKeys).await)?;
     let Standing { mut used_by, accepted_by, .. } =
         standings(&listed).remove(&key).unwrap_or_default();
     let silent = listed.iter().filter(|it| it.result.is_err() && announces(&it.member, key));
     used_by.extend(silent.map(|it| it.member.id));
     if !used_by.is_empty() {
-        return Err(Failure::Refused(format!("key {key} is still used by {}", joined(&used_by))));
+        return Err(Failure::Refused(format!(
+            "key {key} is still used by {}",
+            session.names().list(&used_by)
+        )));
     }
-    let answers = remove_from(session, key, accepted_by).await?;
+    let answers = remove_from(session, key, accepted_by).await;
     let is_accepted = !answers.is_empty();
     if is_accepted {
         report(session, answers, key, ["removed", "from"])?;
@@ -178,11 +187,9 @@ pub(crate) async fn remove(
     failures(session, &listed)?;
     let (unknown, mut why) = (failed(&listed), Vec::new());
     if !unknown.is_empty() {
-        why.push(format!("no answer came from {}", joined(&unknown)));
+        why.push(format!("no answer came from {}", session.names().list(&unknown)));
     }
-    let dead = if ignores_dead { Vec::new() } else { maybe_running(session, &listed).await? };
-    if !dead.is_empty() {
-        let dead = joined(&dead);
+    if !ignores_dead && let Some(dead) = maybe_running(session, &listed).await? {
         why.push(format!("{dead} died, but may be paused or cut off (see `--ignore-dead`)"));
     }
     if !why.is_empty() {
@@ -200,16 +207,12 @@ pub(crate) async fn remove(
 }
 
 /// Asks these members to remove `key`, until all have or the time is over.
-async fn remove_from(
-    session: &Session,
-    key: KeyId,
-    mut asked: Vec<NodeId>,
-) -> Result<Vec<Answered<()>>, Failure> {
+async fn remove_from(session: &Session, key: KeyId, mut asked: Vec<NodeId>) -> Vec<Answered<()>> {
     let until = session.guest.now().mono + session.timeout;
     let (command, mut answers) = (RemoveKey { key: key.get() }, BTreeMap::new());
     while !asked.is_empty() {
         // One that has gone meanwhile is not asked, and its last refusal stays.
-        let round = session.ask_some(&command, |id| asked.contains(&id)).await?;
+        let round = session.visit(|id| asked.contains(&id), |id| session.ask(id, &command)).await;
         asked = failed(&round);
         answers.extend(round.into_iter().map(|answer| (answer.member.id, answer)));
         if asked.is_empty() || session.guest.now().mono >= until {
@@ -218,22 +221,24 @@ async fn remove_from(
         // A member refuses until gossip has told it that all others use another key.
         session.guest.sleep(REMOVE_EVERY).await;
     }
-    Ok(answers.into_values().collect())
+    answers.into_values().collect()
 }
 
-/// The members that were declared dead without proof that their process has ended. They come back
-/// with the keys that they have.
+/// Lists the members that anybody has declared dead without proof that their process has ended.
+/// They come back with the keys that they have.
 async fn maybe_running(
     session: &Session,
     listed: &[Answered<Keys>],
-) -> Result<Vec<NodeId>, Failure> {
-    let Some(id) = listed.iter().find(|it| it.result.is_ok()).map(|it| it.member.id) else {
-        return Ok(Vec::new());
-    };
-    let gone = session.ask(id, &ListGone).await.map_err(|status| Failure::of(id, &status))?;
+) -> Result<Option<String>, Failure> {
+    let silent = failed(listed);
+    let (gone, answers) = gone::ask(session, |id| !silent.contains(&id)).await;
+    for Answered { member, result, .. } in answers {
+        result.map_err(|status| Failure::of(&title_of(&member), &status))?;
+    }
     let ended = [Cause::Refused, Cause::Superseded, Cause::Evicted].map(Cause::name);
     let dead = gone.iter().filter(|it| it.cause.as_deref().is_some_and(|it| !ended.contains(&it)));
-    Ok(dead.map(|it| NodeId::new(it.id)).collect())
+    let dead: Vec<u64> = dead.map(|it| it.id).collect();
+    Ok((!dead.is_empty()).then(|| session.names().with_gone(&gone).list(&dead)))
 }
 
 /// Says which members did what they were asked, and why others did not.
@@ -249,10 +254,14 @@ fn report(
     let members: Vec<NodeId> = members.map(|answer| answer.member.id).collect();
     if session.json {
         let members: Vec<u64> = members.iter().map(|id| id.get()).collect();
-        output::json(&json!({ "key": key.to_string(), "event": done, "members": members }))?;
+        let line = json!({ "key": key.to_string(), "event": done, "members": members });
+        output::json(&session.names().annotate(line, &["members"]))?;
     } else {
-        let members =
-            if members.is_empty() { "no further member".into() } else { joined(&members) };
+        let members = if members.is_empty() {
+            "no further member".into()
+        } else {
+            session.names().list(&members)
+        };
         output::line(&format!("key {key} is {done} {at} {members}"))?;
     }
     failures(session, &answers)?;
@@ -262,7 +271,7 @@ fn report(
             "{} of {} members did not do it ({}): repeat the command before the next step",
             ids.len(),
             answers.len(),
-            joined(ids)
+            session.names().list(ids)
         ))),
     }
 }
@@ -274,17 +283,15 @@ fn failed<R>(answers: &[Answered<R>]) -> Vec<NodeId> {
 
 /// Says why some members have not done or answered what they were asked.
 fn failures<R>(session: &Session, answers: &[Answered<R>]) -> Result<(), Failure> {
+    let names = session.names();
     if !session.json {
-        return silent(answers.iter());
+        return silent(&names, answers);
     }
     for Answered { member, result, .. } in answers {
         if let Err(status) = result {
-            output::json(&json!({ "id": member.id.get(), "error": reason(status) }))?;
+            let line = json!({ "id": member.id.get(), "error": reason(status) });
+            output::json(&names.annotate(line, &["id"]))?;
         }
     }
     Ok(())
-}
-
-fn joined(ids: &[NodeId]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

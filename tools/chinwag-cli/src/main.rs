@@ -3,15 +3,19 @@
 
 mod args;
 mod commands;
+mod gone;
 mod keys;
 mod load;
 mod members;
+mod names;
 mod output;
 mod scene;
 mod serve;
 mod session;
 mod store;
 mod top;
+mod watch;
+mod who;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -60,17 +64,17 @@ async fn run(args: Args) -> Result<(), Failure> {
     }
     let session = Session::begin(&args).await?;
     match args.command {
-        Command::Members => members::list(&session).await,
-        Command::Watch => members::watch(&session).await,
+        Command::Members { states } => members::list(&session, &states).await,
+        Command::Watch => watch::run(&session).await,
         Command::Top => top::run(&session).await,
         Command::Serve { listen } => serve::run(session, listen).await,
-        Command::Why { id } => commands::why(&session, id.into()).await,
-        Command::Ping { id, count } => commands::ping(&session, id.into(), count).await,
-        Command::Stats { id } => commands::stats(&session, id.into()).await,
-        Command::Evict { id } => commands::evict(&session, id.into()).await,
-        Command::Leave { id } => commands::leave(&session, id.into()).await,
-        Command::Call { id, service, method, body } => {
-            commands::call(&session, id.into(), (service, method), body).await
+        Command::Why { member } => commands::why(&session, &member).await,
+        Command::Ping { member, count } => commands::ping(&session, &member, count).await,
+        Command::Stats { member } => commands::stats(&session, &member).await,
+        Command::Evict { member } => commands::evict(&session, &member).await,
+        Command::Leave { member } => commands::leave(&session, &member).await,
+        Command::Call { member, service, method, body } => {
+            commands::call(&session, &member, (service, method), body).await
         }
         Command::Store(command) => store::run(&session, command).await,
         Command::Keys(Keys::List) => keys::list(&session).await,

@@ -1,57 +1,131 @@
-//! `members` and `watch`: who is in the cluster, and what changes.
+//! `members`: who is in the cluster, and who was.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chinwag_admin::{Describe, Description, GoneMember, ListGone};
+use chinwag_admin::{Describe, GoneMember};
 use chinwag_tokio::protocol::membership::{DATA_CENTER_KEY, NAME_KEY};
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
-use chinwag_tokio::{Member, NodeId};
+use chinwag_tokio::{Member, NodeId, Status};
+use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use crate::output::{self, Table, age, moment};
+use crate::gone::{Gone, death};
+use crate::names::{LISTED_MAX, Names, order, title_of};
+use crate::output::{self, Table, age};
 use crate::session::{Answered, Failure, Session, reason};
 
-pub(crate) async fn list(session: &Session) -> Result<(), Failure> {
-    // The first question opens connections, and so the second one measures clocks.
-    session.ask_all(&Describe).await?;
-    let now_nanos = session.guest.now().wall.as_nanos();
-    let members = session.ask_all(&Describe).await?;
-    let answers = members.iter().find(|answered| answered.result.is_ok());
-    let gone = match answers {
-        Some(answered) => session.ask(answered.member.id, &ListGone).await.unwrap_or_default(),
-        None => session.gone(),
-    };
+/// The number of dead members, and of those that left, that the table has without `--state`.
+const GONE_SHOWN_MAX: usize = 5;
+
+/// A choice of `--state`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum State {
+    /// Alive or suspect
+    Live,
+    Alive,
+    Suspect,
+    Dead,
+    Left,
+    All,
+}
+
+impl State {
+    /// Returns whether it covers the state with this name.
+    fn covers(self, state: &str) -> bool {
+        match self {
+            Self::Live => matches!(state, "alive" | "suspect"),
+            Self::Alive => state == "alive",
+            Self::Suspect => state == "suspect",
+            Self::Dead => state == "dead",
+            Self::Left => state == "left",
+            Self::All => true,
+        }
+    }
+}
+
+/// What a live member says about itself.
+struct Details {
+    version: String,
+    /// How far its clock is ahead of this host's, in microseconds.
+    ahead_micros: Option<i64>,
+}
+
+pub(crate) async fn list(session: &Session, states: &[State]) -> Result<(), Failure> {
+    let gone = Gone::new(session);
+    let mut live = session.visit(|_| true, |id| details(session, &gone, id)).await;
+    let mut gone = gone.into_list();
+    let names = session.names().with_gone(&gone);
+    let is_shown = |state: &str| states.is_empty() || states.iter().any(|it| it.covers(state));
+    live.retain(|answered| is_shown(&answered.member.state.to_string()));
+    gone.retain(|gone| is_shown(&gone.state));
     if session.json {
-        let members = members.iter().map(|answered| member_json(answered, now_nanos));
-        return members.chain(gone.iter().map(gone_json)).try_for_each(|line| output::json(&line));
+        let mut lines = live.iter().map(member_json).chain(gone.iter().map(gone_json));
+        return lines
+            .try_for_each(|line| output::json(&names.annotate(line, &["id", "observers"])));
     }
     let mut table = Table::new(&[
         "ID", "NAME", "STATE", "FOR", "ADDRESS", "DC", "CHINWAG", "KEY", "CLOCK", "DETAIL",
     ]);
-    members.iter().for_each(|answered| table.row(member_row(answered, now_nanos)));
-    gone.into_iter().for_each(|gone| table.row(gone_row(gone)));
+    let now_nanos = session.guest.now().wall.as_nanos();
+    live.sort_by_cached_key(|answered| order(answered.member.id, answered.member.name()));
+    live.iter().for_each(|answered| table.row(member_row(answered, now_nanos)));
+    let mut by_state = BTreeMap::<&str, Vec<_>>::new();
+    gone.iter().for_each(|gone| by_state.entry(&gone.state).or_default().push(gone));
+    let shown_max = if states.is_empty() { GONE_SHOWN_MAX } else { usize::MAX };
+    for gone in by_state.values().flat_map(|gone| gone.iter().take(shown_max)) {
+        table.row(gone_row(gone, &names));
+    }
     table.print()?;
-    silent(members.iter())
+    for (state, gone) in by_state.iter().filter(|(_, gone)| gone.len() > shown_max) {
+        let (more, verb) = (gone.len() - shown_max, if *state == "dead" { "died" } else { state });
+        output::line(&format!("{more} more {verb} earlier: `--state {state}` lists them all"))?;
+    }
+    silent(&names, &live)
 }
 
-/// Says why some members have not answered.
-pub(crate) fn silent<'a, R: 'a>(
-    members: impl Iterator<Item = &'a Answered<R>>,
-) -> Result<(), Failure> {
-    for Answered { member, result, .. } in members {
+/// Asks one member two questions, and stops at the first failure, so that a member which hangs
+/// costs one timeout. The first question opens the connection, and the second measures the clock.
+async fn details(session: &Session, gone: &Gone<'_>, id: NodeId) -> Result<Details, Status> {
+    gone.ask(id).await?;
+    let asked = session.guest.now();
+    let description = session.ask(id, &Describe).await?;
+    // Half of the round trip is taken for the way there.
+    let here = asked.wall + session.guest.now().mono.since(asked.mono) / 2;
+    let ahead_nanos = i128::from(description.clock_nanos) - i128::from(here.as_nanos());
+    Ok(Details {
+        version: description.version,
+        ahead_micros: (ahead_nanos / 1_000).try_into().ok(),
+    })
+}
+
+/// Prints why some members have not answered. Many members with one reason share a line.
+pub(crate) fn silent<R>(names: &Names, answers: &[Answered<R>]) -> Result<(), Failure> {
+    let mut by_reason = BTreeMap::<String, Vec<&Member>>::new();
+    for Answered { member, result, .. } in answers {
         if let Err(status) = result {
-            output::line(&format!("node {}: {}", member.id, reason(status)))?;
+            by_reason.entry(reason(status)).or_default().push(member);
+        }
+    }
+    for (reason, members) in by_reason {
+        if members.len() > LISTED_MAX {
+            let ids: Vec<_> = members.iter().map(|member| member.id).collect();
+            output::line(&format!("each of {}: {reason}", names.list(&ids)))?;
+            continue;
+        }
+        for member in members {
+            output::line(&format!("node {}: {reason}", title_of(member)))?;
         }
     }
     Ok(())
 }
 
-fn member_row(answered: &Answered<Description>, now_nanos: u64) -> [String; 10] {
-    let Answered { member, result, .. } = answered;
+fn member_row(answered: &Answered<Details>, now_nanos: u64) -> [String; 10] {
+    let (member, details) = (&answered.member, answered.result.as_ref().ok());
     let metadata = member.metadata.iter();
     let others = metadata.filter(|(key, _)| ![DATA_CENTER_KEY, NAME_KEY, KEY_ID_KEY].contains(key));
     let others: Vec<String> = others.map(|(key, value)| format!("{key}={value}")).collect();
-    let run_nanos = now_nanos.saturating_sub(member.epoch.get() * 1_000_000);
+    let run_nanos = now_nanos.saturating_sub(member.epoch.get().saturating_mul(1_000_000));
     [
         member.id.to_string(),
         member.name().into(),
@@ -59,9 +133,9 @@ fn member_row(answered: &Answered<Description>, now_nanos: u64) -> [String; 10] 
         age(Duration::from_nanos(run_nanos)),
         member.addr.to_string(),
         member.data_center().into(),
-        result.as_ref().map_or_else(|_| String::new(), |it| it.version.clone()),
+        details.map_or_else(String::new, |details| details.version.clone()),
         member.metadata.get(KEY_ID_KEY).unwrap_or("none").into(),
-        ahead_micros(answered, now_nanos).map_or_else(String::new, |ahead| {
+        details.and_then(|details| details.ahead_micros).map_or_else(String::new, |ahead| {
             // Plus zero, because there is a negative one.
             format!("{:+.1}ms", (ahead as f64 / 100.0).round() / 10.0 + 0.0)
         }),
@@ -69,49 +143,28 @@ fn member_row(answered: &Answered<Description>, now_nanos: u64) -> [String; 10] 
     ]
 }
 
-/// How far the member's clock is ahead of this host's, in microseconds. Half of the round trip is
-/// taken for the way there.
-fn ahead_micros(answered: &Answered<Description>, asked_nanos: u64) -> Option<i64> {
-    let there = answered.result.as_ref().ok()?.clock_nanos;
-    let here = asked_nanos + u64::try_from(answered.took.as_nanos() / 2).ok()?;
-    i64::try_from((i128::from(there) - i128::from(here)) / 1_000).ok()
-}
-
-/// Why a member is dead, and who saw it; empty if it left.
-pub(crate) fn death(gone: &GoneMember) -> String {
-    let Some(cause) = &gone.cause else { return String::new() };
-    let observers: Vec<String> = gone.observers.iter().map(ToString::to_string).collect();
-    match observers.split_last() {
-        None => cause.clone(),
-        Some((only, [])) => format!("{cause}, seen by {only}"),
-        Some((last, others)) => format!("{cause}, seen by {} and {last}", others.join(", ")),
-    }
-}
-
-fn gone_row(gone: GoneMember) -> [String; 10] {
-    let death = death(&gone);
-    let ago = age(Duration::from_millis(gone.ago_ms));
+fn gone_row(gone: &GoneMember, names: &Names) -> [String; 10] {
     let unknown = String::new;
     [
         gone.id.to_string(),
-        gone.name,
-        gone.state,
-        ago,
-        gone.addr,
-        gone.data_center,
+        gone.name.clone(),
+        gone.state.clone(),
+        age(Duration::from_millis(gone.ago_ms)),
+        gone.addr.clone(),
+        gone.data_center.clone(),
         unknown(),
         unknown(),
         unknown(),
-        death,
+        names.name_observers(&death(gone)),
     ]
 }
 
-fn member_json(answered: &Answered<Description>, now_nanos: u64) -> Value {
+fn member_json(answered: &Answered<Details>) -> Value {
     let mut line = fields(&answered.member);
     match &answered.result {
-        Ok(description) => {
-            line["version"] = json!(description.version);
-            line["clock_ahead_us"] = json!(ahead_micros(answered, now_nanos));
+        Ok(details) => {
+            line["version"] = json!(details.version);
+            line["clock_ahead_us"] = json!(details.ahead_micros);
         }
         Err(status) => line["error"] = json!(reason(status)),
     }
@@ -126,8 +179,8 @@ fn gone_json(gone: &GoneMember) -> Value {
     })
 }
 
-/// What every line about a live member has.
-fn fields(member: &Member) -> Value {
+/// Returns the JSON fields of a member from the guest's view.
+pub(crate) fn fields(member: &Member) -> Value {
     let metadata = member.metadata.iter().map(|(key, value)| (key.to_owned(), value.into()));
     json!({
         "id": member.id.get(),
@@ -140,39 +193,4 @@ fn fields(member: &Member) -> Value {
         "incarnation": member.incarnation.get(),
         "metadata": Value::Object(metadata.collect()),
     })
-}
-
-pub(crate) async fn watch(session: &Session) -> Result<(), Failure> {
-    let mut events = session.guest.watch();
-    for member in events.members().members() {
-        print_change(session, "present", member)?;
-    }
-    while let Some(event) = events.next().await {
-        if let Some(member) = event.member() {
-            print_change(session, event.name(), member)?;
-        }
-    }
-    Ok(())
-}
-
-fn print_change(session: &Session, event: &str, member: &Member) -> Result<(), Failure> {
-    let at = moment(session.guest.now().wall.as_nanos());
-    let death = member.death.as_deref();
-    if session.json {
-        let mut line = json!({ "at": at, "event": event });
-        if let (Value::Object(line), Value::Object(fields)) = (&mut line, fields(member)) {
-            line.extend(fields);
-        }
-        if let Some(death) = death {
-            line["cause"] = json!(death.cause.to_string());
-            line["observers"] = death.observers.iter().copied().map(NodeId::get).collect();
-        }
-        return output::json(&line);
-    }
-    let place = match member.data_center() {
-        "" => String::new(),
-        name => format!(" in {name}"),
-    };
-    let why = death.map_or_else(String::new, |death| format!(": {death}"));
-    output::line(&format!("{at}  {event:9}  node {member} at {}{place}{why}", member.addr))
 }

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
+use ratatui::text::Span;
 use serde_json::Value;
 
 use crate::session::Failure;
@@ -18,7 +19,7 @@ impl Table {
     }
 
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        self.rows.push(cells.into_iter().map(|cell| printable(&cell)).collect());
     }
 
     fn text(&self) -> String {
@@ -27,12 +28,12 @@ impl Table {
             if self.rows[1..].iter().all(|row| row[column].is_empty()) {
                 continue;
             }
-            let width = self.rows.iter().map(|row| row[column].chars().count()).max();
-            let width = width.unwrap_or_default();
+            let widest = self.rows.iter().map(|row| width(&row[column])).max().unwrap_or_default();
             for (line, row) in lines.iter_mut().zip(&self.rows) {
                 // So that every line has as many words for programs like awk.
                 let cell = if row[column].is_empty() { "-" } else { &row[column] };
-                line.push_str(&format!("{cell:width$}  "));
+                line.push_str(cell);
+                line.push_str(&" ".repeat(widest + 2 - width(cell)));
             }
         }
         lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
@@ -40,7 +41,7 @@ impl Table {
 
     /// Prints it, unless it has no rows.
     pub(crate) fn print(&self) -> Result<(), Failure> {
-        if self.rows.len() == 1 { Ok(()) } else { text(&self.text()) }
+        if self.rows.len() == 1 { Ok(()) } else { bytes(self.text().as_bytes()) }
     }
 }
 
@@ -50,11 +51,7 @@ pub(crate) fn json(value: &Value) -> Result<(), Failure> {
 }
 
 pub(crate) fn line(line: &str) -> Result<(), Failure> {
-    text(&format!("{line}\n"))
-}
-
-fn text(text: &str) -> Result<(), Failure> {
-    bytes(printable(text).as_bytes())
+    bytes(format!("{}\n", printable(line)).as_bytes())
 }
 
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
@@ -62,9 +59,18 @@ pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     out.write_all(bytes).and_then(|()| out.flush()).map_err(Failure::System)
 }
 
-/// Members choose their names: none of them may move the cursor of an operator.
+/// Replaces the characters that would affect the text around `text`. Members choose their names
+/// and metadata, and must not move the cursor, begin a line or turn the direction of writing.
 pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() && c != '\n' { '\u{fffd}' } else { c }).collect()
+    let is_direction_mark = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_unsafe =
+        |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || is_direction_mark(c);
+    text.replace(is_unsafe, "\u{fffd}")
+}
+
+/// Returns the number of columns that `text` takes in a terminal.
+pub(crate) fn width(text: &str) -> usize {
+    Span::raw(text).width()
 }
 
 /// How long something has been so, in at most two units: `12m 5s`, `3days 4h`.
@@ -97,7 +103,18 @@ mod tests {
 
     #[test]
     fn a_member_moves_no_cursor() {
-        assert_eq!(printable("a\u{1b}[2Jb\n"), "a\u{fffd}[2Jb\n");
+        assert_eq!(printable("a\u{1b}[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
+    }
+
+    #[test]
+    fn a_text_stays_inside_its_cell() {
+        let mut table = Table::new(&["NAME", "STATE"]);
+        for name in ["a\nb", "\u{202e}ab", "a\u{2028}b", "東京都"] {
+            table.row([name, "alive"].map(str::to_owned));
+        }
+        let rows =
+            ["NAME    STATE", "a�b     alive", "�ab     alive", "a�b     alive", "東京都  alive"];
+        assert_eq!(Vec::from_iter(table.text().lines()), rows);
     }
 
     #[test]

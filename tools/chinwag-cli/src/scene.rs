@@ -5,16 +5,17 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_admin::{Count, Counts, GoneMember, ListGone};
+use chinwag_admin::{Count, Counts, GoneMember};
 use chinwag_tokio::protocol::time::Now;
-use chinwag_tokio::{Event, Member};
+use chinwag_tokio::{Event, Member, Snapshot};
 use serde::{Serialize, Serializer};
 use tokio::signal;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::gone::{self, death};
 use crate::load::{Flow, Load, Looks};
-use crate::members::death;
+use crate::names::{Names, order};
 use crate::session::{Answered, Session, is_answer, reason};
 
 /// How often members are asked what they have counted.
@@ -25,6 +26,8 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 const EVENTS_MAX: usize = 100;
 /// Members that are gone and still shown: the latest ones.
 const GONE_MAX: usize = 32;
+/// Members that are asked who is gone: the oldest ones, which have seen the most.
+const WITNESSES: usize = 3;
 
 /// The cluster as it is now.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -37,7 +40,7 @@ pub(crate) struct Scene {
     pub(crate) cluster: String,
     /// The time of this host, in milliseconds since 1970.
     pub(crate) now_ms: u64,
-    /// The live members, by their ids.
+    /// The live members, in the order of [`order`].
     pub(crate) members: Vec<SceneMember>,
     /// Those that died or left, the latest first.
     pub(crate) gone: Vec<SceneMember>,
@@ -90,8 +93,9 @@ struct Look {
 pub(crate) fn observe(session: &Session) -> watch::Receiver<Arc<Scene>> {
     let (publisher, scenes) = watch::channel(Arc::default());
     let (sender, looks) = mpsc::channel(1);
-    let timeout = session.timeout.min(LOOK_TIMEOUT);
-    tokio::spawn(look(Session { timeout, ..session.clone() }, sender));
+    let mut impatient = session.clone();
+    impatient.timeout = session.timeout.min(LOOK_TIMEOUT);
+    tokio::spawn(look(impatient, sender));
     tokio::spawn(publish(session.clone(), looks, publisher));
     scenes
 }
@@ -118,12 +122,15 @@ async fn look(session: Session, looks: mpsc::Sender<Look>) {
     loop {
         ticks.tick().await;
         let begun = session.guest.now();
-        let Ok(answers) = session.ask_all(&Count).await else { return };
-        let gone = match answers.iter().find(|answered| answered.result.is_ok()) {
-            Some(answered) => session.ask(answered.member.id, &ListGone).await.ok(),
-            // A member of an earlier release sends a guest none.
-            None => Some(session.gone()).filter(|gone| !gone.is_empty()),
-        };
+        let answers = session.ask_all(&Count).await;
+        let answering = answers.iter().filter(|answered| answered.result.is_ok());
+        let mut oldest: Vec<_> = answering.map(|it| (it.member.epoch, it.member.id)).collect();
+        oldest.sort_unstable();
+        oldest.truncate(WITNESSES);
+        let (gone, asked) = gone::ask(&session, |id| oldest.iter().any(|it| it.1 == id)).await;
+        // A member of an earlier release sends a guest none.
+        let is_known = !gone.is_empty() || asked.iter().any(|answered| answered.result.is_ok());
+        let gone = is_known.then_some(gone);
         if looks.send(Look { begun, answers, gone }).await.is_err() {
             return;
         }
@@ -150,7 +157,7 @@ async fn publish(
             () = publisher.closed() => return,
         }
         let members = session.guest.members();
-        publisher.send_replace(observer.scene(session.guest.now(), members.members()).into());
+        publisher.send_replace(observer.scene(session.guest.now(), &members).into());
     }
 }
 
@@ -215,7 +222,7 @@ impl Observer {
         if let Some(gone) = gone {
             let begun_ms = begun.wall.as_millis();
             self.scene.gone.retain(|gone| gone.since_ms >= begun_ms);
-            for gone in gone {
+            for gone in gone.into_iter().take(GONE_MAX) {
                 if !self.scene.gone.iter().any(|known| known.id == gone.id) {
                     self.scene.gone.push(SceneMember {
                         death: death(&gone),
@@ -232,16 +239,15 @@ impl Observer {
         }
     }
 
-    /// What is known at `now`, when these members are live.
-    fn scene(&mut self, now: Now, members: &[Member]) -> Scene {
-        let is_live = |id: u64| members.iter().any(|member| member.id.get() == id);
-        self.scene.gone.retain(|gone| !is_live(gone.id));
+    /// What is known at `now`, when the guest has this view.
+    fn scene(&mut self, now: Now, view: &Snapshot) -> Scene {
+        self.scene.gone.retain(|gone| view.get(gone.id.into()).is_none());
         self.scene.gone.sort_by_key(|gone| (u64::MAX - gone.since_ms, gone.id));
         self.scene.gone.truncate(GONE_MAX);
         self.scene.now_ms = now.wall.as_millis();
         self.scene.version += 1;
         let mut scene = self.scene.clone();
-        let members = members.iter().map(|member| {
+        let members = view.members().iter().map(|member| {
             let load = self.loads.get(&member.id.get());
             SceneMember {
                 load: load.and_then(|load| load.as_ref().ok().copied().flatten()),
@@ -250,6 +256,12 @@ impl Observer {
             }
         });
         scene.members = members.collect();
+        scene.members.sort_by_cached_key(|member| order(member.id.into(), &member.name));
+        let names = Names::of(view);
+        let deaths = scene.gone.iter_mut().map(|gone| &mut gone.death);
+        for death in deaths.chain(scene.events.iter_mut().map(|change| &mut change.death)) {
+            *death = names.name_observers(death);
+        }
         scene
     }
 }

@@ -118,15 +118,17 @@ impl Server {
 
     /// What the members have seen of one of them, the latest event first.
     async fn why(&self, id: u64) -> Answer {
-        let answers = match self.session.ask_all(&ListEvents { about: Some(id) }).await {
-            Ok(answers) => answers,
-            Err(failure) => return text(StatusCode::BAD_GATEWAY, failure.to_string()),
-        };
-        let seen =
-            history(&self.session, id.into(), &answers).into_iter().rev().map(|(by, event)| {
-                let (at, by) = (moment(event.at_nanos), by.map(|by| by.to_string()));
-                json!({ "at": at, "seen_by": by, "event": event.event, "detail": event.detail })
-            });
+        let answers = self.session.ask_all(&ListEvents { about: Some(id) }).await;
+        let (seen, names) = (history(&self.session, id.into(), &answers), self.session.names());
+        let seen = seen.into_iter().rev().map(|(by, event)| {
+            json!({
+                "at": moment(event.at_nanos),
+                "seen_by": by.map(|by| by.to_string()),
+                "seen_by_name": by.and_then(|by| names.get(by)),
+                "event": event.event,
+                "detail": names.name_observers(&event.detail),
+            })
+        });
         answer(StatusCode::OK, "application/json", seen.collect::<Value>().to_string())
     }
 }

@@ -1,22 +1,27 @@
 //! [`Session`]: the guest that asks, and whom it asks.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_admin::{Administration, GoneMember};
+use chinwag_admin::Administration;
 use chinwag_tokio::{
     Certificates, Code, ConnectError, Guest, Handler, Member, Message, NodeId, Payload, Secret,
     SecretError, Status, View,
 };
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize};
 
 use crate::args::{Args, Certificate};
+use crate::names::{Names, title_of};
+
+/// File descriptors that the process needs beside its connections to members.
+const DESCRIPTORS_RESERVED: u64 = 16;
 
 /// A connected guest, and how its answers are printed.
 #[derive(Clone)]
@@ -26,6 +31,8 @@ pub(crate) struct Session {
     pub(crate) cluster: String,
     pub(crate) timeout: Duration,
     pub(crate) json: bool,
+    /// The number of members that are asked at the same time.
+    visits_max: usize,
 }
 
 /// What a node answers, which is taken out of its archive.
@@ -39,7 +46,7 @@ impl<T: Payload> Answer for T where T: Archive<Archived: Deserialize<T, HighDese
 /// How one of several members has answered.
 pub(crate) struct Answered<R> {
     pub(crate) member: Member,
-    /// From the question to the answer.
+    /// The time from the first question to any member until this answer.
     pub(crate) took: Duration,
     pub(crate) result: Result<R, Status>,
 }
@@ -66,25 +73,17 @@ impl Session {
         if let Some(id) = cluster.certificate.own_id {
             builder = builder.id(id);
         }
+        // The other half is for connections that are still closing, and for those of browsers.
+        let visits_max = descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / 2;
+        let visits_max = usize::try_from(visits_max).unwrap_or(usize::MAX).max(1);
         let guest = builder.connect().await.map_err(Failure::Connect)?;
         let (name, timeout) = (cluster.name.clone(), cluster.timeout);
-        Ok(Self { guest, cluster: name, timeout, json: args.json })
+        Ok(Self { guest, cluster: name, timeout, json: args.json, visits_max })
     }
 
-    /// The live member with this id.
-    pub(crate) fn member(&self, id: NodeId) -> Result<Member, Failure> {
-        let members = self.guest.members();
-        members.get(id).cloned().ok_or_else(|| {
-            let ids = members.members().iter().map(|member| member.id.to_string());
-            let ids = ids.collect::<Vec<_>>().join(", ");
-            Failure::Refused(format!("no live member has the id {id}; there are: {ids}"))
-        })
-    }
-
-    /// The members that died or left, as the guest's own view has them: this needs no `Admin`.
-    pub(crate) fn gone(&self) -> Vec<GoneMember> {
-        let now = self.guest.now();
-        self.guest.members().gone().iter().map(|gone| GoneMember::new(gone, now)).collect()
+    /// Returns the names in the guest's view.
+    pub(crate) fn names(&self) -> Names {
+        Names::of(&self.guest.members())
     }
 
     /// Asks one member.
@@ -98,43 +97,67 @@ impl Session {
         taken_out(&client.call(question).await?)
     }
 
-    /// Asks every member at once. The answers are in the order of the members.
-    pub(crate) async fn ask_all<M, R>(&self, question: &M) -> Result<Vec<Answered<R>>, Failure>
+    /// Asks every member. The answers are in the order of the ids.
+    pub(crate) async fn ask_all<M, R>(&self, question: &M) -> Vec<Answered<R>>
     where
         M: Message<Reply = R>,
         R: Answer,
         Administration: Handler<M>,
     {
-        self.ask_some(question, |_| true).await
+        self.visit(|_| true, |id| self.ask(id, question)).await
     }
 
-    /// Asks every member whose id satisfies `is_asked`, as [`Session::ask_all`].
-    pub(crate) async fn ask_some<M, R>(
+    /// Runs `ask` for each member that satisfies `is_asked`, for as many at once as the file
+    /// descriptors allow. The answers are in the order of the ids.
+    pub(crate) async fn visit<R, F: Future<Output = Result<R, Status>>>(
         &self,
-        question: &M,
         is_asked: impl Fn(NodeId) -> bool,
-    ) -> Result<Vec<Answered<R>>, Failure>
-    where
-        M: Message<Reply = R>,
-        R: Answer,
-        Administration: Handler<M>,
-    {
-        let (view, begun) = (self.guest.members(), self.guest.now().mono);
-        let ids = view.members().iter().map(|member| member.id).filter(|id| is_asked(*id));
-        let members = self.guest.fan_out::<Administration>(ids).timeout(self.timeout);
-        let mut calls =
-            members.begin(question).map_err(|status| Failure::Refused(status.to_string()))?;
-        let mut answers = BTreeMap::new();
-        while let Some((id, reply)) = calls.next().await {
-            let took = self.guest.now().mono.since(begun);
-            answers.insert(id, (took, reply.and_then(|reply| taken_out(&reply))));
+        ask: impl Fn(NodeId) -> F,
+    ) -> Vec<Answered<R>> {
+        let begun = self.guest.now().mono;
+        let mut waiting = self.guest.members().members().to_vec();
+        waiting.retain(|member| is_asked(member.id));
+        let (mut open, mut answers) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            while open.len() < self.visits_max
+                && let Some(member) = waiting.pop()
+            {
+                let asking = ask(member.id);
+                open.push(async move { (member, asking.await) });
+            }
+            let Some((member, result)) = open.next().await else { break };
+            self.release(member.id);
+            answers.push(Answered { member, took: self.guest.now().mono.since(begun), result });
         }
-        let answered = view.members().iter().filter_map(|member| {
-            let (took, result) = answers.remove(&member.id)?;
-            Some(Answered { member: member.clone(), took, result })
-        });
-        Ok(answered.collect())
+        answers.sort_by_key(|answered| answered.member.id);
+        answers
     }
+
+    /// Closes the connection to the member `id`, unless there are descriptors for all members.
+    pub(crate) fn release(&self, id: NodeId) {
+        if self.guest.members().members().len() > self.visits_max {
+            self.guest.disconnect(id);
+        }
+    }
+}
+
+/// Raises the limit on file descriptors as far as the system allows, and returns it.
+#[cfg(unix)]
+fn descriptors_max() -> u64 {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    /// Some systems refuse more, whatever their hard limit is.
+    const WANTED: u64 = 10_240;
+
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.current.unwrap_or(WANTED);
+    let raised = limit.maximum.unwrap_or(WANTED).min(WANTED).max(current);
+    let is_raised = setrlimit(Resource::Nofile, Rlimit { current: Some(raised), ..limit }).is_ok();
+    if is_raised { raised } else { current }
+}
+
+#[cfg(not(unix))]
+fn descriptors_max() -> u64 {
+    10_240
 }
 
 fn certificates(given: &Certificate) -> Result<Option<Certificates>, Failure> {
@@ -158,7 +181,7 @@ pub(crate) fn read_secret(file: &Path) -> Result<Secret, Failure> {
     })
 }
 
-fn taken_out<R: Answer>(answer: &View<R>) -> Result<R, Status> {
+pub(crate) fn taken_out<R: Answer>(answer: &View<R>) -> Result<R, Status> {
     rkyv::deserialize(&**answer)
         .map_err(|error: Error| Status::new(Code::Internal, error.to_string()))
 }
@@ -169,7 +192,7 @@ pub(crate) fn any_answered<R>(answers: Vec<Answered<R>>) -> Result<Vec<Answered<
         Some(Answered { member, result: Err(status), .. })
             if answers.iter().all(|answered| answered.result.is_err()) =>
         {
-            Err(Failure::of(member.id, status))
+            Err(Failure::of(&title_of(member), status))
         }
         _ => Ok(answers),
     }
@@ -209,9 +232,9 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// The member `id` did not do what it was asked for.
-    pub(crate) fn of(id: NodeId, status: &Status) -> Self {
-        Self::Refused(format!("node {id}: {}", reason(status)))
+    /// The member with this [title](crate::names::title) did not do what it was asked for.
+    pub(crate) fn of(title: &str, status: &Status) -> Self {
+        Self::Refused(format!("node {title}: {}", reason(status)))
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {

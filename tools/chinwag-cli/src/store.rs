@@ -7,11 +7,12 @@ use chinwag_store::ReplicaState;
 use chinwag_store::operator::{Describe, Operator, Report};
 use chinwag_tokio::{Code, NodeId, Status};
 use clap::Subcommand;
-use rkyv::rancor::Error;
 use serde_json::json;
 
+use crate::names::title_of;
 use crate::output::{self, Table};
-use crate::session::{Failure, Session, reason};
+use crate::session::{Failure, Session, reason, taken_out};
+use crate::who::{Found, Who};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Store {
@@ -21,8 +22,8 @@ pub(crate) enum Store {
     ///
     /// Writes that only forgotten replicas had are lost. Never forget one that may still run.
     Forget {
-        /// The id of the replica that is gone
-        id: u64,
+        /// The name or id of the replica that is gone
+        replica: Who,
     },
 }
 
@@ -30,7 +31,7 @@ pub(crate) async fn run(session: &Session, command: Store) -> Result<(), Failure
     let reports = reports(session).await?;
     match command {
         Store::Replicas => list(session, &reports),
-        Store::Forget { id } => forget(session, &reports, id).await,
+        Store::Forget { replica } => forget(session, &reports, &replica.any(session).await?).await,
     }
 }
 
@@ -39,26 +40,20 @@ type Reports = BTreeMap<u64, Result<Report, String>>;
 
 async fn reports(session: &Session) -> Result<Reports, Failure> {
     let view = session.guest.members();
-    let replicas = view.members().iter().filter(|member| member.metadata.get("store").is_some());
-    let replicas: Vec<NodeId> = replicas.map(|member| member.id).collect();
-    if replicas.is_empty() {
+    let is_replica = |id| view.get(id).is_some_and(|it| it.metadata.get("store").is_some());
+    let describe = |id| async move {
+        let client = session.guest.client::<Operator>(id).timeout(session.timeout);
+        taken_out::<Report>(&client.call(&Describe).await?)
+    };
+    let answers = session.visit(is_replica, describe).await;
+    if answers.is_empty() {
         return Err(Failure::Refused("no live member has a store".into()));
     }
-    let asked = session.guest.fan_out::<Operator>(replicas).timeout(session.timeout);
-    let mut calls =
-        asked.begin(&Describe).map_err(|status| Failure::Refused(status.to_string()))?;
     let why_not = |status: Status| match status.code {
         Code::UnknownService => "its release of chinwag-store does not answer this tool".into(),
         _ => status.to_string(),
     };
-    let mut reports = Reports::new();
-    while let Some((id, reply)) = calls.next().await {
-        let report = reply.map_err(why_not).and_then(|reply| {
-            rkyv::deserialize::<Report, Error>(&*reply).map_err(|error| error.to_string())
-        });
-        reports.insert(id.get(), report);
-    }
-    Ok(reports)
+    Ok(answers.into_iter().map(|it| (it.member.id.get(), it.result.map_err(why_not))).collect())
 }
 
 /// Of each replica: its states, each with the replicas that see it so.
@@ -74,7 +69,9 @@ fn states(reports: &Reports) -> BTreeMap<u64, BTreeMap<&str, Vec<u64>>> {
 }
 
 fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
-    let mut table = Table::new(&["ID", "STATE", "DOCUMENTS", "TOMBSTONES", "PROGRESS", "DETAIL"]);
+    let names = session.names();
+    let mut table =
+        Table::new(&["ID", "NAME", "STATE", "DOCUMENTS", "TOMBSTONES", "PROGRESS", "DETAIL"]);
     for (id, seen) in states(reports) {
         // A replica knows best of itself. Of another one, the state that most see is shown.
         let state = seen.iter().max_by_key(|(_, by)| (by.contains(&id), by.len()));
@@ -88,18 +85,20 @@ fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
         });
         let (documents, tombstones) = report.map(|it| (it.documents, it.tombstones)).unzip();
         if session.json {
-            output::json(&json!({
+            let line = json!({
                 "id": id, "state": state, "documents": documents, "tombstones": tombstones,
                 "progress_percent": percent, "seen_as": seen, "error": error,
-            }))?;
+            });
+            output::json(&names.annotate(line, &["id", "seen_as"]))?;
             continue;
         }
         let others = seen.iter().filter(|(other, _)| **other != state);
-        let others = others.map(|(other, by)| format!("{other} for {}", listed(by)));
+        let others = others.map(|(other, by)| format!("{other} for {}", names.list(by)));
         let detail: Vec<String> = others.chain(error.cloned()).collect();
         let number = |count: Option<u64>| count.map(|it| it.to_string()).unwrap_or_default();
         table.row([
             id.to_string(),
+            names.get(id).unwrap_or_default().to_owned(),
             state.to_owned(),
             number(documents),
             number(tombstones),
@@ -110,10 +109,11 @@ fn list(session: &Session, reports: &Reports) -> Result<(), Failure> {
     table.print()
 }
 
-async fn forget(session: &Session, reports: &Reports, id: u64) -> Result<(), Failure> {
+async fn forget(session: &Session, reports: &Reports, replica: &Found) -> Result<(), Failure> {
+    let (id, names) = (replica.id.get(), session.names());
     if reports.contains_key(&id) {
         return Err(Failure::Refused(format!(
-            "replica {id} is live: stop it before it is forgotten"
+            "replica {replica} is live: stop it before it is forgotten"
         )));
     }
     // One that has not answered may know it, too.
@@ -122,25 +122,23 @@ async fn forget(session: &Session, reports: &Reports, id: u64) -> Result<(), Fai
         other => other.is_some(),
     };
     if !reports.keys().any(|member| may_know(NodeId::new(*member))) {
-        return Err(Failure::Refused(format!("no replica knows one with the id {id}")));
+        return Err(Failure::Refused(format!("no replica knows the replica {replica}")));
     }
     let (mut done, mut failures) = (Vec::new(), Vec::new());
-    for answered in session.ask_some(&ForgetReplica { id }, may_know).await? {
+    let command = ForgetReplica { id };
+    for answered in session.visit(may_know, |id| session.ask(id, &command)).await {
         match answered.result {
             Ok(()) => done.push(answered.member.id.get()),
             Err(status) => {
-                failures.push(format!("node {}: {}", answered.member.id, reason(&status)));
+                failures.push(format!("node {}: {}", title_of(&answered.member), reason(&status)));
             }
         }
     }
     if session.json {
-        output::json(&json!({ "id": id, "forgotten_by": done }))?;
+        let line = json!({ "id": id, "name": replica.name, "forgotten_by": done });
+        output::json(&names.annotate(line, &["id", "forgotten_by"]))?;
     } else if !done.is_empty() {
-        output::line(&format!("replica {id} is forgotten by {}", listed(&done)))?;
+        output::line(&format!("replica {replica} is forgotten by {}", names.list(&done)))?;
     }
     if failures.is_empty() { Ok(()) } else { Err(Failure::Refused(failures.join("; "))) }
-}
-
-fn listed(ids: &[u64]) -> String {
-    ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }

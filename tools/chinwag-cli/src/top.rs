@@ -1,7 +1,8 @@
 //! `top`: the members and their calls, live in a terminal.
 
+mod table;
+
 use std::io::{self, IsTerminal as _};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +10,13 @@ use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEvent, KeyModi
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Style, Stylize as _};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Cell, Paragraph, Row, Table, TableState};
+use ratatui::widgets::{Paragraph, TableState};
 use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::watch;
 
-use crate::load::Load;
-use crate::output::{age, moment, printable};
-use crate::scene::{Scene, SceneMember, interrupted, observe};
+use crate::names::title;
+use crate::output::{moment, printable};
+use crate::scene::{Scene, interrupted, observe};
 use crate::session::{Failure, Session};
 
 /// How long the screen stays as it is while no key is pressed.
@@ -113,22 +114,19 @@ impl Screen {
         self.rows = usize::from(table.height.saturating_sub(1));
         self.offset = self.offset.min(members.saturating_sub(self.rows));
         self.draw_head(frame, head, members > self.rows);
-        self.draw_members(frame, table);
+        let mut state = TableState::new().with_offset(self.offset);
+        frame.render_stateful_widget(table::of(&self.scene, table.width.into()), table, &mut state);
         let heading = Line::from("EVENTS, UTC").style(heading());
         let lines = self.scene.events.iter().map(|change| {
             let at = moment(change.at_ms * 1_000_000);
             let time = at.get(11..19).unwrap_or_default().to_owned();
             let death = if change.death.is_empty() { "" } else { ": " };
-            let who = if change.name.is_empty() {
-                change.id.to_string()
-            } else {
-                format!("{} ({})", printable(&change.name), change.id)
-            };
+            let who = printable(&title(change.id.into(), &change.name));
             Line::from(vec![
                 Span::from(time).dim(),
                 Span::from(format!("  node {who} ")),
                 Span::from(change.event).style(style(change.event)),
-                Span::from(format!("{death}{}", change.death)),
+                Span::from(format!("{death}{}", printable(&change.death))),
             ])
         });
         let lines: Vec<Line<'_>> = std::iter::once(heading).chain(lines).collect();
@@ -144,52 +142,27 @@ impl Screen {
             1 => "1 member".to_owned(),
             live => format!("{live} members"),
         };
+        let counts = Span::from(format!("  {live}{gone}"));
         let state = match (version, is_reached) {
-            (0, _) => "  asking the members".into(),
+            (0, _) => vec!["  asking the members".into()],
             (_, true) if members.iter().all(|member| member.error.is_some()) => {
-                format!("  {live}{gone}   calls unknown").into()
+                vec![counts, "   calls unknown".into()]
             }
-            (_, true) => format!("  {live}{gone}   {calls:.0} calls/s").into(),
-            (_, false) => "  no member answers; the last known state is:".red(),
+            (_, true) => vec![counts, format!("   {calls:.0} calls/s").into()],
+            (_, false) => vec!["  no member answers".red(), "; the last known state is:".red()],
         };
-        let keys = if can_scroll { "↑↓ scrolls  q quits" } else { "q quits" };
-        let line = Line::from(vec![format!(" {} ", printable(cluster)).bold().reversed(), state]);
+        let mut line = Line::from(format!(" {} ", printable(cluster)).bold().reversed());
+        line.extend(state);
+        // Parts are dropped whole, so that no number loses digits.
+        while line.width() > area.width.into() && line.spans.len() > 1 {
+            line.spans.pop();
+        }
+        let keys = if can_scroll { " ↑↓ scrolls  q quits" } else { " q quits" }.dim();
+        if line.width() + keys.width() <= area.width.into() {
+            frame.render_widget(Line::from(keys).right_aligned(), area);
+        }
         frame.render_widget(line, area);
-        frame.render_widget(Line::from(keys.dim()).right_aligned(), area);
     }
-
-    fn draw_members(&self, frame: &mut Frame<'_>, area: Rect) {
-        let Scene { now_ms, members, gone, .. } = &*self.scene;
-        let all = members.iter().chain(gone);
-        let widths = [
-            width(all.clone().map(|member| member.id.to_string().len()), 2..=20),
-            width(all.clone().map(|member| member.name.chars().count()), 4..=16),
-            width(all.clone().map(|member| member.data_center.chars().count()), 2..=12),
-            Constraint::Length(7),
-            Constraint::Length(8),
-            Constraint::Length(7),
-            Constraint::Length(7),
-            Constraint::Length(8),
-            Constraint::Length(5),
-            Constraint::Length(8),
-        ];
-        let headings =
-            ["ID", "NAME", "DC", "STATE", "FOR", "IN/s", "OUT/s", "FAILED/s", "OPEN", "P99"];
-        let headings = headings.iter().enumerate().map(|(at, text)| match at {
-            0..5 => Cell::new(*text),
-            _ => right((*text).into()),
-        });
-        let table = Table::new(all.map(|member| Row::new(row(member, *now_ms))), widths)
-            .header(Row::new(headings).style(heading()));
-        let mut state = TableState::new().with_offset(self.offset);
-        frame.render_stateful_widget(table, area, &mut state);
-    }
-}
-
-/// Room for the longest of some texts, within limits.
-fn width(texts: impl Iterator<Item = usize>, limits: RangeInclusive<usize>) -> Constraint {
-    let width = texts.max().unwrap_or_default().clamp(*limits.start(), *limits.end());
-    Constraint::Length(u16::try_from(width).unwrap_or(u16::MAX))
 }
 
 fn heading() -> Style {
@@ -203,52 +176,6 @@ fn style(word: &str) -> Style {
         "suspect" | "suspected" => Style::new().fg(Color::Yellow),
         "dead" | "died" => Style::new().fg(Color::Red),
         _ => Style::new(),
-    }
-}
-
-fn row(member: &SceneMember, now_ms: u64) -> [Cell<'static>; 10] {
-    let SceneMember { id, name, data_center, state, since_ms, load, .. } = member;
-    let figures = match *load {
-        None => std::array::from_fn(|_| right("-".to_owned().dim())),
-        Some(Load { inbound, outbound, failed, open, p99_us }) => {
-            let p99 = p99_us.map(|micros| format!("{:.1?}", Duration::from_micros(micros)));
-            let failed =
-                Span::from(rate(failed)).style(style(if failed > 0.0 { "dead" } else { "" }));
-            [
-                right(rate(inbound).into()),
-                right(rate(outbound).into()),
-                right(failed),
-                right(open.to_string().into()),
-                right(p99.unwrap_or_else(|| "-".into()).into()),
-            ]
-        }
-    };
-    let [inbound, outbound, failed, open, p99] = figures;
-    [
-        Cell::new(id.to_string()),
-        Cell::new(printable(name)),
-        Cell::new(printable(data_center)),
-        Cell::new(state.clone()).style(style(state)),
-        Cell::new(age(Duration::from_millis(now_ms.saturating_sub(*since_ms)))),
-        inbound,
-        outbound,
-        failed,
-        open,
-        p99,
-    ]
-}
-
-fn right(text: Span<'static>) -> Cell<'static> {
-    Cell::new(Line::from(text).right_aligned())
-}
-
-/// A number a second, as short as it can be read.
-fn rate(rate: f64) -> String {
-    match rate {
-        0.0 => "0".into(),
-        ..10.0 => format!("{rate:.1}"),
-        ..100_000.0 => format!("{rate:.0}"),
-        _ => format!("{:.0}k", rate / 1_000.0),
     }
 }
 

@@ -161,6 +161,20 @@ impl Link {
         self.retire();
     }
 
+    /// Closes the connection at once, unless a call or a one-way message is under way on it.
+    /// Returns whether it did.
+    pub(crate) fn close_if_quiet(&self, now: Now) -> bool {
+        {
+            let machine = &mut self.state.lock().machine;
+            if machine.calls_open() + machine.inbound_open() > 0 || machine.has_one_ways() {
+                return false;
+            }
+            machine.handle_peer_gone(now);
+        }
+        self.retire();
+        true
+    }
+
     /// No new calls; those in flight have until the peer closes, or the drain's time is over
     /// (docs/protocol.md §5.9.5). What is queued, the acknowledgement of the peer's leave, say,
     /// goes first.

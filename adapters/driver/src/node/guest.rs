@@ -173,6 +173,15 @@ impl Guest {
         target.send_with(&request, None).await.map(|reply| reply.body)
     }
 
+    /// Closes the connection to `peer` unless it is in use, and returns whether it did. The next
+    /// call connects again. An idle connection closes by itself after
+    /// [`IDLE_MAX`](crate::limits::IDLE_MAX), so this is for tools that visit more members than they
+    /// have file descriptors.
+    pub fn disconnect(&self, peer: impl Into<NodeId>) -> bool {
+        let link = self.node.shared().links.find(peer.into());
+        link.is_some_and(|link| link.close_if_quiet(self.now()))
+    }
+
     /// Chooses members, as [`Node::select`]. A quorum is a majority of the members: the guest does
     /// not count.
     ///

@@ -1,12 +1,21 @@
+use std::collections::BTreeSet;
+
+use chinwag_tokio::NodeId;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
+use super::table::rate;
 use super::*;
-use crate::scene::Change;
+use crate::load::Load;
+use crate::scene::{Change, SceneMember};
 
 /// What a terminal of 80 columns and 24 rows shows.
 fn drawn(screen: &mut Screen) -> Vec<String> {
-    let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("there is a screen");
+    drawn_within(screen, 80, 24)
+}
+
+fn drawn_within(screen: &mut Screen, width: u16, height: u16) -> Vec<String> {
+    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("there is a screen");
     terminal.draw(|frame| screen.draw(frame)).expect("drawn");
     let text = terminal.backend().to_string();
     text.lines().map(|line| line.trim_matches('"').trim_end().to_owned()).collect()
@@ -88,6 +97,53 @@ fn more_members_than_rows_are_scrolled() {
     assert_eq!(first(&mut screen), (40 - screen.rows).to_string(), "the end is where it is shown");
     press(&mut screen, KeyCode::Home);
     assert_eq!(first(&mut screen), "1");
+}
+
+/// A screen with 100 members, whose ids are made from their names.
+fn named(name: impl Fn(u64) -> String) -> Screen {
+    let load =
+        Load { inbound: 12_345.0, outbound: 678.0, failed: 9.5, open: 432, p99_us: Some(101) };
+    let members = (100..200).map(|at| {
+        let name = name(at);
+        SceneMember { id: NodeId::from_name(&name).get(), name, ..member(at, Some(load)) }
+    });
+    let members = members.collect();
+    let scene = Scene { version: 1, is_reached: true, now_ms: 2_000, members, ..Scene::default() };
+    Screen { scene: scene.into(), ..Screen::default() }
+}
+
+#[test]
+fn a_narrow_screen_drops_whole_columns_and_keeps_names_apart() {
+    let cells = [
+        ("DC", "eu"),
+        ("STATE", "alive"),
+        ("FOR", "1s"),
+        ("IN/s", "12345"),
+        ("OUT/s", "678"),
+        ("FAILED/s", "9.5"),
+        ("OPEN", "432"),
+        ("P99", "101.0µs"),
+    ];
+    let pods = named(|at| format!("checkout-service-7d9f8b6c4-x2{at}"));
+    let hosts = named(|at| format!("ip-10-0-3-{at}.eu-central-1.compute.internal"));
+    for mut screen in [pods, hosts] {
+        for width in (14..130).step_by(5) {
+            let lines = drawn_within(&mut screen, width, 110);
+            let words = |at: usize| lines[at].split_whitespace().collect::<Vec<_>>();
+            assert_eq!(words(1).len(), words(2).len(), "{width}: {:#?}", &lines[..3]);
+            for shown in words(1).into_iter().zip(words(2)) {
+                assert!(matches!(shown.0, "ID" | "NAME") || cells.contains(&shown), "{shown:?}");
+            }
+            let column = words(1).iter().position(|it| *it == "NAME").expect("it always stays");
+            let names: BTreeSet<_> = (2..102).map(|at| words(at)[column]).collect();
+            assert_eq!(names.len(), 100, "{width}: {names:?}");
+            assert!(width < 80 || words(1).len() >= 9, "{width}: {}", lines[1]);
+            assert_eq!(lines[0].contains("123"), lines[0].contains("1234500 calls/s"));
+        }
+        for width in 1..14 {
+            assert_eq!(drawn_within(&mut screen, width, 3).len(), 3);
+        }
+    }
 }
 
 #[test]

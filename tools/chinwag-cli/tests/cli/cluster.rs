@@ -24,14 +24,18 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes 1 to 3, which see each other. With a secret they take the tool's commands.
-    pub(crate) async fn start(is_secured: bool, admin: Option<Admin>) -> Self {
+    pub(crate) fn empty(is_secured: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let secret = is_secured.then(|| folder.path().join("shop.key"));
         if let Some(file) = &secret {
             Secret::generate().and_then(|secret| secret.write_new(file)).expect("a new file");
         }
-        let mut cluster = Self { nodes: Vec::new(), folder, secret };
+        Self { nodes: Vec::new(), folder, secret }
+    }
+
+    /// Nodes 1 to 3, which see each other. With a secret they take the tool's commands.
+    pub(crate) async fn start(is_secured: bool, admin: Option<Admin>) -> Self {
+        let mut cluster = Self::empty(is_secured);
         for id in 1..=3 {
             let node = cluster.start_node(id).await;
             if let Some(admin) = admin {

@@ -30,22 +30,22 @@ async fn a_cluster_changes_its_secret_and_nobody_prints_it() {
         let cells = cells.map(str::to_owned);
         move |text: &str| text.lines().any(|row| row.split_whitespace().eq(cells.iter()))
     };
-    assert!(row([&new, "-", "2", "1,3"])(&printed), "{printed}");
+    assert!(row([&new, "-", "db-2", "db-1,db-3"])(&printed), "{printed}");
     assert!(row([&old, "all", "all", "-"])(&printed), "{printed}");
     let (exit, line) = cluster.fails(&["keys", "use", &new]).await;
-    assert_eq!((exit, line.contains("accepted by 1, 3,")), (1, true), "{line}");
+    assert_eq!((exit, line.contains("accepted by db-1, db-3,")), (1, true), "{line}");
 
     let done = cluster.prints(&["keys", "install", &path]).await;
-    assert_eq!(done, format!("key {new} is installed on 1, 2, 3\n"));
+    assert_eq!(done, format!("key {new} is installed on db-1, db-2, db-3\n"));
     let (_, line) = cluster.fails(&["keys", "remove", &old]).await;
     assert!(line.contains("give the new secret"), "{line}");
     let given = cluster.secret.replace(file);
     let (_, line) = cluster.fails(&["keys", "remove", &old]).await;
-    assert!(line.contains("is still used by 1, 2, 3"), "{line}");
+    assert!(line.contains("is still used by db-1, db-2, db-3"), "{line}");
     let done = cluster.json(&["keys", "use", &new]).await;
     assert_eq!((&done[0]["event"], &done[0]["key"]), (&"used".into(), &new.as_str().into()));
     let removed = cluster.prints(&["keys", "remove", &old]).await;
-    assert_eq!(removed, format!("key {old} is removed from 1, 2, 3\n"));
+    assert_eq!(removed, format!("key {old} is removed from db-1, db-2, db-3\n"));
 
     let keys = cluster.json(&["keys", "list"]).await;
     assert_eq!((keys.len(), &keys[0]["key"]), (1, &new.as_str().into()));

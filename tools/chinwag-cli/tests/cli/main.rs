@@ -2,6 +2,7 @@
 
 #[allow(dead_code, reason = "`whole` uses the rest")]
 mod cluster;
+mod fleet;
 mod keys;
 mod store;
 
@@ -84,7 +85,7 @@ async fn members_are_put_out_and_leave_and_who_watches_sees_it() {
     };
     seen("present", 3).await;
 
-    assert_eq!(cluster.prints(&["evict", "3"]).await, "node 3 was evicted\n");
+    assert_eq!(cluster.prints(&["evict", "3"]).await, "node db-3 (3) was evicted\n");
     assert_eq!(seen("died", 3).await["cause"], "evicted");
     let members = cluster.json(&["members"]).await;
     assert_eq!(members.len(), 3, "{members:?}");
@@ -96,7 +97,7 @@ async fn members_are_put_out_and_leave_and_who_watches_sees_it() {
 
     assert_eq!(cluster.json(&["leave", "2"]).await[0]["event"], "left");
     seen("left", 2).await;
-    assert_eq!(cluster.prints(&["leave", "1"]).await, "node 1 has left\n", "the last one");
+    assert_eq!(cluster.prints(&["leave", "1"]).await, "node db-1 (1) has left\n", "the last one");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +130,7 @@ async fn what_cannot_be_is_one_line_and_an_exit_code() {
         assert_eq!((exit, line.contains(part)), (code, true), "{args:?}: {line}");
     }
     for (args, part) in [
-        (&["ping", "9"][..], "no live member has the id 9; there are: 1, 2, 3"),
+        (&["ping", "9"][..], "no live member has the id 9; there are: db-1, db-2, db-3"),
         (&["stats", "9"], "no live member has the id 9"),
         (&["leave", "9"], "no live member has the id 9"),
         (&["why", "9"], "no member has seen anything of node 9"),
@@ -146,7 +147,8 @@ async fn what_cannot_be_is_one_line_and_an_exit_code() {
     }
     for args in [
         &["ping"][..],
-        &["ping", "two"],
+        &["ping", ""],
+        &["members", "--state", "asleep"],
         &["ping", "2", "-c", "0"],
         &["dance"],
         &["keys", "use", "7"],
@@ -164,13 +166,13 @@ async fn without_a_secret_nobody_commands_unless_the_program_says_so() {
     let cluster = Cluster::start(false, Some(Admin::default())).await;
     assert_eq!(cluster.json(&["members"]).await.len(), 3);
     let (exit, line) = cluster.fails(&["keys", "list"]).await;
-    assert_eq!((exit, &*line), (1, "node 1: it has no secret"));
+    assert_eq!((exit, &*line), (1, "node db-1 (1): it has no secret"));
     for command in ["leave", "evict"] {
         let (exit, line) = cluster.fails(&[command, "2"]).await;
         assert_eq!((exit, line.contains("it has no secret")), (1, true), "{line}");
     }
     let open = Cluster::start(false, Some(Admin::Open)).await;
-    assert_eq!(open.prints(&["leave", "2"]).await, "node 2 has left\n");
+    assert_eq!(open.prints(&["leave", "2"]).await, "node db-2 (2) has left\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::browser::Browser;
 use crate::cluster::{Back, Cluster, Echo, GENEROUS};
+use crate::fleet::{fleet, pod};
 
 /// The tool as a server on a free port, and the page's address.
 async fn serve(cluster: &Cluster) -> (Child, String) {
@@ -43,7 +44,8 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     browser.open(&url).await;
     browser.shows("document.querySelectorAll('#members tr').length === 3").await;
     browser.shows("document.querySelectorAll('#ring .member.alive').length === 3").await;
-    browser.shows("/^1 → 2: /.test(document.querySelector('#ring .call')?.textContent)").await;
+    let call = "document.querySelector('#ring .call')?.textContent";
+    browser.shows(&format!("{call}?.startsWith('db-1 (1) → db-2 (2): ') === true")).await;
     browser.shows("document.getElementById('status').textContent === 'live'").await;
 
     cluster.nodes[0].evict(3).expect("it is there");
@@ -81,6 +83,26 @@ async fn without_the_extension_the_page_says_that_calls_are_unknown() {
     browser.shows("document.getElementById('gone').innerText.includes('evicted')").await;
     browser.evaluate("document.querySelector('#gone button').click()").await;
     browser.shows("document.getElementById('why').innerText.includes('died')").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_shows_long_names_whole() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = fleet(3, false).await;
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    let names = "[...document.querySelectorAll('#members button')]";
+    let pods = [0, 1, 2].map(pod).join(",");
+    browser.shows(&format!("{names}.map(name => name.innerText).join() === '{pods}'")).await;
+    for width in [1_300, 400] {
+        let screen =
+            json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+        browser.call("Emulation.setDeviceMetricsOverride", screen).await;
+        browser
+            .shows(&format!("{names}.every(name => name.scrollWidth <= name.clientWidth)"))
+            .await;
+        browser.shows("document.documentElement.scrollWidth <= innerWidth").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,14 +38,19 @@ async fn a_replica_that_is_away_is_listed_and_forgotten() {
 
     let table = cluster.prints(&["store", "replicas"]).await;
     let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split_whitespace().collect()).collect();
-    assert_eq!(rows[0], ["ID", "STATE", "DOCUMENTS", "TOMBSTONES"], "{table}");
-    assert_eq!([&rows[1], &rows[3]], [&["1", "ready", "1", "0"], &["3", "away", "-", "-"]]);
-    for (id, says) in [("2", "replica 2 is live"), ("9", "no replica knows one with the id 9")] {
+    assert_eq!(rows[0], ["ID", "NAME", "STATE", "DOCUMENTS", "TOMBSTONES"], "{table}");
+    assert_eq!(
+        [&rows[1], &rows[3]],
+        [&["1", "db-1", "ready", "1", "0"], &["3", "db-3", "away", "-", "-"]]
+    );
+    for (id, says) in
+        [("db-2", "replica db-2 (2) is live"), ("9", "no replica knows the replica 9")]
+    {
         let (code, error) = cluster.fails(&["store", "forget", id]).await;
         assert!(code == 1 && error.contains(says), "{error}");
     }
-    let forgotten = cluster.prints(&["store", "forget", "3"]).await;
-    assert_eq!(forgotten, "replica 3 is forgotten by 1, 2\n");
+    let forgotten = cluster.prints(&["store", "forget", "db-3"]).await;
+    assert_eq!(forgotten, "replica db-3 (3) is forgotten by db-1, db-2\n");
     assert_eq!(cluster.json(&["store", "replicas"]).await[2]["state"], "removed");
     let keyspace = stores[1].keyspace("k").expect("a name");
     keyspace.put(2, "x", Consistency::All).await.expect("two of two");

@@ -1,0 +1,235 @@
+//! The tool beside a fleet whose ids are made from the names of pods.
+
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use chinwag_admin::{
+    Admin, Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys,
+};
+use chinwag_tokio::{
+    Cause, Config, Context, Handler, Methods, Node, NodeId, Secret, Service, Status, View,
+};
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::cluster::{Cluster, Echo, GENEROUS, ended, tool};
+
+pub(crate) fn pod(number: usize) -> String {
+    format!("checkout-service-7d9f8b6c4-x{number:04}")
+}
+
+/// Starts the node `name`, with the first node of `cluster` as its seed.
+async fn start(cluster: &Cluster, name: &str) -> Node {
+    // No test waits for a death by silence.
+    let config = Config { pause_forgiven: GENEROUS * 10, ..Config::lan() };
+    let seeds = cluster.nodes.first().map(|first| first.local_addr().to_string());
+    let mut node = Node::builder(name, ([127, 0, 0, 1], 0).into()).cluster("shop").config(config);
+    if let Some(file) = &cluster.secret {
+        node = node.secret(Secret::from_file(file).expect("it was written"));
+    }
+    let node = node.seeds(seeds).start().await.expect("a port");
+    node.add_extension(Admin::Open).await.expect("it is new");
+    node.add_service(Echo).expect("it is new");
+    node
+}
+
+/// Returns a cluster of `count` pods, all of which the first one knows.
+pub(crate) async fn fleet(count: usize, is_secured: bool) -> Cluster {
+    let mut cluster = Cluster::empty(is_secured);
+    for number in 0..count {
+        let node = start(&cluster, &pod(number)).await;
+        cluster.nodes.push(node);
+    }
+    sees(&cluster.nodes[0], count).await;
+    cluster
+}
+
+async fn sees(node: &Node, live: usize) {
+    node.wait_for(|view| view.live() == live, GENEROUS).await.expect("the view is right");
+}
+
+/// Fails if `text` has a number that is too long to read.
+#[track_caller]
+fn assert_no_ids(text: &str) {
+    assert!(text.split(|c: char| !c.is_ascii_digit()).all(|digits| digits.len() < 12), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_takes_a_name_and_prints_names() {
+    let cluster = fleet(4, true).await;
+    let [first, called, evicted, leaving] = [0, 1, 2, 3].map(pod);
+    assert_eq!(cluster.prints(&["call", &called, "echo", "back", "hello"]).await, "hello");
+    assert!(cluster.prints(&["stats", &called]).await.contains("echo"));
+    let pinged = cluster.prints(&["ping", &called, "-c", "1"]).await;
+    assert!(pinged.starts_with(&format!("node {called} at 127.0.0.1:")), "{pinged}");
+    assert_eq!(cluster.prints(&["leave", &leaving]).await, format!("node {leaving} has left\n"));
+    for node in &cluster.nodes[..3] {
+        sees(node, 3).await;
+    }
+    assert_eq!(cluster.prints(&["evict", &evicted]).await, format!("node {evicted} was evicted\n"));
+
+    let why = cluster.prints(&["why", &evicted]).await;
+    assert!(why.contains(&first) && why.contains("evicted, seen by checkout-service"), "{why}");
+    assert_no_ids(&why);
+    let secret = cluster.secret.as_ref().expect("it has one").to_string_lossy();
+    let installed = cluster.prints(&["keys", "install", &secret]).await;
+    assert!(installed.contains(&first) && installed.contains(&called), "{installed}");
+    assert_no_ids(&installed);
+    let (exit, line) = cluster.fails(&["ping", "x0001"]).await;
+    let unknown = format!("no live member has the name x0001; there are: {called}, {first}");
+    assert_eq!((exit, line), (1, unknown));
+
+    let is_exact = |line: &Value, key: &str| {
+        line[key].as_u64().is_some_and(|id| line[format!("{key}_str")] == id.to_string().as_str())
+    };
+    let members = cluster.json(&["members"]).await;
+    assert!(members.len() == 4 && members.iter().all(|line| is_exact(line, "id")), "{members:?}");
+    let observer = members[2]["observers_name"][0].as_str().expect("the latest end is first");
+    assert_eq!(members[2]["observers_str"][0], NodeId::from_name(observer).to_string());
+    assert!(cluster.json(&["why", &evicted]).await.iter().all(|line| is_exact(line, "seen_by")));
+    assert!(is_exact(&cluster.json(&["stats", &called]).await[0]["connections"][0], "peer"));
+    assert_eq!(cluster.json(&["keys", "list"]).await[0]["used_by_str"][0], members[0]["id_str"]);
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hundred_members_are_listed_with_64_descriptors() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    // The nodes are in this process, and connect to each other.
+    let limit = getrlimit(Resource::Nofile);
+    let _best_effort = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let cluster = fleet(100, false).await;
+    let limited = async |args: &[&str]| {
+        let tool = cluster.command(args);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]).arg(tool.as_std().get_program());
+        shell.args(tool.as_std().get_args()).stdin(Stdio::null()).kill_on_drop(true);
+        for (removed, _) in tool.as_std().get_envs() {
+            shell.env_remove(removed);
+        }
+        let output = ended(shell).await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let table = limited(&["members"]).await;
+    let names = table.lines().skip(1).map(|row| row.split_whitespace().nth(1).expect("a name"));
+    assert!(names.eq((0..100).map(pod)), "each has answered, and they are sorted: {table}");
+    let why = limited(&["why", &pod(99)]).await;
+    assert!(why.lines().skip(1).all(|row| row.starts_with("20")), "each has answered: {why}");
+    assert_no_ids(&why);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_left_do_not_bury_the_live_ones() {
+    let mut cluster = fleet(14, false).await;
+    for node in cluster.nodes.split_off(2) {
+        node.leave().await.expect("it is the first time");
+    }
+    sees(&cluster.nodes[0], 2).await;
+    let table = cluster.prints(&["members"]).await;
+    assert_eq!(table.lines().count(), 1 + 2 + 5 + 1, "{table}");
+    assert!(table.ends_with("7 more left earlier: `--state left` lists them all\n"), "{table}");
+    for (states, rows) in [("live", 2), ("left", 12), ("alive,suspect,dead", 2), ("all", 14)] {
+        assert_eq!(cluster.prints(&["members", "--state", states]).await.lines().count(), 1 + rows);
+        assert_eq!(cluster.json(&["members", "--state", states]).await.len(), rows);
+    }
+    assert_eq!(cluster.json(&["members"]).await.len(), 14, "programs get every line");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_forges_no_row() {
+    let mut cluster = fleet(1, false).await;
+    let node = start(&cluster, "a\n7  forged  alive\u{202e}").await;
+    cluster.nodes.push(node);
+    sees(&cluster.nodes[0], 2).await;
+    let table = cluster.prints(&["members"]).await;
+    assert!(table.lines().count() == 3 && table.contains("a�7  forged  alive�"), "{table}");
+}
+
+/// Stands in for `Admin` on one node.
+enum Stand {
+    /// Counts the questions, and answers none.
+    Hung(Arc<AtomicUsize>),
+    /// Remembers a death that no other node knows of.
+    Witness,
+}
+
+impl Service for Stand {
+    const NAME: &'static str = Administration::NAME;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Describe>().add::<ListGone>().add::<ListKeys>();
+    }
+}
+
+impl Stand {
+    async fn answer<R>(&self, answer: R) -> Result<R, Status> {
+        let Self::Hung(asked) = self else { return Ok(answer) };
+        asked.fetch_add(1, Ordering::SeqCst);
+        std::future::pending().await
+    }
+
+    /// Returns a cluster of three pods, of which the last has this in place of `Admin`.
+    async fn in_a_fleet(self, is_secured: bool) -> Cluster {
+        let cluster = fleet(3, is_secured).await;
+        assert!(cluster.nodes[2].remove_service::<Administration>());
+        cluster.nodes[2].add_service(self).expect("the name is free");
+        cluster
+    }
+}
+
+impl Handler<Describe> for Stand {
+    async fn handle(&self, _: &Context, _: View<Describe>) -> Result<Description, Status> {
+        self.answer(Description { version: "0".into(), clock_nanos: 0 }).await
+    }
+}
+
+impl Handler<ListKeys> for Stand {
+    async fn handle(&self, _: &Context, _: View<ListKeys>) -> Result<Keys, Status> {
+        self.answer(Keys { in_use: 1, accepted: vec![1] }).await
+    }
+}
+
+impl Handler<ListGone> for Stand {
+    async fn handle(&self, _: &Context, _: View<ListGone>) -> Result<Vec<GoneMember>, Status> {
+        let dead = GoneMember {
+            id: 77,
+            name: pod(77),
+            addr: "127.0.0.1:0".into(),
+            data_center: String::new(),
+            state: "dead".into(),
+            ago_ms: 60_000,
+            cause: Some(Cause::Silence.name().into()),
+            observers: vec![NodeId::from_name(&pod(2)).get()],
+        };
+        self.answer(vec![dead]).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_hangs_is_asked_once() {
+    let asked = Arc::<AtomicUsize>::default();
+    let cluster = Stand::Hung(asked.clone()).in_a_fleet(false).await;
+    let seed = cluster.nodes[0].local_addr().to_string();
+    let output =
+        ended(tool(&["members", "-s", &seed, "--cluster", "shop", "--timeout", "2s"])).await;
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && table.contains(&format!("node {}: ", pod(2))), "{output:?}");
+    // On a host that stands still, the question may expire on its way.
+    assert!(asked.load(Ordering::SeqCst) <= 1, "{asked:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_death_that_only_one_member_remembers_counts() {
+    let cluster = Stand::Witness.in_a_fleet(true).await;
+    let table = cluster.prints(&["members"]).await;
+    let is_its_row = |row: &str| row.contains(&pod(77)) && row.ends_with(&format!("by {}", pod(2)));
+    assert!(table.lines().any(is_its_row), "{table}");
+
+    let security = cluster.nodes[0].security().expect("it has a secret");
+    let old = security.install(&Secret::from_bytes([7; 32])).expect("there is room");
+    let (exit, line) = cluster.fails(&["keys", "remove", &old.to_string()]).await;
+    assert_eq!((exit, line.contains(&format!("{} died", pod(77)))), (1, true), "{line}");
+}
