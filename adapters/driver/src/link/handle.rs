@@ -175,6 +175,13 @@ impl Link {
         true
     }
 
+    /// Goes away for another connection. Open calls go on for as long as they like
+    /// (docs/protocol.md §5.9.3).
+    pub(super) fn give_way(&self, now: Now) {
+        self.state.lock().machine.give_way(now);
+        self.retire();
+    }
+
     /// No new calls; those in flight have until the peer closes, or the drain's time is over
     /// (docs/protocol.md §5.9.5). What is queued, the acknowledgement of the peer's leave, say,
     /// goes first.
@@ -216,8 +223,15 @@ impl Link {
         awaits_peer && (is_greeting || is_open && state.machine.awaits_go_away())
             || state.machine.calls_open() + state.machine.inbound_open() > 0
             || state.has_unwritten
+            || state.machine.is_closing()
             || state.machine.has_one_ways()
             || (is_open && state.machine.queued_len() > 0)
+    }
+
+    /// Returns when bytes last came from the peer, if its `GoAway` is awaited.
+    pub(super) fn awaited_peer_heard_at(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        state.machine.awaits_go_away().then(|| state.machine.last_received())
     }
 
     /// Answers a call of the peer. The caller may be gone by now: that changes nothing.

@@ -340,6 +340,11 @@ impl Links {
         self.all().iter().any(|link| link.is_busy(awaits_peers))
     }
 
+    /// Returns when bytes last came from any peer whose `GoAway` is awaited.
+    pub(crate) fn awaited_peers_heard_at(&self) -> Option<Instant> {
+        self.all().iter().filter_map(|link| link.awaited_peer_heard_at()).max()
+    }
+
     /// The node ends: wakes every connection's task, and takes no more.
     pub(crate) fn close(&self) {
         lock(&self.locked).table.close();

@@ -69,7 +69,8 @@ impl Node {
     /// flight over a connection, or [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) (30
     /// s unless [`Builder::rpc`] says otherwise) has passed since it began: what is still open then
     /// ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that do not say goodbye in
-    /// return, because they are dead, say, are waited for 5 s at most (`keepalive_calls`). Who does
+    /// return, because they are dead, say, are given up after 5 s of silence (`keepalive_calls`).
+    /// Who does
     /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
     /// case. One-way messages to and from peers are waited for until they have begun; calls and
     /// messages of the node to itself are not. A handler that waits for a leave is itself a call
@@ -85,11 +86,13 @@ impl Node {
         let mut registration = shared.node.life.leavers.registration();
         poll_fn(|cx| shared.node.life.poll_draining(cx, &mut registration)).await;
         let runtime = &*shared.node.runtime;
-        let peers_until = (runtime.now().mono + shared.node.rpc.keepalive_calls).min(until);
+        let began = runtime.now().mono;
         let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
         poll_fn(|cx| {
             // A closed node polls no timer: its runtime may have ended.
             let is_time_up = shared.node.life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
+            let heard_at = shared.links.awaited_peers_heard_at().map_or(began, |at| at.max(began));
+            let peers_until = (heard_at + shared.node.rpc.keepalive_calls).min(until);
             let awaits_peers = !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
             shared.poll_left(cx, &mut registration, is_time_up, awaits_peers)
         })

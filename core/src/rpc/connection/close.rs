@@ -3,6 +3,7 @@
 
 use alloc::format;
 
+use super::go_away::Closing;
 use super::room::Room;
 use super::{Connection, Phase};
 use crate::rpc::recv::inbound::Inbound;
@@ -60,6 +61,21 @@ impl Connection {
         if self.away.distrust(why) {
             self.shut_out(now);
         }
+    }
+
+    /// Whether the connection has [drained](CloseReason::Drained) and its stream has not ended.
+    pub fn is_closing(&self) -> bool {
+        self.away.closing.is_some()
+    }
+
+    /// Returns until when the stream of a drained connection is to stay open; `None` if it is to be
+    /// dropped now (§5.9.4). `has_moved` says whether bytes were read or written since the last call.
+    ///
+    /// Meanwhile the driver writes the remaining bytes, closes the sending half, and discards input
+    /// until the stream ends. A socket that is dropped sooner resets the connection when more input
+    /// arrives, and that destroys answers which are still on their way.
+    pub fn poll_closing(&mut self, now: Now, has_moved: bool) -> Option<Instant> {
+        self.away.closing_until(now.mono, has_moved, &self.config)
     }
 
     /// Sends the `GoAway` that is owed, unless requests or one-way messages wait: small frames
@@ -226,9 +242,10 @@ impl Connection {
         }
     }
 
-    /// The end: every call has its event, in slot order, then `Closed` (§5.9.4). Later ends change
-    /// nothing.
+    /// The end: every call has its event, in slot order, then `Closed` (§5.9.4). A later end only
+    /// stops the orderly close.
     pub(crate) fn close(&mut self, reason: CloseReason) {
+        self.away.closing = matches!(reason, CloseReason::Drained).then(Closing::default);
         if self.is_closed() {
             return;
         }

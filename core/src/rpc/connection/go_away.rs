@@ -31,6 +31,15 @@ pub(crate) struct GoAway {
     /// This side's frame is not sent yet, because the peer's hello has not come, or requests wait
     /// that were made before.
     pub(crate) is_owed: bool,
+    /// Set from the end of a drain until the stream has ended too (§5.9.4).
+    pub(crate) closing: Option<Closing>,
+}
+
+/// The orderly close of a drained connection's stream.
+#[derive(Debug, Default)]
+pub(crate) struct Closing {
+    /// When bytes last moved in either direction; `None` until the driver first asks.
+    moved_at: Option<Instant>,
 }
 
 impl GoAway {
@@ -93,6 +102,19 @@ impl GoAway {
     /// When this side waits no longer for the calls that are open (§5.9.3).
     pub(crate) fn ends_at(&self, config: &Config) -> Option<Instant> {
         self.drains_since.map(|at| at + config.drain_timeout)
+    }
+
+    /// Returns when the orderly close is given up; `None` if it is over (§5.9.4).
+    pub(crate) fn closing_until(
+        &mut self,
+        now: Instant,
+        has_moved: bool,
+        config: &Config,
+    ) -> Option<Instant> {
+        let Closing { moved_at } = self.closing.as_mut()?;
+        let moved_at = *moved_at.insert(moved_at.filter(|_| !has_moved).unwrap_or(now));
+        let until = self.ends_at(config).unwrap_or(moved_at + config.drain_timeout);
+        self.closing.take_if(|_| until <= now).is_none().then_some(until)
     }
 
     /// A one-way message was settled. The time of a drain counts from now, so that a slow receiver

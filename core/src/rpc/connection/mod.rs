@@ -6,6 +6,7 @@ mod deadlines;
 mod dispatch;
 mod fast_path;
 mod go_away;
+mod heartbeat;
 mod one_way;
 mod outbound;
 mod pings;
@@ -20,6 +21,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use core::fmt;
 
+use self::heartbeat::Heartbeat;
 use crate::clock::SharedHlc;
 use crate::rpc::flow::answers::Answers;
 use crate::rpc::flow::charges::Charges;
@@ -209,6 +211,7 @@ pub struct Connection {
     /// What the large messages of the peer hold.
     pub(crate) charges: Charges,
     pub(crate) pings: Pings,
+    heartbeat: Heartbeat,
     pub(crate) away: GoAway,
     pub(crate) stats: Stats,
 }
@@ -258,6 +261,7 @@ impl Connection {
             answers: Answers::new(&config, None),
             charges: Charges::new(&config, None),
             pings: Pings::new(now.mono),
+            heartbeat: Heartbeat::after_sending(now.mono, 0),
             away: GoAway::default(),
             stats: Stats::default(),
             config,
@@ -285,6 +289,11 @@ impl Connection {
             receiver.close();
         } else if self.pings.is_resting {
             receiver.rest();
+        } else if self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
+            && self.outbox.len() == 0
+            && self.peer().is_some()
+        {
+            self.outbox.plain(FrameHeader::new(Kind::Pong, 0), &[]);
         }
         self.close_if_drained();
     }
@@ -329,8 +338,8 @@ impl Connection {
     /// any more, so a driver asks again when it has written all of it.
     ///
     /// After [`Event::Closed`] there is nothing more, except for a hello that the peer may need to
-    /// name a mismatch. Bytes given out earlier are still to be written before the stream is
-    /// closed.
+    /// name a mismatch. Bytes given out earlier are still to be written: see
+    /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
         if self.is_grant_due() {
             // One grant a window at most (§5.12.8, §5.12.11).
@@ -350,6 +359,7 @@ impl Connection {
         }
         let moved = self.outbox.transmit(out, self.config.transmit_len_max);
         if moved > 0 {
+            self.heartbeat = Heartbeat::after_sending(now.mono, self.stats.bytes_in);
             self.answers.shrink(self.flows.answers_len());
             self.begin_waiting(now);
             self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);

@@ -5,6 +5,7 @@
 //! the run queue is the machine's decision. The machine is locked for what it does with a batch,
 //! never while the system reads or writes.
 
+mod closing;
 mod log;
 mod trust;
 mod writing;
@@ -15,7 +16,7 @@ use std::future::Future;
 use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use chinwag_core::address::Address;
 use chinwag_core::endpoint::Report;
@@ -24,7 +25,7 @@ use chinwag_core::time::{Instant, Now};
 
 use self::log::log_end;
 use self::trust::TrustCheck;
-use self::writing::write;
+
 use super::handle::Link;
 use super::serve::{Inbound, Serve};
 use super::state::State;
@@ -66,8 +67,8 @@ pub(crate) struct LinkTask {
     is_refused: bool,
     /// Whether the connection broke although neither side had said that it goes away.
     is_broken: bool,
-    /// How long the last bytes of a drained connection may take.
-    linger_until: Option<Instant>,
+    /// Whether the sending half of the stream is closed.
+    is_half_closed: bool,
     has_finished: bool,
     _alive: Alive,
 }
@@ -131,7 +132,7 @@ impl LinkTask {
             dial_error: None,
             is_refused: false,
             is_broken: false,
-            linger_until: None,
+            is_half_closed: false,
             has_finished: false,
             _alive: Alive::new(&node.life),
         };
@@ -337,7 +338,7 @@ impl LinkTask {
             let is_idle = is_quiet && !is_kept;
             if is_idle {
                 self.link.stop_calls();
-                state.machine.go_away(now);
+                state.machine.give_way(now);
             }
             is_idle
         };
@@ -356,43 +357,10 @@ impl LinkTask {
             Io::Waiting(until) => Some(*until),
             _ => None,
         };
-        [state.machine.poll_timeout(), self.link.idle_at(state), dial_at, self.linger_until]
+        [state.machine.poll_timeout(), self.link.idle_at(state), dial_at]
             .into_iter()
             .flatten()
             .min()
-    }
-
-    /// Whether the stream has yet to take the last answers of a connection that has drained: the
-    /// machine is done once they have left it.
-    fn is_lingering(&mut self, now: Now) -> bool {
-        let is_unwritten = matches!(self.ended, Some(CloseReason::Drained))
-            && (!self.out.is_empty() || !self.is_flushed);
-        let until = *self.linger_until.get_or_insert(now.mono + self.node.rpc.keepalive_timeout);
-        is_unwritten && matches!(self.io, Io::Open(_)) && now.mono < until
-    }
-
-    /// What can still be written without waiting: a go-away when the node ends, the reason of a
-    /// refusal when the peer does not fit (docs/protocol.md §5.1.5).
-    fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
-        if self.node.life.ends_abruptly() {
-            return;
-        }
-        if self.ended.is_none() {
-            self.link.state.lock().machine.go_away(now);
-        }
-        let Io::Open(stream) = &mut self.io else { return };
-        loop {
-            if self.out.is_empty()
-                && self.link.state.lock().machine.poll_transmit(now, &mut self.out) == 0
-            {
-                break;
-            }
-            match write(&mut **stream, cx, &self.out) {
-                Poll::Ready(Ok(len)) if len > 0 => self.out.advance(len),
-                _ => break,
-            }
-        }
-        let _closed_or_not = stream.poll_close(cx);
     }
 
     /// Ends every call and handler, however the task ends: also when its runtime drops it.
@@ -469,7 +437,8 @@ impl Future for LinkTask {
             }
             has_progressed |= this.handle(now, received);
             let has_handled = has_progressed;
-            if this.ended.is_some() && !this.is_lingering(now) {
+            if this.ended.is_some() {
+                ready!(this.close_in_order(cx, now));
                 this.farewell(cx, now);
                 this.finish();
                 return Poll::Ready(());

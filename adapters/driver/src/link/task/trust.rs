@@ -65,7 +65,7 @@ impl TrustCheck {
         let can_upgrade = link.target.and_then(|_| self.security.can_upgrade(stream, peer.id));
         self.may_upgrade = can_upgrade == Some(false);
         if can_upgrade == Some(true) {
-            link.go_away(now);
+            link.give_way(now);
         }
     }
 
@@ -74,8 +74,7 @@ impl TrustCheck {
         let renewals = self.security.renewals();
         if renewals != self.renewals && link.peer().is_some() {
             self.renewals = renewals;
-            link.state.lock().machine.give_way(now);
-            link.retire();
+            link.give_way(now);
         }
     }
 }

@@ -1,0 +1,82 @@
+//! How a [`LinkTask`] closes its stream: in order after a drain, and at once otherwise
+//! (`docs/protocol.md` §5.9.4).
+
+use std::io::{self, ErrorKind};
+use std::task::{Context, Poll, Waker};
+
+use chinwag_core::time::Now;
+
+use super::writing::write;
+use super::{Io, LinkTask};
+use crate::base::limits::TURNS_MAX;
+
+/// Bytes of input that are discarded in one read.
+const DISCARDED_LEN: usize = 4 * 1024;
+
+impl LinkTask {
+    /// Ready once the stream of a connection that has ended may be dropped.
+    pub(super) fn close_in_order(&mut self, cx: &mut Context<'_>, now: Now) -> Poll<()> {
+        self.wakers.drain(..).for_each(Waker::wake);
+        let mut has_moved = false;
+        for _ in 0..TURNS_MAX {
+            let until = { self.link.state.lock().machine.poll_closing(now, has_moved) };
+            if until.is_none() {
+                return Poll::Ready(());
+            }
+            match self.exchange_last_bytes(cx) {
+                Ok(true) => has_moved = true,
+                Ok(false) => return self.alarm.poll_at(cx, now.mono, until),
+                Err(_ended) => return Poll::Ready(()),
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Writes once, or closes the sending half, and discards one read. Returns whether bytes have
+    /// moved, and an error at the end of the stream.
+    fn exchange_last_bytes(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let Io::Open(stream) = &mut self.io else { return Err(ErrorKind::NotConnected.into()) };
+        let moved = |polled: Poll<usize>| match polled {
+            Poll::Ready(0) => Err(io::Error::from(ErrorKind::UnexpectedEof)),
+            Poll::Ready(len) => Ok(len),
+            Poll::Pending => Ok(0),
+        };
+        let mut written = 0;
+        if !self.out.is_empty() {
+            written = moved(write(&mut **stream, cx, &self.out)?)?;
+            self.out.advance(written);
+        } else if !self.is_half_closed
+            && stream.poll_flush(cx)?.is_ready()
+            && stream.poll_close(cx)?.is_ready()
+        {
+            self.is_half_closed = true;
+            self.link.state.lock().is_gossip_unflushed = false;
+        }
+        Ok(written + moved(stream.poll_read(cx, &mut [0; DISCARDED_LEN])?)? > 0)
+    }
+
+    /// Writes as much as the stream takes without waiting: a go-away when the node ends, or the
+    /// hello that shows the peer a mismatch (`docs/protocol.md` §5.1.5).
+    pub(super) fn farewell(&mut self, cx: &mut Context<'_>, now: Now) {
+        if self.node.life.ends_abruptly() || self.is_half_closed {
+            return;
+        }
+        if self.ended.is_none() {
+            self.link.state.lock().machine.go_away(now);
+        }
+        let Io::Open(stream) = &mut self.io else { return };
+        loop {
+            if self.out.is_empty()
+                && self.link.state.lock().machine.poll_transmit(now, &mut self.out) == 0
+            {
+                break;
+            }
+            match write(&mut **stream, cx, &self.out) {
+                Poll::Ready(Ok(len)) if len > 0 => self.out.advance(len),
+                _ => break,
+            }
+        }
+        let _closed_or_not = stream.poll_close(cx);
+    }
+}
