@@ -2,13 +2,17 @@
 
 use alloc::vec::Vec;
 
-/// Values by slot. It grows to the highest slot that was ever used.
+/// Slots whose memory is kept however few are in use.
+const KEPT: usize = 1_024;
+
+/// Values by slot. It grows to the highest slot in use, and shrinks only if it gives the slots out.
 #[derive(Debug)]
 pub(crate) struct Slots<T> {
     slots: Vec<Option<T>>,
     /// Slots in use.
     count: u32,
-    /// Slots that [`Slots::insert`] gave out and that are free again, the last freed last.
+    /// Slots that [`Slots::insert`] gave out and that are free again, the last freed last. Those
+    /// beyond the end of `slots` no longer count.
     free: Vec<u32>,
 }
 
@@ -44,9 +48,16 @@ impl<T> Slots<T> {
     /// Puts a value into a slot that is free. A table whose slots are given out so has no others.
     #[inline(always)]
     pub(crate) fn insert(&mut self, value: T) -> u32 {
-        let slot = self.free.pop().unwrap_or_else(|| {
-            u32::try_from(self.slots.len()).expect("far fewer values than 2^32 fit in memory")
-        });
+        let len = self.slots.len();
+        let slot = loop {
+            match self.free.pop() {
+                Some(slot) if slot as usize >= len => {}
+                Some(slot) => break slot,
+                None => {
+                    break u32::try_from(len).expect("far fewer values than 2^32 fit in memory");
+                }
+            }
+        };
         self.put(slot as usize, value);
         slot
     }
@@ -70,7 +81,22 @@ impl<T> Slots<T> {
     ) -> Option<T> {
         let taken = self.take_if(slot as usize, is_meant)?;
         self.free.push(slot);
+        if slot as usize >= KEPT {
+            self.trim();
+        }
         Some(taken)
+    }
+
+    /// Gives back the memory of the free slots at the end.
+    #[inline(never)]
+    fn trim(&mut self) {
+        while self.slots.len() > KEPT && self.slots.pop_if(|slot| slot.is_none()).is_some() {}
+        let len = self.slots.len();
+        if len <= self.slots.capacity() / 4 {
+            self.slots.shrink_to_fit();
+            self.free.retain(|&slot| (slot as usize) < len);
+            self.free.shrink_to_fit();
+        }
     }
 
     /// The first slot in use, from `from` on.
@@ -106,6 +132,25 @@ mod tests {
         assert_eq!(slots.insert("d"), b);
         assert_eq!(slots.drain().collect::<Vec<_>>(), vec!["a", "d", "c"]);
         assert_eq!(slots.count(), 0);
+    }
+
+    #[test]
+    fn memory_is_given_back_in_whatever_order_slots_are_freed() {
+        for step in [1, 7_919, 49_999] {
+            let mut slots = Slots::default();
+            (0..50_000).for_each(|value| assert_eq!(slots.insert(value), value));
+            for slot in (1..50_000u64).map(|nth| u32::try_from(nth * step % 50_000).expect("small"))
+            {
+                assert_eq!(slots.remove_if(slot, |_| true), Some(slot));
+            }
+            assert!(slots.slots.capacity() < 4 * KEPT, "step {step}");
+            (1..5_000).for_each(|value| _ = slots.insert(value));
+            assert_eq!(
+                (slots.count(), slots.slots.len()),
+                (5_000, 5_000),
+                "each slot is used once"
+            );
+        }
     }
 
     #[test]

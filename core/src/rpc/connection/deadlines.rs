@@ -12,6 +12,9 @@ use core::cmp::Reverse;
 use crate::rpc::types::ids::StreamRef;
 use crate::time::Instant;
 
+/// Entries whose memory is kept however few calls are open.
+const KEPT: usize = 4_096;
+
 /// When calls run out, and which: each is named as its stream is, whether it has one or not.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
@@ -44,6 +47,9 @@ impl Deadlines {
         if self.queue.len() + self.heap.len() != self.live {
             self.sweep(is_open);
         }
+        if self.queue.capacity() + self.heap.capacity() > KEPT + 8 * self.live {
+            self.shrink();
+        }
     }
 
     #[inline(never)]
@@ -58,6 +64,12 @@ impl Deadlines {
             self.queue.retain(|&(_, due)| is_open(due));
             self.heap.retain(|Reverse((_, due))| is_open(*due));
         }
+    }
+
+    #[cold]
+    fn shrink(&mut self) {
+        self.queue.shrink_to_fit();
+        self.heap.shrink_to_fit();
     }
 
     /// The earliest deadline of an open call.

@@ -341,6 +341,10 @@ impl Connection {
     /// name a mismatch. Bytes given out earlier are still to be written: see
     /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
+        if self.room.is_freed {
+            self.room.is_freed = false;
+            self.begin_waiting(now);
+        }
         if self.is_grant_due() {
             // One grant a window at most (§5.12.8, §5.12.11).
             self.reports.send(&self.charges.budget, &mut self.outbox);
@@ -413,7 +417,7 @@ impl Connection {
     pub fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
         let (ready, len) = (self.flows.ready_count(), self.outbox.len());
-        if self.is_grant_due() {
+        if self.is_grant_due() || self.room.is_freed {
             Flush::Now
         } else if len == 0 && !self.flows.is_ready() {
             Flush::Nothing

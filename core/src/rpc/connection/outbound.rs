@@ -50,10 +50,16 @@ impl Connection {
     /// Begins the calls and one-way messages that wait and have room now, the deepest first.
     #[inline(always)]
     pub(crate) fn begin_waiting(&mut self, now: Now) {
-        if self.room.has_calls() || self.mailbox.has_waiting() {
+        if self.has_waiting() {
             self.begin_by_level(now);
             self.send_letters(now);
         }
+    }
+
+    /// Whether a call or a one-way message waits for room.
+    #[inline(always)]
+    pub(crate) fn has_waiting(&self) -> bool {
+        self.room.has_calls() || self.mailbox.has_waiting()
     }
 
     fn begin_by_level(&mut self, now: Now) {

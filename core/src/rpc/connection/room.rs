@@ -65,6 +65,9 @@ pub(crate) struct Room {
     len: usize,
     /// The same for each caller that has any.
     usage: BTreeMap<u64, Usage>,
+    /// Whether the user has freed room since the last transmit. Waiting calls begin only then,
+    /// because the user may be about to drop them too (§5.12.2).
+    pub(crate) is_freed: bool,
     gossip: VecDeque<Vec<u8>>,
     gossip_len: usize,
 }
@@ -82,6 +85,7 @@ impl Room {
             count: 0,
             len: 0,
             usage: BTreeMap::new(),
+            is_freed: false,
             gossip: VecDeque::new(),
             gossip_len: 0,
         }

@@ -217,12 +217,15 @@ impl Connection {
     /// Gives a call up; its handler is notified. No event follows but chunks that are in the
     /// queue. Returns whether the call was open: if not, its
     /// [`Response`](crate::rpc::Event::Response) is in the queue or was given out.
-    pub fn cancel(&mut self, now: Now, call: CallId) -> bool {
+    ///
+    /// No waiting call takes its place before the next transmit or input. So a user who cancels a
+    /// batch of calls starts none of them.
+    pub fn cancel(&mut self, _now: Now, call: CallId) -> bool {
         let Some(open) = self.calls.end(call) else {
             return false;
         };
         self.give_up_call(call, open);
-        self.begin_waiting(now);
+        self.room.is_freed = self.has_waiting();
         self.close_if_drained();
         true
     }
@@ -289,7 +292,7 @@ impl Connection {
                 // With the last chunk of a stream that has ended goes what the stream was promised,
                 // which another one may wait for (§5.12.5).
                 drop(held);
-                self.begin_waiting(now);
+                self.room.is_freed = self.has_waiting();
             }
         }
     }

@@ -8,6 +8,9 @@ use chinwag_core::rpc::{CallId, Held};
 
 use super::Ended;
 
+/// Entries whose memory is kept however few calls are open.
+const KEPT: usize = 1_024;
+
 /// An entry for each call that somebody waits for. It outlives the machine's slot in both
 /// directions: the waiter may not have looked yet when the slot goes to the next call; and the
 /// machine may give the slot away while its word of how the call ended is still in its queue of
@@ -15,6 +18,7 @@ use super::Ended;
 #[derive(Default)]
 pub(in crate::link) struct Calls {
     entries: Vec<Entry>,
+    /// Free entries. Those beyond the end of `entries` no longer count.
     free: Vec<u32>,
     /// The entry of the latest call in each of the machine's slots.
     by_slot: Vec<u32>,
@@ -35,16 +39,19 @@ pub(in crate::link) struct Entry {
 
 impl Entry {
     const FREE: Self = Self { call: None, waker: None, ended: None, held: Held::NOTHING };
+
+    fn is_free(&self) -> bool {
+        self.call.is_none() && self.ended.is_none()
+    }
 }
 
 impl Calls {
     #[inline(always)]
     pub(in crate::link) fn begin(&mut self, call: CallId, waker: Option<Waker>) -> u32 {
-        let entry = self.free.pop().unwrap_or_else(|| {
-            self.entries.push(Entry::FREE);
-            u32::try_from(self.entries.len() - 1)
-                .expect("far fewer waiters than 2^32 fit in memory")
-        });
+        let entry = match self.free.pop() {
+            Some(entry) if (entry as usize) < self.entries.len() => entry,
+            _ => self.find_entry(),
+        };
         let free = &mut self.entries[entry as usize];
         (free.call, free.waker) = (Some(call), waker);
         if self.by_slot.len() <= call.slot() {
@@ -60,17 +67,53 @@ impl Calls {
         entry
     }
 
+    /// Returns a free entry, which is a new one if there is no other.
+    #[inline(never)]
+    fn find_entry(&mut self) -> u32 {
+        while let Some(entry) = self.free.pop() {
+            if (entry as usize) < self.entries.len() {
+                return entry;
+            }
+        }
+        self.entries.push(Entry::FREE);
+        u32::try_from(self.entries.len() - 1).expect("far fewer waiters than 2^32 fit in memory")
+    }
+
+    #[inline(always)]
+    fn free(&mut self, entry: u32) {
+        self.free.push(entry);
+        if entry as usize >= KEPT {
+            self.trim();
+        }
+    }
+
+    /// Gives back the memory of the free entries at the end.
+    #[inline(never)]
+    fn trim(&mut self) {
+        while self.entries.len() > KEPT && self.entries.pop_if(|it| it.is_free()).is_some() {}
+        let len = self.entries.len();
+        if len > self.entries.capacity() / 4 {
+            return;
+        }
+        self.entries.shrink_to_fit();
+        self.free.retain(|&entry| (entry as usize) < len);
+        self.free.shrink_to_fit();
+        let waits =
+            |entry: &u32| self.entries.get(*entry as usize).is_some_and(|it| it.call.is_some());
+        self.by_slot.truncate(self.by_slot.iter().rposition(waits).map_or(0, |slot| slot + 1));
+        self.by_slot.shrink_to_fit();
+    }
+
     /// Takes the end of a call, if it has come, and frees its entry and what the answer held.
     #[inline(always)]
     pub(in crate::link) fn take(&mut self, entry: u32) -> Option<Ended> {
         let Entry { ended, held, .. } = &mut self.entries[entry as usize];
-        if ended.is_some() {
-            if !held.is_nothing() {
-                *held = Held::NOTHING;
-            }
-            self.free.push(entry);
+        let ended = ended.take()?;
+        if !held.is_nothing() {
+            *held = Held::NOTHING;
         }
-        ended.take()
+        self.free(entry);
+        Some(ended)
     }
 
     /// Whether the end of this call, which waits, wakes `waker`.
@@ -119,7 +162,8 @@ impl Calls {
     /// What the entry was, to be dropped where nothing is locked: its waker is user code.
     #[must_use]
     pub(in crate::link) fn release(&mut self, entry: u32) -> Entry {
-        self.free.push(entry);
-        replace(&mut self.entries[entry as usize], Entry::FREE)
+        let released = replace(&mut self.entries[entry as usize], Entry::FREE);
+        self.free(entry);
+        released
     }
 }

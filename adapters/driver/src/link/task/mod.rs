@@ -36,6 +36,9 @@ use crate::base::limits::{TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
 use crate::base::state::NodeState;
 
+/// Events and wakers whose memory is kept from one batch to the next: as many as one read brings.
+const BATCH_KEPT_MAX: usize = 4_096;
+
 pub(crate) struct LinkTask {
     io: Io,
     link: Arc<Link>,
@@ -240,6 +243,8 @@ impl LinkTask {
         }
         self.inbound.handle(now, &mut events);
         events.clear();
+        events.shrink_to(BATCH_KEPT_MAX);
+        self.wakers.shrink_to(BATCH_KEPT_MAX);
         self.events = events;
         has_any
     }
@@ -349,6 +354,8 @@ impl LinkTask {
             );
             self.link.retire();
         }
+        // Before the next read: requests are refused while many events wait.
+        self.handle(now, 0);
         true
     }
 

@@ -103,7 +103,7 @@ impl LinkTask {
                 Flush::AfterTurn | Flush::Now => self.turn = FlushTurn::Idle,
             }
             if state.machine.poll_transmit(now, &mut self.out) == 0 {
-                return Fill::Nothing;
+                return if state.machine.has_events() { Fill::Left } else { Fill::Nothing };
             }
             state.has_unwritten = true;
             // What leaves the machine makes room. Senders are notified also if the stream takes
