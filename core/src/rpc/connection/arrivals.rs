@@ -200,6 +200,11 @@ impl Connection {
             0 => Ok(body),
             code => Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body)),
         };
+        if header.code == Code::DeadlineExceeded.get()
+            && let Some(call) = self.calls.find(header.call)
+        {
+            self.room.handle_miss(now.mono, call, &mut self.calls);
+        }
         self.on_response(now, header.call, held, extension.headers, attachments, result);
         Ok(())
     }

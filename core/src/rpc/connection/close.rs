@@ -167,7 +167,7 @@ impl Connection {
         match open.progress {
             // The peer has not got all of it: there is nothing to cancel.
             _ if has_request => {}
-            Progress::Begun { number, position: Some(_) } => {
+            Progress::Begun { number, position: Some(_), .. } => {
                 self.outbox.plain(FrameHeader::new(Kind::Cancel, number), &[]);
             }
             Progress::Begun { .. } => {}
@@ -184,6 +184,9 @@ impl Connection {
         while let Some(due) = self.deadlines.pop_due(now.mono) {
             match due {
                 StreamRef::Call(call) => {
+                    if self.peer().is_some() {
+                        self.room.handle_miss(now.mono, call, &mut self.calls);
+                    }
                     let waiting = self.calls.get(call).filter(|open| open.number().is_none());
                     let why = match waiting.and_then(|open| self.room.lack_of(open.class)) {
                         Some(lack) => &format!(

@@ -11,6 +11,7 @@ use core::time::Duration;
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::shares::{CallLimits, Class, Lack};
 use crate::rpc::send::calls::{Calls, Open, Progress};
+use crate::rpc::send::overload::Overload;
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::send::waiting_call::{WAITING_OVERHEAD, WaitingCall};
 use crate::rpc::stream::Streams;
@@ -43,6 +44,7 @@ struct Queue {
     lack: Option<Lack>,
     /// Since when nothing is certain to make room for it.
     stalled_since: Option<Instant>,
+    overload: Overload,
 }
 
 /// What waits.
@@ -141,7 +143,7 @@ impl Room {
     ) -> Result<CallId, RequestError> {
         let has_deadline = request.deadline.is_some();
         let waiting = WaitingCall::new(now, request);
-        let (caller, len) = (waiting.caller, waiting.len());
+        let (caller, len, timeout) = (waiting.caller, waiting.len(), waiting.timeout());
         if !self.takes(caller, len) {
             waiting.discard(trash);
             return Err(RequestError::Full);
@@ -154,11 +156,15 @@ impl Room {
         if self.levels() <= class.level() {
             self.queues.resize_with((class.level() + 1) * QUEUES_OF_LEVEL, Queue::default);
         }
-        let waiters = &mut self.queues[index_of(class)].waiters;
+        let Queue { waiters, overload, .. } = &mut self.queues[index_of(class)];
         waiters.push(Waiter { call, caller, since: now.mono });
         if waiters.len() > 2 * self.count + 64 {
             // An application that calls and gives up, over and over, must not fill memory.
             waiters.sweep(|call| calls.is_waiting(call));
+        }
+        if let Some(timeout) = timeout {
+            overload.watch(now.mono, call, now.mono, timeout);
+            overload.sweep(self.count, |call| calls.is_waiting(call));
         }
         Ok(call)
     }
@@ -211,6 +217,7 @@ impl Room {
             let stalled_since = queue.stalled_since.take();
             queue.lack = None;
             let Some((waiter, _)) = queue.waiters.next(|call| calls.is_waiting(call)) else {
+                queue.overload = Overload::default();
                 continue;
             };
             let class = calls.get(waiter.call)?.class;
@@ -224,16 +231,43 @@ impl Room {
                 continue;
             }
             queue.waiters.begin(waiter);
-            let (number, waited) = calls.begin(waiter.call, limits)?;
+            queue.overload.handle_begun();
+            let (number, waited) = calls.begin(now, waiter.call, limits)?;
             self.leave(&waited);
             return Some((waiter.call, number, waited));
         }
         None
     }
 
-    /// When a call has been stalled for as long as it may (§5.12.2).
+    /// When a call has been stalled for as long as it may, or is refused early (§5.12.2, §5.12.12).
     pub(crate) fn next_at(&self) -> Option<Instant> {
-        self.queues.iter().filter_map(|queue| queue.ends_at(self.stall_max)).min()
+        let timers = |queue: &Queue| [queue.ends_at(self.stall_max), queue.overload.next_at()];
+        self.queues.iter().flat_map(timers).flatten().min()
+    }
+
+    /// An open call runs out of time. If it has waited long, that counts against its queue.
+    pub(crate) fn handle_miss(&mut self, now: Instant, call: CallId, calls: &mut Calls) {
+        let Some(open) = calls.get(call) else { return };
+        let (Some(timeout), Some(Queue { waiters, overload, .. })) =
+            (open.timeout_if_late(now), self.queues.get_mut(index_of(open.class)))
+        else {
+            return;
+        };
+        if overload.handle_miss(timeout, calls.begun_count()) {
+            for Waiter { call, since, .. } in waiters.iter() {
+                if let Some(timeout) = calls.waiting_mut(call).and_then(|it| it.timeout()) {
+                    overload.watch(now, call, since, timeout);
+                }
+            }
+        }
+    }
+
+    /// Returns a call that has waited for as long as an overloaded queue lets it, with what it lacks.
+    pub(crate) fn pop_refused(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
+        self.queues.iter_mut().find_map(|queue| {
+            let mut due = core::iter::from_fn(|| queue.overload.pop_due(now));
+            Some((due.find(|&call| calls.is_waiting(call))?, queue.lack.unwrap_or(Lack::Slot)))
+        })
     }
 
     /// Takes a call out of its queue that has been stalled for as long as it may, with what it

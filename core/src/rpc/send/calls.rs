@@ -4,12 +4,16 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::num::NonZeroU32;
+use core::time::Duration;
 
+use super::overload::Overload;
 use super::waiting_call::WaitingCall;
 use crate::rpc::flow::shares::{CallLimits, Class, Shares};
 use crate::rpc::types::config::SLOTS_MAX;
 use crate::rpc::types::ids::CallId;
 use crate::slots::Slots;
+use crate::time::Instant;
 
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
@@ -32,8 +36,9 @@ pub(crate) enum Progress {
     /// It waits for the peer's hello, or for room.
     Waiting(Box<WaitingCall>),
     /// It has a slot, and this number on the wire. `position` is where in the stream its request
-    /// begins; `None` while that waits in a flow.
-    Begun { number: u32, position: Option<u64> },
+    /// begins; `None` while that waits in a flow. `late_timeout_ms` is its timeout if it has
+    /// spent much of that waiting.
+    Begun { number: u32, position: Option<u64>, late_timeout_ms: Option<NonZeroU32> },
 }
 
 #[derive(Debug)]
@@ -93,7 +98,7 @@ impl Calls {
             return None;
         }
         let number = self.take_slot(limits, class)?;
-        let progress = Progress::Begun { number, position };
+        let progress = Progress::Begun { number, position, late_timeout_ms: None };
         let call = self.open(Open { has_deadline, class, progress });
         self.wire[slot_of(number)].call = Some(call.slot);
         Some((call, number))
@@ -103,6 +108,7 @@ impl Calls {
     /// the wire, and what waited.
     pub(crate) fn begin(
         &mut self,
+        now: Instant,
         call: CallId,
         limits: CallLimits,
     ) -> Option<(u32, Box<WaitingCall>)> {
@@ -110,7 +116,10 @@ impl Calls {
         let number = self.take_slot(limits, class)?;
         self.wire[slot_of(number)].call = Some(call.slot);
         let open = self.get_mut(call)?;
-        match core::mem::replace(&mut open.progress, Progress::Begun { number, position: None }) {
+        let in_ms = |it: Duration| u32::try_from(it.as_millis() + 1).ok().and_then(NonZeroU32::new);
+        let late_timeout_ms = open.timeout_if_late(now).and_then(in_ms);
+        let begun = Progress::Begun { number, position: None, late_timeout_ms };
+        match core::mem::replace(&mut open.progress, begun) {
             Progress::Waiting(waiting) => Some((number, waiting)),
             Progress::Begun { .. } => None,
         }
@@ -216,6 +225,18 @@ impl Open {
     /// Its number on the wire, once it has begun.
     pub(crate) fn number(&self) -> Option<u32> {
         if let Progress::Begun { number, .. } = self.progress { Some(number) } else { None }
+    }
+
+    /// Its timeout, if it has spent much of that waiting for room (§5.12.12).
+    pub(crate) fn timeout_if_late(&self, now: Instant) -> Option<Duration> {
+        match &self.progress {
+            Progress::Waiting(waiting) => {
+                waiting.timeout().filter(|&it| Overload::is_long_wait(now.since(waiting.since), it))
+            }
+            Progress::Begun { late_timeout_ms, .. } => {
+                late_timeout_ms.map(|ms| Duration::from_millis(ms.get().into()))
+            }
+        }
     }
 
     /// Where in the stream its request begins, once it does.

@@ -124,6 +124,11 @@ impl WaitQueue {
         });
     }
 
+    /// All entries, oldest first. Some are over.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Waiter> {
+        self.by_age.iter().copied()
+    }
+
     /// Since when the oldest waits. It may be over.
     pub(crate) fn oldest_since(&self) -> Option<Instant> {
         Some(self.by_age.front()?.since)

@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;
+use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -33,6 +34,8 @@ pub(crate) struct WaitingCall {
     depth: u8,
     chunk_len_max: u32,
     deadline: Option<Instant>,
+    /// When the call was made.
+    pub(crate) since: Instant,
     /// Who makes the call.
     pub(crate) caller: u64,
     /// What it draws, if it is not the application that holds it back by waiting.
@@ -52,6 +55,7 @@ impl WaitingCall {
             depth: request.depth,
             chunk_len_max: request.chunk_len_max,
             deadline: request.deadline.map(|timeout| now.mono + timeout),
+            since: now.mono,
             caller: request.caller,
             charge: None,
         }
@@ -73,6 +77,11 @@ impl WaitingCall {
             depth: self.depth,
             caller: self.caller,
         }
+    }
+
+    /// The time from when the call was made to its deadline.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.since(self.since))
     }
 
     /// Bytes of its body and its attachments.
