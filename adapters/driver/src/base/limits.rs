@@ -33,7 +33,7 @@ pub const INBOX_FAILURES_MAX: usize = 1_024;
 pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 
 /// One-way messages of one sender that are being handled at once; further ones wait in its mailbox.
-/// As many as calls may be open at once by default.
+/// As many as brief calls may be open at once by default.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
 /// Has no effect.
@@ -66,9 +66,8 @@ pub const LOSSES_MAX: usize = 8_192;
 /// so finds out whether too many wait.
 pub const BATCH_ANSWERS_LEN_MAX: usize = 1024 * 1024;
 
-/// Cancelled handlers of one connection whose tasks have not dropped them yet; while there are so
-/// many, further calls are refused as overloaded. As many as calls may be open at once by default,
-/// so that cancelling all of them once is nobody's misfortune.
+/// Has no effect.
+#[deprecated(note = "cancelled handlers count among those of the node: see `HANDLER_HELD`")]
 pub const CANCELLED_MAX: usize = 1_024;
 
 /// How long the first poll of a handler may take that runs in the task of its connection: about as
@@ -99,8 +98,8 @@ pub const HELD_MAX_DEFAULT: usize = 1 << 30;
 /// request keeps as much of the memory that it came in at most, beside its headers.
 pub const HANDLER_HELD: usize = 16 * 1024;
 
-/// Handlers of all peers that may wait at once, however little may be held: as many as one peer may
-/// have.
+/// Handlers of all peers that may wait at once, however little may be held: as many as the brief calls
+/// of one peer.
 pub const HANDLERS_MIN: usize = 1_024;
 
 /// Handlers of calls of a node to itself that are begun within each other where they are called. A

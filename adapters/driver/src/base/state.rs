@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc;
+use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
 
 use crate::base::inbox::Inbox;
 use crate::base::life::Life;
@@ -90,6 +91,12 @@ impl NodeState {
             seeds,
             held_max,
         } = parts;
+        // A peer's calls are to wait for slots, and not to be refused for lack of handlers.
+        let has_few_handlers = held_max / HANDLER_HELD < 2 * SLOTS_MAX as usize;
+        let rpc = match has_few_handlers && rpc.in_flight_max == SLOTS_MAX {
+            true => Arc::new(rpc::Config { in_flight_max: BRIEF_SLOTS, ..(*rpc).clone() }),
+            false => rpc,
+        };
         let coarse_wall = AtomicU64::new(runtime.now().wall.as_nanos());
         let life = Arc::<Life>::default();
         Self {

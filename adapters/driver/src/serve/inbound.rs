@@ -20,7 +20,7 @@ use chinwag_core::time::Now;
 
 use super::mailbox::{Letter, Mailbox};
 use super::one_way::{self, MailboxTask, Settled};
-use super::tasks::{Begun, Dying, HandlerTask, Home, Running};
+use super::tasks::{Begun, HandlerTask, Home, Running};
 use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
@@ -54,8 +54,6 @@ struct InboundCalls {
     handlers_spawned: u64,
     /// Handlers that wait, by the slot of their call.
     running: Vec<Option<(InboundId, Arc<Running>)>>,
-    /// Cancelled handlers whose tasks may not have come round to drop them.
-    dying: Dying,
     /// That of the peer, once it has sent a one-way message. It outlives the connection.
     mailbox: Option<Arc<Mailbox>>,
     /// One-way messages of this batch that began in place, or were dropped.
@@ -105,7 +103,6 @@ impl InboundCalls {
             calls_in: 0,
             handlers_spawned: 0,
             running: Vec::new(),
-            dying: Dying::default(),
             mailbox: None,
             settled: Settled::default(),
         }
@@ -162,7 +159,7 @@ impl InboundCalls {
         if let Some(Some((running_id, running))) = self.running.get(id.slot())
             && *running_id == id
         {
-            self.dying.add(running.clone());
+            running.cancel();
             self.running[id.slot()] = None;
         }
     }
@@ -214,10 +211,8 @@ impl InboundCalls {
     }
 
     /// Why a call is turned away before anybody looks at it.
-    fn refusal(&mut self, depth: u8) -> Option<Status> {
-        let (code, why) = if self.dying.are_too_many() {
-            (Code::Overloaded, "too many cancelled handlers have not ended (`CANCELLED_MAX`)")
-        } else if self.shared.node.life.is_draining() {
+    fn refusal(&self, depth: u8) -> Option<Status> {
+        let (code, why) = if self.shared.node.life.is_draining() {
             (Code::Unavailable, LEAVING)
         } else if self.shared.node.are_handlers_full(depth, true) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";

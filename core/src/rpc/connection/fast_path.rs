@@ -78,7 +78,9 @@ impl Connection {
             return None;
         }
         let method = self.methods.known_id(name)?;
-        let (class, limits) = (Class { depth, ..Class::default() }, self.call_limits()?);
+        let class =
+            Class { depth, is_patient: self.config.is_patient(deadline), ..Class::default() };
+        let limits = self.call_limits()?;
         let position = Some(self.outbox.position());
         let (call, number) = self.calls.open_begun(deadline.is_some(), class, limits, position)?;
         let header = FrameHeader::new(Kind::Request, number);

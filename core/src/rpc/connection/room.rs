@@ -25,9 +25,9 @@ use crate::rpc::types::sizes::LEVELS;
 use crate::rpc::types::trash::Trash;
 use crate::time::{Instant, Now};
 
-/// Queues of one level, which take turns: calls that stream or not, with a charged request or not.
-/// So no call waits behind one that needs something else of the peer.
-const QUEUES_OF_LEVEL: usize = 4;
+/// Queues of one level, which take turns: calls that are patient or not, that stream or not, with a
+/// charged request or not. So no call waits behind one that needs something else of the peer.
+const QUEUES_OF_LEVEL: usize = 8;
 
 /// What one caller has in the queues.
 #[derive(Debug, Default)]
@@ -321,6 +321,7 @@ impl Queue {
 
 fn index_of(class: Class) -> usize {
     class.level() * QUEUES_OF_LEVEL
+        + 4 * usize::from(class.is_patient)
         + 2 * usize::from(class.is_charged())
         + usize::from(class.is_streaming)
 }

@@ -68,6 +68,7 @@ impl Connection {
         let class = Class {
             is_streaming: shape.is_streaming(),
             is_endless: shape.is_streaming() && deadline.is_none(),
+            is_patient: self.config.is_patient(deadline),
             depth: request.depth,
             charge: charge_of_request(len),
             reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },

@@ -6,6 +6,7 @@
 //! itself is then part of no cycle.
 
 use super::charges::share_of_budget;
+use crate::rpc::types::config::{BRIEF_SLOTS, SLOTS_MAX};
 use crate::rpc::types::sizes::LEVELS;
 
 /// What decides which slots, and how much of the peer's budgets, a call may have.
@@ -14,6 +15,8 @@ pub(crate) struct Class {
     pub(crate) is_streaming: bool,
     /// Whether it streams without a deadline, and so may never end.
     pub(crate) is_endless: bool,
+    /// Whether it has the slots of calls with a long timeout or none, if the slots are divided.
+    pub(crate) is_patient: bool,
     /// Calls around it.
     pub(crate) depth: u8,
     /// What its request is charged at the peer; 0 for one of at most 8 KiB.
@@ -63,6 +66,9 @@ pub(crate) enum Lack {
 struct Tally {
     calls: u32,
     streams: u32,
+    /// The patient ones among those calls and streams.
+    patient_calls: u32,
+    patient_streams: u32,
     charged: u64,
     reserved: u64,
 }
@@ -142,7 +148,9 @@ impl Tally {
     #[inline]
     fn of(class: Class) -> Self {
         let (charged, reserved) = (class.charge.into(), class.reserve.into());
-        Self { calls: 1, streams: class.is_streaming.into(), charged, reserved }
+        let (streams, patient_calls) = (class.is_streaming.into(), class.is_patient.into());
+        let patient_streams = streams & patient_calls;
+        Self { calls: 1, streams, patient_calls, patient_streams, charged, reserved }
     }
 
     #[inline]
@@ -150,6 +158,8 @@ impl Tally {
         Self {
             calls: self.calls + other.calls,
             streams: self.streams + other.streams,
+            patient_calls: self.patient_calls + other.patient_calls,
+            patient_streams: self.patient_streams + other.patient_streams,
             charged: self.charged + other.charged,
             reserved: self.reserved + other.reserved,
         }
@@ -160,24 +170,38 @@ impl Tally {
         Self {
             calls: self.calls - other.calls,
             streams: self.streams - other.streams,
+            patient_calls: self.patient_calls - other.patient_calls,
+            patient_streams: self.patient_streams - other.patient_streams,
             charged: self.charged - other.charged,
             reserved: self.reserved - other.reserved,
+        }
+    }
+
+    /// The calls and the streams among these that share slots with a call of this class.
+    #[inline(always)]
+    fn rivals(self, limits: CallLimits, class: Class) -> (u32, u32) {
+        match (limits.is_divided(), class.is_patient) {
+            (false, _) => (self.calls, self.streams),
+            (true, false) => (self.calls - self.patient_calls, self.streams - self.patient_streams),
+            (true, true) => (self.patient_calls, self.patient_streams),
         }
     }
 
     /// What a call lacks at the peer beside these calls, of which `own` are those of its level.
     #[inline(always)]
     fn lack(self, own: Self, limits: CallLimits, class: Class) -> Option<Lack> {
-        let (limit, level) = (limits.in_flight_max, class.level());
-        let is_first = if class.is_streaming { own.streams == 0 } else { own.calls == own.streams };
+        let (limit, level) = (limits.slots_of(class), class.level());
+        let (calls, streams) = self.rivals(limits, class);
+        let (own_calls, own_streams) = own.rivals(limits, class);
+        let is_first = if class.is_streaming { own_streams == 0 } else { own_calls == own_streams };
         let deeper = u32::try_from(LEVELS - 1 - level).expect("there are few levels");
-        let left = limit.saturating_sub(self.streams) >> (level + 2);
+        let left = limit.saturating_sub(streams) >> (level + 2);
         let left = if is_first || deeper == 0 { left.min(deeper) } else { left };
         // Three quarters, rounded up.
-        let has_stream_slot = self.streams < limit - limit / 4 || is_first && level > 0;
+        let has_stream_slot = streams < limit - limit / 4 || is_first && level > 0;
         if class.is_streaming && !has_stream_slot {
             Some(Lack::StreamSlot)
-        } else if limit.saturating_sub(self.calls) <= left {
+        } else if limit.saturating_sub(calls) <= left {
             Some(Lack::Slot)
         } else if class.is_charged() && !self.fits_budget(own.charged == 0, limits, class) {
             Some(Lack::Budget)
@@ -213,6 +237,22 @@ impl Tally {
 }
 
 impl CallLimits {
+    /// Whether patient calls have slots of their own.
+    #[inline(always)]
+    fn is_divided(self) -> bool {
+        self.in_flight_max == SLOTS_MAX
+    }
+
+    /// The slots that a call of this class shares with others.
+    #[inline(always)]
+    fn slots_of(self, class: Class) -> u32 {
+        match (self.is_divided(), class.is_patient) {
+            (false, _) => self.in_flight_max,
+            (true, false) => BRIEF_SLOTS,
+            (true, true) => SLOTS_MAX - BRIEF_SLOTS,
+        }
+    }
+
     /// Whether a one-way message that is charged so much may be sent. One-way messages have the
     /// share of depth 0. The first may go beyond that, and leaves room for the largest call.
     pub(crate) fn fits_one_way(self, charge: u32, is_first: bool) -> bool {

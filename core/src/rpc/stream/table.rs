@@ -10,11 +10,11 @@ use core::time::Duration;
 use super::event::Event;
 use super::halves::{Reader, Reading, Sending, Stream, WindowCharge, reserve_of};
 use super::held::{Held, HeldKind};
-use crate::rpc::flow::budget::{ALL_OF_IT, Budget};
+use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::charges::charge_of_message;
 use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
 use crate::rpc::send::flows::Flows;
-use crate::rpc::types::config::Config;
+use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
 use crate::rpc::types::shape::Shape;
@@ -54,7 +54,7 @@ pub(crate) struct Streams {
     arriving: [Option<StreamRef>; LANES as usize],
     /// What the directions of the peer's calls are promised, and those of this side's calls.
     pub(crate) reserves: Arc<Budget>,
-    pub(crate) own_reserves: Arc<Budget>,
+    pub(crate) own_reserves: Allowance,
     /// What their windows may have beyond that, and the overflow of the node.
     pub(crate) pool: Arc<Budget>,
     overflow: Option<Arc<Budget>>,
@@ -86,13 +86,14 @@ impl Streams {
     pub(crate) fn new(config: &Config, node: Option<&Arc<Budget>>) -> Self {
         let budget = |max: u32| Budget::within(max as usize, node.cloned());
         let most = config.stream_pool_max / 4;
+        let beyond = node.filter(|_| config.stream_reserve_max >= STREAM_RESERVE_DEFAULT);
         Self {
             table: Table::default(),
             blocked: VecDeque::new(),
             due: Vec::new(),
             arriving: [None; LANES as usize],
             reserves: budget(config.stream_reserve_max),
-            own_reserves: budget(config.stream_reserve_max),
+            own_reserves: Allowance::new(config.stream_reserve_max as usize, beyond),
             pool: budget(config.stream_pool_max),
             overflow: node.and_then(|node| node.overflow().cloned()),
             window: config.stream_window.min(most),
@@ -137,9 +138,10 @@ impl Streams {
         let Some(stream) = self.table.get(of).filter(|stream| stream.reads) else { return true };
         if stream.reserved.is_none() {
             let amount = reserve_of(stream.chunk_len_max) as usize;
-            let is_own = matches!(of, StreamRef::Call(_));
-            let reserves = if is_own { &self.own_reserves } else { &self.reserves };
-            stream.reserved = reserves.draw(amount, ALL_OF_IT);
+            stream.reserved = match of {
+                StreamRef::Call(_) => self.own_reserves.draw(amount),
+                StreamRef::Inbound(_) => self.reserves.draw(amount, ALL_OF_IT),
+            };
         }
         stream.reserved.is_some()
     }

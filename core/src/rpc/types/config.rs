@@ -58,10 +58,20 @@ pub const SKIP_LEN_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of answers that the machine itself owes (refusals, pongs) and that the peer has not let
 /// out. A peer within its limits is owed at most one refusal a slot, which is below this; one that
 /// is owed more floods without reading.
-pub const OWED_LEN_MAX: usize = 2 * 1024 * 1024;
+pub const OWED_LEN_MAX: usize = 256 * SLOTS_MAX as usize;
 
 /// Slots of calls in one direction of one connection: a call id has 14 bits for them (§5.4).
 pub const SLOTS_MAX: u32 = 1 << 14;
+
+/// Slots for calls that are not patient, where both ends have [`SLOTS_MAX`] (§5.12.2). At 100 µs a
+/// call that is ten million calls a second.
+pub const BRIEF_SLOTS: u32 = 1_024;
+
+/// The time that a call must have left, and exceed, to be patient: twice the default timeout.
+pub(crate) const PATIENT_AFTER: Duration = Duration::from_secs(10);
+
+/// The default of [`Config::stream_reserve_max`].
+pub(crate) const STREAM_RESERVE_DEFAULT: u32 = 64 * 1024 * 1024;
 
 /// The largest message that can be configured.
 pub const MESSAGE_LEN_CEILING: u32 = 128 * 1024 * 1024;
@@ -97,9 +107,12 @@ pub const ANSWERS_FACTOR: usize = 4;
 /// end of the range by [`Connection::new`](crate::rpc::Connection::new), which cannot fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Calls from the peer that are open at once, and calls to it: 1..=16,384. Default 1,024: at
-    /// 100 µs a call that is ten million calls a second, and an idle entry costs some 32
-    /// bytes.
+    /// Calls from the peer that are open at once, and calls to it: 1..=16,384. The lower value of the
+    /// two ends counts.
+    ///
+    /// The default, 16,384, is divided. Calls with at most 10 s left have 1,024 slots, so that an
+    /// overload waits at the caller and not in handlers. Long polls, subscriptions and other
+    /// patient calls have the rest. Any other value is one pool for all calls.
     pub in_flight_max: u32,
     /// Bytes of one message's body that are accepted: 1,024..=128 MiB. Default 16 MiB: one such
     /// message is held in memory whole, per connection.
@@ -114,7 +127,8 @@ pub struct Config {
     /// wait for each other. As many bytes of one-way messages to the peer may wait here.
     pub request_budget: u32,
     /// Bytes that the streams of the peer's calls are promised together, and those of the calls to
-    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB.
+    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB. Unless it is
+    /// lowered, further streams of this node's own calls draw on the overflow of the node.
     pub stream_reserve_max: u32,
     /// Bytes that all streams may have beyond what they are promised: ..=1 GiB. Default 16 MiB.
     /// When it is used up, a stream that is read fast grows on the overflow of its node.
@@ -223,11 +237,11 @@ impl Default for Config {
     #[expect(deprecated, reason = "every field needs a value")]
     fn default() -> Self {
         Self {
-            in_flight_max: 1_024,
+            in_flight_max: SLOTS_MAX,
             message_len_max: 16 * 1024 * 1024,
             headers_len_max: 8 * 1024,
             request_budget: 64 * 1024 * 1024,
-            stream_reserve_max: 64 * 1024 * 1024,
+            stream_reserve_max: STREAM_RESERVE_DEFAULT,
             stream_pool_max: 16 * 1024 * 1024,
             stream_window: 256 * 1024,
             stream_window_max: 4 * 1024 * 1024,
@@ -346,6 +360,12 @@ impl Config {
         };
         let Self { stream_pool_max, request_budget, .. } = moved.clamped();
         Self { stream_pool_max, request_budget, ..moved }
+    }
+
+    /// Whether a call with this timeout has the slots of patient calls, if the peer has them too.
+    #[inline]
+    pub(crate) fn is_patient(&self, timeout: Option<Duration>) -> bool {
+        self.in_flight_max == SLOTS_MAX && timeout.is_none_or(|timeout| timeout > PATIENT_AFTER)
     }
 
     /// Bytes of large requests that are held at most for a peer that reports its room.
