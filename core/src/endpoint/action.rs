@@ -58,7 +58,7 @@ impl Close {
             Self::Left => {}
             Self::Gone => connection.handle_peer_gone(now),
             Self::WrongPeer(wrong) if wrong.may_gossip && !has_calls => {}
-            Self::WrongPeer(_) => connection.handle_closed(now),
+            Self::WrongPeer(_) => connection.handle_wrong_peer(now),
         }
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Entry {
     pub(super) is_usable: bool,
     /// From when on it counts as one that has worked (docs/protocol.md §5.9.7).
     pub(super) has_worked_at: Instant,
+    /// Whether the backoff of its target has been told if it worked.
+    pub(super) is_judged: bool,
 }
 
 impl Entry {

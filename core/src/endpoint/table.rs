@@ -234,6 +234,14 @@ impl Table {
         }
     }
 
+    /// The connection's unsent calls are about to move. If it has not worked, the next dial backs off
+    /// as if it had ended (`docs/protocol.md` §5.9.7).
+    pub fn handle_moving(&mut self, now: Instant, id: ConnectionId) {
+        if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.peer.is_some()) {
+            judge(entry, now, &mut self.backoffs);
+        }
+    }
+
     /// No further call is to wait for this dial: see [`Reach::Slow`].
     pub fn handle_slow_dial(&mut self, now: Instant, id: ConnectionId) {
         let dialing = self.entries.get(&id).filter(|entry| entry.peer.is_none());
@@ -251,7 +259,7 @@ impl Table {
         trouble: Option<String>,
     ) -> bool {
         self.assign(id, None);
-        let Some(entry) = self.entries.remove(&id) else { return false };
+        let Some(mut entry) = self.entries.remove(&id) else { return false };
         let Some(target) = entry.target else { return false };
         if self.by_addr.get(&target.addr) == Some(&id) {
             self.by_addr.remove(&target.addr);
@@ -259,10 +267,8 @@ impl Table {
         let has_failed = entry.peer.is_none() && !self.is_closed;
         if has_failed {
             self.backoffs.add(target, now, trouble);
-        } else if entry.has_worked_at <= now {
-            self.backoffs.worked(target);
         } else {
-            self.backoffs.ended_early(target, now);
+            judge(&mut entry, now, &mut self.backoffs);
         }
         has_failed
     }
@@ -313,6 +319,11 @@ impl Table {
         self.routes.get(&peer).copied()
     }
 
+    /// Returns where to dial `peer`, while membership holds a run of it.
+    pub fn destination(&self, peer: NodeId) -> Option<Destination> {
+        self.held.get(&peer).map(|&(_, addr)| Destination::new(addr, Some(peer)))
+    }
+
     /// Returns whether a call to `to` would have to wait for a dial, and what to expect of it.
     pub fn reach(&self, now: Instant, to: Destination) -> Reach {
         match to.id.and_then(|id| self.entries[&self.route(id)?].peer) {
@@ -360,8 +371,16 @@ impl Table {
         }
         let (id, has_worked_at) = (ConnectionId(self.next_id), Instant::FAR_FUTURE);
         self.next_id += 1;
-        let entry =
-            Entry { id, target, from, peer: None, member: None, is_usable: true, has_worked_at };
+        let entry = Entry {
+            id,
+            target,
+            from,
+            peer: None,
+            member: None,
+            is_usable: true,
+            has_worked_at,
+            is_judged: false,
+        };
         self.entries.insert(id, entry);
         Ok(id)
     }
@@ -451,5 +470,15 @@ impl Table {
         self.handle_closed(now, id, None);
         self.push(Action::Close(id, Close::Gone));
         true
+    }
+}
+
+/// Counts a dialled connection, once, as one that has worked or has ended early.
+fn judge(entry: &mut Entry, now: Instant, backoffs: &mut Backoffs) {
+    let is_first = !core::mem::replace(&mut entry.is_judged, true);
+    match entry.target.filter(|_| is_first) {
+        Some(target) if entry.has_worked_at <= now => backoffs.worked(target),
+        Some(target) => backoffs.ended_early(target, now),
+        None => {}
     }
 }

@@ -11,7 +11,7 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::Outstanding;
 use chinwag_core::time::{Instant, Now};
 
-use crate::base::limits::{CALL_ATTEMPTS_MAX, WORKED_AFTER};
+use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::call::source::Source;
 use crate::call::target::{Local, OutboundRequest, Streams, Target};
 use crate::link::call::Call;
@@ -214,20 +214,22 @@ impl<'a> RemoteCall<'a> {
         let Target { shared, peer, .. } = self.target;
         // Whether another connection would take a call that has certainly not run.
         let is_turned_away = || match status.code {
-            // The peer refused it because this connection is going away.
-            Code::Unavailable => !status.may_have_run() && call.is_leaving(),
+            // This connection is going away, or broke before the request had left.
+            Code::Unavailable | Code::ConnectionLost => {
+                !status.may_have_run() && (call.link().is_leaving() || call.link().has_broken())
+            }
             // It waited for a run that is over, and another one is there.
             Code::PeerGone => status.never_sent() && shared.board.members().get(*peer).is_some(),
             _ => false,
         };
         if self.turned_away < CALL_ATTEMPTS_MAX && is_turned_away() {
-            // One that has waited for room on a connection that worked is in no loop.
-            let has_waited = status.never_sent()
-                && call.link().peer().is_some()
-                && self.now.mono + WORKED_AFTER <= at;
-            self.turned_away += usize::from(!has_waited);
+            self.turned_away += 1;
             self.now = shared.node.runtime.now();
-            return self.attempt(cx);
+            let attempt = self.attempt(cx);
+            if let Some(repeated) = self.call.as_ref().filter(|_| !call.link().is_leaving()) {
+                repeated.outlast_dials();
+            }
+            return attempt;
         }
         // The call was made before the peer's hello, which says what it takes.
         if status.code == Code::TooLarge && status.never_sent() {

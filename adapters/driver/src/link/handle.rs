@@ -10,13 +10,14 @@ use std::task::Waker;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
-    CallId, Connection, Fingerprint, GossipError, Held, InboundId, MethodName, PeerHello, Receiver,
+    CallId, Connection, Fingerprint, GossipError, InboundId, MethodName, PeerHello, Receiver,
     Request, RequestError, RespondError, Side, Stats, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
 use super::gate::Gate;
 use super::state::State;
+use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
 use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
@@ -64,6 +65,7 @@ impl Link {
             Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now);
         machine.draw_on(&node.budget);
         machine.report_room();
+        machine.keep_unsent();
         let link = Arc::new(Self {
             key,
             target,
@@ -95,6 +97,30 @@ impl Link {
     /// Whether either side has said that it takes no more calls on it.
     pub(crate) fn is_leaving(&self) -> bool {
         self.state.lock().machine.is_going_away()
+    }
+
+    /// Whether it was established, and has ended.
+    pub(crate) fn has_broken(&self) -> bool {
+        let state = self.state.lock();
+        state.machine.was_established() && state.machine.is_closed()
+    }
+
+    /// Locks the link that a moved call is on, and runs `work` with the call's id and entry there.
+    /// Returns that link too.
+    pub(super) fn follow<T>(
+        forward: &Forward,
+        work: impl FnOnce(&mut State, CallId, u32) -> T,
+    ) -> (T, Arc<Self>) {
+        loop {
+            let place = forward.get();
+            let link = place.link.clone().downcast::<Self>().expect("calls move to links");
+            let mut state = link.state.lock();
+            if forward.is_at(&place) {
+                let result = work(&mut state, place.id, place.entry);
+                drop(state);
+                return (result, link);
+            }
+        }
     }
 
     /// No new calls from here. The dialler closes it once it is quiet.
@@ -224,6 +250,7 @@ impl Link {
             || state.machine.calls_open() + state.machine.inbound_open() > 0
             || state.has_unwritten
             || state.machine.is_closing()
+            || state.machine.has_unsent()
             || state.machine.has_one_ways()
             || (is_open && state.machine.queued_len() > 0)
     }
@@ -281,17 +308,6 @@ impl Link {
     /// Why the connection was not made, if it was not.
     pub(super) fn trouble(&self) -> Option<String> {
         self.state.lock().trouble.clone()
-    }
-
-    /// Gives back what a message held.
-    pub(crate) fn release(&self, held: Held) {
-        if !held.is_nothing() {
-            let now = self.runtime.now();
-            {
-                self.state.lock().machine.release(now, held);
-            }
-            self.bell.ring();
-        }
     }
 
     /// Where to say that gossip did not leave.

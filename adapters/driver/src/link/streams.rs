@@ -1,5 +1,7 @@
 //! [`RemoteEnd`]: one end of a stream over a link, and what it does to the machine.
 
+use std::borrow::Cow;
+use std::mem::swap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
@@ -10,12 +12,13 @@ use chinwag_core::rpc::{Body, Code, Held, InboundId, Status, StreamError, Stream
 
 use super::call::Call;
 use super::handle::Link;
+use super::state::State;
 use super::state::ports::Port;
 use crate::base::pipe::{over, too_large};
 use crate::base::sync::lock;
 use crate::message::answer::Response;
 
-/// One end of a stream over a connection.
+/// One end of a stream over a connection. `link` and `stream` are where its call was made.
 pub(crate) struct RemoteEnd {
     pub(crate) link: Arc<Link>,
     pub(crate) stream: StreamRef,
@@ -53,28 +56,25 @@ impl RemoteEnd {
         attachments: &[Bytes],
     ) -> Poll<Result<(), Status>> {
         let (waker, now) = (cx.waker().clone(), self.link.runtime.now());
-        let sent = {
-            let mut state = self.link.state.lock();
-            let sent = state.machine.send(now, self.stream, sent_as(body), attachments);
-            // The machine ends a call before it is asked how: that is reported, and wakes, with the
-            // call's event.
+        let mut waker = Some(waker);
+        let (sent, link) = self.with_state(|state, stream| {
+            let sent = state.machine.send(now, stream, sent_as(body), attachments);
+            // The machine ends a call, or sets it aside, before the port hears of that and is woken.
             let is_unreported =
-                matches!(sent, Err(StreamError::Ended)) && state.ports.get(self.stream).is_some();
+                matches!(sent, Err(StreamError::Ended)) && state.ports.get(stream).is_some();
             if is_unreported || matches!(sent, Err(StreamError::Blocked)) {
                 // Under the lock: what says that there is room comes after this.
-                let replaced = { lock(&self.port.writer).replace(waker) };
-                drop(state);
-                drop(replaced);
+                swap(&mut *lock(&self.port.writer), &mut waker);
                 return Poll::Pending;
             }
             if sent.is_ok() {
                 state.used_at = now.mono;
             }
-            sent
-        };
-        Poll::Ready(match sent {
+            Poll::Ready(sent)
+        });
+        sent.map(|sent| match sent {
             Ok(()) => {
-                self.link.bell.ring();
+                link.bell.ring();
                 Ok(())
             }
             Err(StreamError::TooLarge { len, len_max }) => Err(too_large(len, len_max)),
@@ -87,32 +87,51 @@ impl RemoteEnd {
     /// No further chunks go. Of a call that is over, this says nothing.
     pub(crate) fn finish(&self) {
         let now = self.link.runtime.now();
-        let finished = { self.link.state.lock().machine.finish(now, self.stream) };
+        let (finished, link) = self.with_state(|state, stream| state.machine.finish(now, stream));
         if finished.is_ok() {
-            self.link.bell.ring();
+            link.bell.ring();
         }
     }
 
+    /// Gives back the credit of a chunk.
     pub(crate) fn release(&self, held: Held) {
-        self.link.release(held);
+        if !held.is_nothing() {
+            let now = self.link.runtime.now();
+            self.with_state(|state, _| state.machine.release(now, held)).1.bell.ring();
+        }
     }
 
     /// Ends the call, if it is one of ours and open: its future gets `Cancelled`.
     pub(crate) fn cancel(&self) {
-        let StreamRef::Call(call) = self.stream else { return };
         let (now, mut wakers) = (self.link.runtime.now(), Vec::new());
-        {
-            let mut state = self.link.state.lock();
-            if state.machine.cancel(now, call) {
+        let ((), link) = self.with_state(|state, stream| {
+            if let StreamRef::Call(call) = stream
+                && state.machine.cancel(now, call)
+            {
                 let status =
                     Status::new(Code::Cancelled, "the caller's stream was dropped unfinished");
-                state.end_stream(now, self.stream, Some(&status), &mut wakers);
+                state.end_stream(now, stream, Some(&status), &mut wakers);
                 let ended = (now.mono, Response::from(status));
                 wakers.extend(state.calls.end(call, ended, Held::NOTHING).ok().flatten());
             }
-        }
+        });
         wakers.into_iter().for_each(Waker::wake);
-        self.link.bell.ring();
+        link.bell.ring();
+    }
+
+    /// Locks the link that the call is on, and runs `work` with the stream's name there. Returns that
+    /// link too.
+    fn with_state<T>(
+        &self,
+        work: impl FnOnce(&mut State, StreamRef) -> T,
+    ) -> (T, Cow<'_, Arc<Link>>) {
+        let mut state = self.link.state.lock();
+        let Some(forward) = self.port.forward.get() else {
+            return (work(&mut state, self.stream), Cow::Borrowed(&self.link));
+        };
+        drop(state);
+        let (result, link) = Link::follow(forward, |state, id, _| work(state, StreamRef::Call(id)));
+        (result, Cow::Owned(link))
     }
 }
 
@@ -121,7 +140,7 @@ impl RemoteEnd {
 impl Drop for RemoteEnd {
     fn drop(&mut self) {
         if self.port.ends.fetch_sub(1, Ordering::SeqCst) == 1 {
-            self.port.incoming.abandon().into_iter().for_each(|held| self.link.release(held));
+            self.port.incoming.abandon().into_iter().for_each(|held| self.release(held));
         }
     }
 }

@@ -233,6 +233,31 @@ impl Links {
         })
     }
 
+    /// Returns the link that takes the place of `link`, which takes no more calls. It is dialled if
+    /// need be and `may_dial`, while membership holds the peer.
+    pub(super) fn successor(
+        self: &Arc<Self>,
+        now: Now,
+        link: &Link,
+        may_dial: bool,
+    ) -> Option<Arc<Link>> {
+        let peer = link.destination()?.id.or(link.peer().map(|peer| peer.id))?;
+        let (life, is_answered) = (&self.node.life, link.state.lock().is_answered);
+        let to = self.table(|table| {
+            if is_answered {
+                table.handle_answered(link.id());
+            }
+            table.handle_moving(now.mono, link.id());
+            // A node that leaves no longer hears who is gone, so it waits for no backoff.
+            let is_in_time = |to: &_| !life.is_draining() || !table.is_backing_off(now.mono, *to);
+            table.destination(peer).filter(is_in_time)
+        });
+        if life.is_closed() {
+            return None;
+        }
+        self.find(peer).or_else(|| self.find_or_dial(now, to.filter(|_| may_dial)?).ok())
+    }
+
     /// [`Table::dial_if_due`], without a lock if there is a link.
     pub(crate) fn dial_if_due(self: &Arc<Self>, now: Now, to: Destination) {
         if to.id.and_then(|id| self.find(id)).is_none() {

@@ -200,10 +200,14 @@ impl Connection {
             0 => Ok(body),
             code => Err(Status::decode(code, header.flags & FLAG_NEVER_RAN != 0, &body)),
         };
-        if header.code == Code::DeadlineExceeded.get()
+        if let Err(status) = &result
             && let Some(call) = self.calls.find(header.call)
         {
-            self.room.handle_miss(now.mono, call, &mut self.calls);
+            if status.code == Code::DeadlineExceeded {
+                self.room.handle_miss(now.mono, call, &mut self.calls);
+            } else if self.repeat_refused(call, status) {
+                return Ok(());
+            }
         }
         self.on_response(now, header.call, held, extension.headers, attachments, result);
         Ok(())
@@ -297,6 +301,7 @@ impl Connection {
         {
             self.begin_waiting(now);
         }
+        self.streams.discard_repeat(stream, &mut self.outbox.trash);
         self.stats.chunks_in += 1;
         self.events.push_back(Event::Chunk { stream, body, attachments, held });
         Ok(())

@@ -33,16 +33,18 @@ impl Connection {
         if self.is_closed() {
             return;
         }
-        // Calls that wait are safe to be made elsewhere. Whoever has opened a stream holds it on
-        // this connection, so it goes on waiting if it has the time.
-        let keeps_streams = self.away.is_only_replaced();
+        // A driver that moves no calls can make unary ones again, but its streams have to stay.
+        let keeps_streams = self.away.is_only_replaced() && !self.unsent.is_enabled;
+        let status = Status::unsent(Code::Unavailable, "the connection is going away");
         while let Some(call) = self.room.pop(&self.calls, keeps_streams) {
-            self.end_call(call, Code::Unavailable, "the connection is going away");
+            if !self.set_aside(call, &status) {
+                self.end_call(call, status.code, &status.message);
+            }
         }
         if self.away.begin(now.mono) {
             self.stats.gossip_dropped += self.room.take_gossip().len() as u64;
-            self.send_owed_go_away();
         }
+        self.send_owed_go_away();
     }
 
     /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
@@ -116,6 +118,7 @@ impl Connection {
                 .remove(StreamRef::Call(call), |due| due.is_open(&self.calls, &self.inbound));
         }
         if open.class.is_streaming {
+            self.streams.discard_repeat(StreamRef::Call(call), &mut self.outbox.trash);
             self.streams.end(StreamRef::Call(call));
         }
         self.stats.calls_out_ended += 1;
@@ -254,15 +257,18 @@ impl Connection {
         }
         let reason = self.away.explain(reason);
         let mut slot = 0;
-        while let Some((call, open)) = self.calls.end_any(slot) {
+        while let Some((call, open)) = self.calls.next_open(slot) {
             slot = call.slot() + 1;
             let has_left = open.position().is_some_and(|at| self.outbox.has_left(at));
-            let has_request = self.flows.has_request(Owner::Call(call));
+            let status = last_status(&reason, has_left, self.flows.has_request(Owner::Call(call)));
+            if self.set_aside(call, &status) {
+                continue;
+            }
             self.stats.calls_out_ended += 1;
-            if let Progress::Waiting(waiting) = open.progress {
+            self.streams.discard_repeat(StreamRef::Call(call), &mut self.outbox.trash);
+            if let Some(Open { progress: Progress::Waiting(waiting), .. }) = self.calls.end(call) {
                 waiting.discard(&mut self.outbox.trash);
             }
-            let status = last_status(&reason, has_left, has_request);
             self.events.push_back(Event::failed(call, status));
         }
         self.mailbox.close(&mut self.outbox.trash);

@@ -81,6 +81,7 @@ impl Connection {
         self.events.push_back(Event::Connected(peer.clone()));
         self.flows.open_answers(peer.response_window);
         self.phase = Phase::Open(peer);
+        self.unsent.was_established = true;
         self.reports.agreed = offer.filter(|_| self.reports.is_offered);
         if self.has_reports() {
             self.charges.trust_shares(&self.config);

@@ -7,6 +7,7 @@ mod dispatch;
 mod fast_path;
 mod go_away;
 mod heartbeat;
+mod moving;
 mod one_way;
 mod outbound;
 mod pings;
@@ -31,6 +32,7 @@ use crate::rpc::recv::receive::Receiver;
 use crate::rpc::send::calls::Calls;
 use crate::rpc::send::flows::Flows;
 use crate::rpc::send::mailbox::Mailbox;
+use crate::rpc::send::unsent::Unsent;
 use crate::rpc::stream::Streams;
 use crate::rpc::stream::event::{Event, Flush};
 use crate::rpc::types::config::Config;
@@ -199,6 +201,7 @@ pub struct Connection {
     /// The calls made here; those that wait are in `room`, too.
     pub(crate) calls: Calls,
     pub(crate) room: Room,
+    unsent: Unsent,
     /// The one-way messages sent from here.
     pub(crate) mailbox: Mailbox,
     pub(crate) reports: Reports,
@@ -252,6 +255,7 @@ impl Connection {
             flows: Flows::new(&config),
             calls: Calls::default(),
             room: Room::new(&config, None),
+            unsent: Unsent::default(),
             mailbox: Mailbox::default(),
             reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),

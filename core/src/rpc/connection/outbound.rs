@@ -69,6 +69,9 @@ impl Connection {
                     self.room.next(level, now.mono, limits, &mut self.calls, &mut self.streams)
             {
                 let is_streaming = waited.shape.is_streaming();
+                if is_streaming {
+                    self.keep_repeat(call, &waited);
+                }
                 match self.send_waiting(now, Some((call, number)), *waited) {
                     Ok(()) if is_streaming => {
                         // The peer's chunks may come from now on, and ours go once the request has

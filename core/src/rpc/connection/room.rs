@@ -141,32 +141,65 @@ impl Room {
         calls: &mut Calls,
         trash: &mut Trash,
     ) -> Result<CallId, RequestError> {
-        let has_deadline = request.deadline.is_some();
         let waiting = WaitingCall::new(now, request);
-        let (caller, len, timeout) = (waiting.caller, waiting.len(), waiting.timeout());
-        if !self.takes(caller, len) {
+        if !self.takes(waiting.caller, waiting.len()) {
             waiting.discard(trash);
             return Err(RequestError::Full);
         }
-        (self.count, self.len) = (self.count + 1, self.len + len);
-        let own = self.usage.entry(caller).or_default();
-        (own.calls, own.len) = (own.calls + 1, own.len + len);
-        let progress = Progress::Waiting(Box::new(waiting));
-        let call = calls.open(Open { has_deadline, class, progress });
+        let call = self.open(class, Box::new(waiting), calls);
+        self.enqueue(now.mono, call, calls);
+        Ok(call)
+    }
+
+    /// Opens a call that waits, whatever the limits. It has yet to be put into its queue.
+    pub(crate) fn open(
+        &mut self,
+        class: Class,
+        waiting: Box<WaitingCall>,
+        calls: &mut Calls,
+    ) -> CallId {
+        let len = waiting.len();
+        self.count += 1;
+        self.len += len;
+        let own = self.usage.entry(waiting.caller).or_default();
+        own.calls += 1;
+        own.len += len;
+        let has_deadline = waiting.deadline.is_some();
+        calls.open(Open { has_deadline, class, progress: Progress::Waiting(waiting) })
+    }
+
+    /// Puts opened calls into their queues, in this order and before all that wait there.
+    pub(crate) fn put_first(
+        &mut self,
+        now: Instant,
+        first: impl Iterator<Item = CallId>,
+        calls: &Calls,
+    ) {
+        let queues = mem::take(&mut self.queues);
+        let later = queues.iter().flat_map(|queue| queue.waiters.iter()).map(|waiter| waiter.call);
+        first.chain(later).for_each(|call| self.enqueue(now, call, calls));
+    }
+
+    /// Puts a call at the end of its queue, if it waits.
+    fn enqueue(&mut self, now: Instant, call: CallId, calls: &Calls) {
+        let Some(&Open { class, progress: Progress::Waiting(ref waiting), .. }) = calls.get(call)
+        else {
+            return;
+        };
+        let WaitingCall { caller, since, .. } = **waiting;
         if self.levels() <= class.level() {
             self.queues.resize_with((class.level() + 1) * QUEUES_OF_LEVEL, Queue::default);
         }
         let Queue { waiters, overload, .. } = &mut self.queues[index_of(class)];
-        waiters.push(Waiter { call, caller, since: now.mono });
+        waiters.push(Waiter { call, caller, since });
         if waiters.len() > 2 * self.count + 64 {
             // An application that calls and gives up, over and over, must not fill memory.
             waiters.sweep(|call| calls.is_waiting(call));
         }
-        if let Some(timeout) = timeout {
-            overload.watch(now.mono, call, now.mono, timeout);
+        if let Some(timeout) = waiting.timeout() {
+            overload.watch(now, call, since, timeout);
             overload.sweep(self.count, |call| calls.is_waiting(call));
         }
-        Ok(call)
     }
 
     /// Charges a waiting call of a handler. Returns whether the node has memory for it.

@@ -17,7 +17,7 @@ impl Connection {
     pub fn state(&self) -> impl core::fmt::Debug {
         #[rustfmt::skip]
         let Self {
-            side: _, config: _, stamps: _, stats: _, heartbeat: _,
+            side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _,
             phase, outbox, flows, streams, answers, charges, mailbox, reports,
             events, room, calls, inbound, deadlines, methods, pings, away,
         } = self;

@@ -101,25 +101,34 @@ impl Connection {
             self.end_call(call, Code::DeadlineExceeded, why);
         } else if begun.is_none() {
             self.begin_waiting(now);
-            if class.depth > 0
-                && self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_nested(it))
-            {
-                let why = "calls of handlers that wait for room fill this node (`held_max`)";
-                self.end_call(call, Code::Overloaded, why);
-                self.begin_waiting(now);
-            }
+            self.charge_waiting(now, call);
         }
         Ok(call)
+    }
+
+    /// Charges a call that waits, if the application does not hold it back by waiting for it. It ends
+    /// if there is no memory for it (`docs/protocol.md` §5.12.2).
+    pub(super) fn charge_waiting(&mut self, now: Now, call: CallId) {
+        let is_nested = self.calls.get(call).is_some_and(|open| open.class.depth > 0);
+        let Some(waiting) = self.calls.waiting_mut(call) else { return };
+        let why = if waiting.is_detached && !self.room.charge_detached(waiting) {
+            "too many detached calls wait for the peer (16,384 calls, or 128 MiB)"
+        } else if !waiting.is_detached && is_nested && !self.room.charge_nested(waiting) {
+            "calls of handlers that wait for room fill this node (`held_max`)"
+        } else {
+            return;
+        };
+        self.end_call(call, Code::Overloaded, why);
+        self.begin_waiting(now);
     }
 
     /// Nobody waits for this call any more, and it is to go on. Nothing holds back whoever makes
     /// such calls, so it ends as `Overloaded` if it waits for room beside 16,384 others, or
     /// 128 MiB (`docs/protocol.md` §5.12.2).
     pub fn detach(&mut self, now: Now, call: CallId) {
-        if self.calls.waiting_mut(call).is_some_and(|it| !self.room.charge_detached(it)) {
-            let why = "too many detached calls wait for the peer (16,384 calls, or 128 MiB)";
-            self.end_call(call, Code::Overloaded, why);
-            self.begin_waiting(now);
+        if let Some(waiting) = self.waiting_or_unsent(call) {
+            waiting.is_detached = true;
+            self.charge_waiting(now, call);
         }
     }
 
@@ -223,7 +232,8 @@ impl Connection {
     /// batch of calls starts none of them.
     pub fn cancel(&mut self, _now: Now, call: CallId) -> bool {
         let Some(open) = self.calls.end(call) else {
-            return false;
+            let unsent = self.unsent.calls.remove(&call);
+            return unsent.map(|it| it.request.discard(&mut self.outbox.trash)).is_some();
         };
         self.give_up_call(call, open);
         self.room.is_freed = self.has_waiting();
@@ -255,6 +265,7 @@ impl Connection {
         };
         match header {
             Ok(header) => {
+                self.streams.discard_repeat(stream, &mut self.outbox.trash);
                 self.send_chunk(now, stream, header, body, attachments);
                 Ok(())
             }
@@ -270,6 +281,12 @@ impl Connection {
     /// # Errors
     /// `Ended` and `Finished`, as [`StreamError`] has them.
     pub fn finish(&mut self, now: Now, stream: StreamRef) -> Result<(), StreamError> {
+        if let StreamRef::Call(call) = stream
+            && let Some(unsent) = self.unsent.calls.get_mut(&call)
+        {
+            unsent.is_finished = true;
+            return Ok(());
+        }
         if !stream.is_open(&self.calls, &self.inbound) {
             return Err(StreamError::Ended);
         }

@@ -213,11 +213,11 @@ impl Calls {
         Some(entry.open)
     }
 
-    /// Ends one open call, in the order of slots from `from`, and says where to go on.
-    pub(crate) fn end_any(&mut self, from: usize) -> Option<(CallId, Open)> {
+    /// The open call in the lowest slot from `from` on.
+    pub(crate) fn next_open(&self, from: usize) -> Option<(CallId, &Open)> {
         let slot = u32::try_from(self.entries.next_used(from)?).ok()?;
-        let call = CallId { slot, serial: self.entries.get(slot as usize)?.serial };
-        self.end(call).map(|open| (call, open))
+        let Entry { serial, open } = self.entries.get(slot as usize)?;
+        Some((CallId { slot, serial: *serial }, open))
     }
 }
 

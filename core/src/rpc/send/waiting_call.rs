@@ -21,6 +21,17 @@ use crate::time::{Instant, Now};
 /// What a call that waits counts against `waiting_len_max` beside its parts.
 pub(crate) const WAITING_OVERHEAD: usize = 256;
 
+/// Which failed dials a call outlasts (§5.9.8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dials {
+    /// None, until it has waited on an established connection.
+    NoneYet,
+    /// None, because its caller has other peers to try.
+    Never,
+    /// Those before this time.
+    Until(Instant),
+}
+
 /// A request or a one-way message that owns all it needs to be sent later.
 #[derive(Debug)]
 pub(crate) struct WaitingCall {
@@ -32,14 +43,19 @@ pub(crate) struct WaitingCall {
     pub(crate) attachments: Vec<Bytes>,
     pub(crate) shape: Shape,
     depth: u8,
-    chunk_len_max: u32,
-    deadline: Option<Instant>,
+    pub(crate) chunk_len_max: u32,
+    pub(crate) deadline: Option<Instant>,
     /// When the call was made.
     pub(crate) since: Instant,
     /// Who makes the call.
     pub(crate) caller: u64,
     /// What it draws, if it is not the application that holds it back by waiting.
     pub(crate) charge: Option<Charge>,
+    /// Whether nobody waits for the call.
+    pub(crate) is_detached: bool,
+    pub(crate) dials: Dials,
+    /// How often its request has been queued for the socket before.
+    pub(crate) repeats: u8,
 }
 
 impl WaitingCall {
@@ -58,6 +74,9 @@ impl WaitingCall {
             since: now.mono,
             caller: request.caller,
             charge: None,
+            is_detached: false,
+            dials: Dials::NoneYet,
+            repeats: 0,
         }
     }
 
@@ -76,6 +95,27 @@ impl WaitingCall {
             chunk_len_max: self.chunk_len_max,
             depth: self.depth,
             caller: self.caller,
+        }
+    }
+
+    /// Returns the same request, to be sent if this one never runs.
+    pub(crate) fn to_repeat(&self) -> Self {
+        Self {
+            service: self.service.clone(),
+            method: self.method.clone(),
+            headers: self.headers.clone(),
+            body: self.body.clone(),
+            attachments: self.attachments.clone(),
+            charge: None,
+            repeats: self.repeats + 1,
+            ..*self
+        }
+    }
+
+    /// Lets the call outlast failed dials until its deadline, or until `limit` if it has none.
+    pub(crate) fn outlast_dials(&mut self, limit: Instant) {
+        if self.dials != Dials::Never {
+            self.dials = Dials::Until(self.deadline.unwrap_or(limit));
         }
     }
 

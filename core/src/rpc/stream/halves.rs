@@ -1,10 +1,12 @@
 //! [`Stream`]: the two halves of one streaming call, and their windows (`docs/protocol.md` §5.11.3,
 //! §5.11.4).
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use crate::rpc::flow::budget::{ALL_OF_IT, Charge, HALF_OF_IT};
 use crate::rpc::flow::credit::{Inflow, Outflow, TakenBack};
+use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{ATTACHMENTS_MAX, RESERVE_LEN_MIN};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::StreamRef;
@@ -100,6 +102,8 @@ pub(crate) struct Stream {
     pub(super) reader: Option<Reader>,
     /// What the receiving half of a call of ours will have when its request begins.
     pub(super) reserved: Option<Charge>,
+    /// The request of a call of ours that has begun, until a chunk has passed either way (§5.9.8).
+    pub(super) repeat: Option<Box<WaitingCall>>,
     /// Whether a receiving half is wanted.
     pub(super) reads: bool,
     /// `send` was refused, and nobody has said yet that it may try again.
@@ -120,6 +124,7 @@ impl Stream {
             sending,
             reader: None,
             reserved: None,
+            repeat: None,
             reads,
             is_blocked: false,
             blocked_charge: 0,
@@ -130,6 +135,11 @@ impl Stream {
     /// The first window of either direction (§5.12.5).
     pub(super) fn first_window(&self) -> u32 {
         reserve_of(self.chunk_len_max)
+    }
+
+    /// Whether this side has said that it sends no more chunks.
+    pub(in crate::rpc) fn is_finished(&self) -> bool {
+        matches!(self.sending, Sending::Finished | Sending::Held { finishes: true })
     }
 
     /// The header of a frame about it.

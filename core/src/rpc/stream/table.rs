@@ -14,11 +14,13 @@ use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::charges::charge_of_message;
 use crate::rpc::flow::credit::{Inflow, Outflow, Overdrawn};
 use crate::rpc::send::flows::Flows;
+use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
 use crate::rpc::types::shape::Shape;
 use crate::rpc::types::sizes::LANES;
+use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::outbox::Outbox;
 use crate::slots::Slots;
@@ -164,6 +166,18 @@ impl Streams {
 
     pub(crate) fn reader(&mut self, of: StreamRef) -> Option<&mut Reader> {
         self.table.get(of)?.reader.as_mut()
+    }
+
+    /// Returns the place of the request that is repeated if this call never runs.
+    pub(in crate::rpc) fn repeat(&mut self, call: CallId) -> Option<&mut Option<Box<WaitingCall>>> {
+        Some(&mut self.table.get(StreamRef::Call(call))?.repeat)
+    }
+
+    /// The call will not be repeated.
+    pub(in crate::rpc) fn discard_repeat(&mut self, of: StreamRef, trash: &mut Trash) {
+        if let Some(request) = self.table.get(of).and_then(|stream| stream.repeat.take()) {
+            request.discard(trash);
+        }
     }
 
     /// The call is over.

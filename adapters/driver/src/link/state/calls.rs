@@ -1,12 +1,15 @@
 //! [`Calls`]: the calls of one link that somebody waits for.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::mem::{replace, swap};
+use std::sync::Arc;
 use std::task::Waker;
 
 use chinwag_core::rpc::{CallId, Held};
 
 use super::Ended;
+use super::forward::{Forward, Place};
 
 /// Entries whose memory is kept however few calls are open.
 const KEPT: usize = 1_024;
@@ -28,20 +31,23 @@ pub(in crate::link) struct Calls {
 }
 
 /// A call that waits has `call`, one that has ended has `ended`, and a free entry has neither.
+/// One that has moved has `forward`, both on its first link and on its present one.
 /// Fields are written one by one: replacing all of it would move more than a hundred bytes.
 pub(in crate::link) struct Entry {
     pub(in crate::link) call: Option<CallId>,
     waker: Option<Waker>,
-    ended: Option<Ended>,
+    pub(in crate::link) ended: Option<Ended>,
     /// What the answer holds until it is taken.
     pub(in crate::link) held: Held,
+    forward: Option<Forward>,
 }
 
 impl Entry {
-    const FREE: Self = Self { call: None, waker: None, ended: None, held: Held::NOTHING };
+    const FREE: Self =
+        Self { call: None, waker: None, ended: None, held: Held::NOTHING, forward: None };
 
     fn is_free(&self) -> bool {
-        self.call.is_none() && self.ended.is_none()
+        self.call.is_none() && self.ended.is_none() && self.forward.is_none()
     }
 }
 
@@ -151,6 +157,41 @@ impl Calls {
             entry.held = held;
         }
         Ok(entry.waker.take())
+    }
+
+    /// Gives the call `of` an entry in `next`, the table of `link`, where its id is `id`.
+    pub(super) fn move_to(
+        &mut self,
+        of: CallId,
+        next: &mut Self,
+        id: CallId,
+        link: Arc<dyn Any + Send + Sync>,
+    ) -> Forward {
+        let entry = self.displaced.remove(&of).unwrap_or_else(|| self.by_slot[of.slot()]);
+        let old = &mut self.entries[entry as usize];
+        debug_assert_eq!(old.call, Some(of), "a dropped call is cancelled under the same lock");
+        old.call = None;
+        let moved = next.begin(id, old.waker.take());
+        let place = Place { link, id, entry: moved };
+        let forward = if let Some(forward) = old.forward.take() {
+            forward.set(place);
+            self.free(entry);
+            forward
+        } else {
+            old.forward.insert(Forward::new(place)).clone()
+        };
+        next.entries[moved as usize].forward = Some(forward.clone());
+        forward
+    }
+
+    /// Where the call is that began with this entry, if it has moved.
+    pub(in crate::link) fn forward(&self, entry: u32) -> Option<Forward> {
+        self.entries[entry as usize].forward.clone()
+    }
+
+    /// Whether the call has ended.
+    pub(in crate::link) fn has_ended(&self, entry: u32) -> bool {
+        self.entries[entry as usize].ended.is_some()
     }
 
     #[cold]

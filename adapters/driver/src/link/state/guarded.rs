@@ -27,6 +27,20 @@ impl Guarded {
         Locked(Some(lock(&self.0)))
     }
 
+    /// Runs `change` on this state and on `next`. This link must have stopped taking calls before
+    /// `next` was found to take them, so two links never lock each other in opposite orders.
+    pub(in crate::link) fn with_next<T>(
+        &self,
+        next: &Self,
+        change: impl FnOnce(&mut State, &mut State) -> T,
+    ) -> T {
+        let (result, _trash) = {
+            let (mut own, mut next) = (lock(&self.0), lock(&next.0));
+            (change(&mut own, &mut next), [own.machine.take_trash(), next.machine.take_trash()])
+        };
+        result
+    }
+
     /// Runs `change` on the table of calls, under the lock. The machine is not touched, so there is
     /// no trash to look for, which would cost a cache miss.
     #[inline(always)]

@@ -2,11 +2,13 @@
 //! from its events to the futures that wait for them.
 
 pub(super) mod calls;
+pub(super) mod forward;
 pub(super) mod guarded;
 pub(crate) mod mail;
 pub(crate) mod ports;
 mod trouble;
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -16,8 +18,8 @@ use bytes::Bytes;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{
-    Body, CallId, Code, Connection, Event, Held, InboundId, RequestError, RespondError, Status,
-    StreamRef,
+    Body, CallId, CloseReason, Code, Connection, Event, Held, InboundId, RequestError,
+    RespondError, Status, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -134,6 +136,39 @@ impl State {
             }
         }
         has_any
+    }
+
+    /// Moves the machine's unsent calls, with their wakers and ports, to `next`: the state of `link`.
+    pub(super) fn move_unsent(
+        &mut self,
+        now: Now,
+        next: &mut Self,
+        link: &Arc<dyn Any + Send + Sync>,
+        wakers: &mut Vec<Waker>,
+    ) -> Result<(), RequestError> {
+        next.admit_call()?;
+        for (old, new) in self.machine.move_unsent(now, &mut next.machine)? {
+            next.used_at = now.mono;
+            let forward = self.calls.move_to(old, &mut next.calls, new, link.clone());
+            if let Some(port) = self.ports.remove(StreamRef::Call(old)) {
+                port.moved(forward, wakers);
+                next.ports.open(StreamRef::Call(new), port);
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the unsent calls that have not moved. `ending` is why the connection has ended.
+    pub(super) fn fail_unsent(
+        &mut self,
+        now: Now,
+        ending: Option<&CloseReason>,
+        wakers: &mut Vec<Waker>,
+    ) {
+        for (call, mut status) in self.machine.fail_unsent() {
+            self.explain(&mut status, ending);
+            self.answered(now, call, status.into(), Held::NOTHING, wakers);
+        }
     }
 
     /// Hands the end of a call to its future.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use chinwag_core::rpc::{Code, Held, Status, StreamRef};
 
+use super::forward::Forward;
 use crate::base::pipe::{Arrival, Pipe};
 use crate::base::sync::lock;
 
@@ -21,9 +22,17 @@ pub(crate) struct Port {
     pub(in crate::link) failure: Mutex<Option<Status>>,
     /// Ends of the stream that are left. When the last goes, so does what nobody can take any more.
     pub(in crate::link) ends: AtomicUsize,
+    /// Where the call is, if it has moved from its first link.
+    pub(in crate::link) forward: OnceLock<Forward>,
 }
 
 impl Port {
+    /// The call has moved: a sender that waits has to try its new link.
+    pub(super) fn moved(&self, forward: Forward, wakers: &mut Vec<Waker>) {
+        self.forward.get_or_init(|| forward);
+        wakers.extend(lock(&self.writer).take());
+    }
+
     fn end(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
         *lock(&self.failure) = status.cloned();
         self.incoming.end(status, wakers);
@@ -75,7 +84,7 @@ impl Ports {
         self.ours.is_empty() && self.theirs.is_empty() && self.displaced.is_empty()
     }
 
-    fn remove(&mut self, of: StreamRef) -> Option<Arc<Port>> {
+    pub(super) fn remove(&mut self, of: StreamRef) -> Option<Arc<Port>> {
         let (table, slot) = self.place(of);
         let latest =
             table.get_mut(slot).and_then(|latest| latest.take_if(|(known, _)| *known == of));

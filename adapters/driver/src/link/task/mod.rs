@@ -10,6 +10,7 @@ mod log;
 mod trust;
 mod writing;
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::future::Future;
@@ -32,7 +33,7 @@ use super::state::State;
 use super::table::{Links, Origin};
 use crate::base::inbox::DialFailure;
 use crate::base::life::Alive;
-use crate::base::limits::{TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
+use crate::base::limits::{CALL_ATTEMPTS_MAX, TURNS_MAX, WAKE_GROUP_MIN, WAKE_GROUPS};
 use crate::base::runtime::{Alarm, BoxFuture, Stream};
 use crate::base::state::NodeState;
 
@@ -175,6 +176,11 @@ impl LinkTask {
 
     /// The stream is of no more use, because of `error`.
     fn fail(&mut self, now: Now, error: &dyn Display) {
+        self.note_failure(error);
+        self.disconnect(now);
+    }
+
+    fn note_failure(&mut self, error: &dyn Display) {
         self.is_broken = self.link.peer().is_some() && !self.link.is_leaving();
         // User code may put it into words, and record it: nothing is locked then.
         let error = error.to_string();
@@ -183,6 +189,10 @@ impl LinkTask {
             self.dial_error = Some(error);
         }
         tracing::debug!(target: "chinwag::link", link = self.link.key, "{why}");
+    }
+
+    fn reject_peer(&mut self, now: Now) {
+        self.link.state.lock().machine.handle_wrong_peer(now);
         self.disconnect(now);
     }
 
@@ -218,6 +228,7 @@ impl LinkTask {
         if !take(&mut self.is_due) && received == 0 {
             return false;
         }
+        let is_moving;
         let (news, has_any) = {
             let mut state = self.link.state.lock();
             if received > 0 {
@@ -229,6 +240,8 @@ impl LinkTask {
                 state.used_at = now.mono;
             }
             self.link.gate.set(state.machine.are_answers_behind());
+            // The calls of a failed dial move in the end, when its backoff is known.
+            is_moving = state.machine.has_unsent() && state.machine.was_established();
             (state.mail_news(now, &self.node.losses), is_used || received > 0)
         };
         if let Some(news) = news {
@@ -241,12 +254,44 @@ impl LinkTask {
         for event in &mut events {
             self.handle_event(now, event);
         }
+        if is_moving {
+            self.move_unsent(now);
+            self.fail_unsent(now);
+        }
         self.inbound.handle(now, &mut events);
         events.clear();
         events.shrink_to(BATCH_KEPT_MAX);
         self.wakers.shrink_to(BATCH_KEPT_MAX);
         self.events = events;
         has_any
+    }
+
+    /// Moves the calls that this link will not send to the next one (docs/protocol.md §5.9.8).
+    fn move_unsent(&mut self, now: Now) {
+        self.link.stop_calls();
+        for _ in 0..CALL_ATTEMPTS_MAX {
+            let may_dial = {
+                let state = self.link.state.lock();
+                state.machine.has_unsent().then(|| state.machine.wants_dial(now))
+            };
+            let next =
+                may_dial.and_then(|may_dial| self.links.successor(now, &self.link, may_dial));
+            let Some(next) = next else { return };
+            let place: Arc<dyn Any + Send + Sync> = next.clone();
+            let moved = self.link.state.with_next(&next.state, |own, next| {
+                own.move_unsent(now, next, &place, &mut self.wakers)
+            });
+            if moved.is_ok() {
+                return next.bell.ring();
+            }
+            next.retire();
+        }
+    }
+
+    /// Ends the unsent calls that have not moved, and wakes all who wait.
+    fn fail_unsent(&mut self, now: Now) {
+        self.link.state.lock().fail_unsent(now, self.ended.as_ref(), &mut self.wakers);
+        self.wakers.drain(..).for_each(Waker::wake);
     }
 
     fn handle_event(&mut self, now: Now, event: &mut Event) {
@@ -279,13 +324,14 @@ impl LinkTask {
         if matches!(&self.io, Io::Open(stream) if !stream.may_be(hello.id)) {
             let why =
                 format!("its certificate is not that of node {}, which it says it is", hello.id);
-            return self.fail(now, &why);
+            self.note_failure(&why);
+            return self.reject_peer(now);
         }
         if self.link.peer.set(hello.clone()).is_err() {
             return;
         }
         if !self.links.connected(&self.link, &hello, now) {
-            self.disconnect(now);
+            self.reject_peer(now);
         }
         if self.node.is_guest {
             // It waits for whoever answers at an address.
@@ -370,8 +416,9 @@ impl LinkTask {
             .min()
     }
 
-    /// Ends every call and handler, however the task ends: also when its runtime drops it.
-    fn finish(&mut self) {
+    /// Ends every call and handler, however the task ends. If its runtime drops it, no other task can
+    /// be spawned, so no call `may_move`.
+    fn finish(&mut self, may_move: bool) {
         if std::mem::replace(&mut self.has_finished, true) {
             return;
         }
@@ -405,7 +452,10 @@ impl LinkTask {
         if let Some(peer) = self.link.peer().filter(|peer| self.is_broken && !peer.is_guest) {
             self.node.inbox.report(Report::Lost(peer.into()));
         }
-        self.wakers.drain(..).for_each(Waker::wake);
+        if may_move {
+            self.move_unsent(now);
+        }
+        self.fail_unsent(now);
         self.inbound.finish();
         if is_gossip_lost && let Some(to) = self.link.destination() {
             self.node.inbox.report(Report::Undelivered(to));
@@ -434,7 +484,7 @@ impl Future for LinkTask {
         for _ in 0..TURNS_MAX {
             if this.node.life.is_closed() {
                 this.farewell(cx, now);
-                this.finish();
+                this.finish(true);
                 return Poll::Ready(());
             }
             let mut has_progressed = this.establish(cx, now);
@@ -447,7 +497,7 @@ impl Future for LinkTask {
             if this.ended.is_some() {
                 ready!(this.close_in_order(cx, now));
                 this.farewell(cx, now);
-                this.finish();
+                this.finish(true);
                 return Poll::Ready(());
             }
             has_progressed |= this.write(cx, now);
@@ -473,6 +523,6 @@ impl Future for LinkTask {
 
 impl Drop for LinkTask {
     fn drop(&mut self) {
-        self.finish();
+        self.finish(false);
     }
 }

@@ -1,0 +1,179 @@
+//! How calls that no handler has seen move to the next connection (`docs/protocol.md` §5.9.8).
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::mem;
+
+use super::Connection;
+use crate::rpc::send::calls::{Open, Progress};
+use crate::rpc::send::unsent::UnsentCall;
+use crate::rpc::send::waiting_call::{Dials, WaitingCall};
+use crate::rpc::types::errors::{CloseReason, RequestError};
+use crate::rpc::types::ids::{CallId, StreamRef};
+use crate::rpc::types::status::{Code, Status};
+use crate::time::Now;
+
+/// How often a stream is repeated, so that a peer which turns it away each time ends it.
+const REPEATS_MAX: u8 = 3;
+
+impl Connection {
+    /// Keeps calls that no handler has seen when this connection goes away or ends, in place of
+    /// failing them (`docs/protocol.md` §5.9.8). They have no event. The driver must ask
+    /// [`has_unsent`](Self::has_unsent) whenever it takes events, and then
+    /// [move](Self::move_unsent) or [fail](Self::fail_unsent) them.
+    pub fn keep_unsent(&mut self) {
+        self.unsent.is_enabled = true;
+    }
+
+    /// Whether calls are kept for the next connection.
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.calls.is_empty()
+    }
+
+    /// Whether any kept call may wait for a new dial. The others move only to a connection that is
+    /// established.
+    pub fn wants_dial(&self, now: Now) -> bool {
+        self.unsent.calls.values().any(|call| call.may_dial(now.mono))
+    }
+
+    /// Moves kept calls to `next`, another connection to the same peer, where they go before the
+    /// calls that wait. Returns the old and the new id of each. A sender whose chunk was refused
+    /// has to try again there.
+    ///
+    /// # Errors
+    /// `Closed` or `GoingAway`, if `next` takes no calls. Nothing has changed.
+    pub fn move_unsent(
+        &mut self,
+        now: Now,
+        next: &mut Self,
+    ) -> Result<Vec<(CallId, CallId)>, RequestError> {
+        if next.is_closed() {
+            return Err(RequestError::Closed);
+        } else if next.is_going_away() {
+            return Err(RequestError::GoingAway);
+        }
+        let (mut moving, staying): (Vec<_>, Vec<_>) = mem::take(&mut self.unsent.calls)
+            .into_iter()
+            .partition(|(_, call)| next.peer().is_some() || call.may_dial(now.mono));
+        self.unsent.calls.extend(staying);
+        moving.sort_by_key(|(id, call)| (call.request.since, id.serial));
+        let moved: Vec<_> = moving.into_iter().map(|(id, call)| (id, next.adopt(call))).collect();
+        next.room.put_first(now.mono, moved.iter().map(|&(_, call)| call), &next.calls);
+        next.begin_waiting(now);
+        moved.iter().for_each(|&(_, call)| next.charge_waiting(now, call));
+        Ok(moved)
+    }
+
+    /// Ends the kept calls, and returns the status of each.
+    pub fn fail_unsent(&mut self) -> Vec<(CallId, Status)> {
+        let end = |(id, UnsentCall { request, status, .. })| {
+            request.discard(&mut self.outbox.trash);
+            (id, status)
+        };
+        mem::take(&mut self.unsent.calls).into_iter().map(end).collect()
+    }
+
+    /// Lets a waiting call outlast failed dials, as one does that has moved here.
+    pub fn outlast_dials(&mut self, now: Now, call: CallId) {
+        let limit = now.mono + self.config.drain_timeout;
+        if let Some(request) = self.waiting_or_unsent(call) {
+            request.outlast_dials(limit);
+        }
+    }
+
+    /// Lets a waiting call end with any dial that fails, because its caller has other peers to try.
+    pub fn fail_with_dials(&mut self, call: CallId) {
+        if let Some(request) = self.waiting_or_unsent(call) {
+            request.dials = Dials::Never;
+        }
+    }
+
+    /// The driver does not accept the peer that has said hello. The connection ends as after
+    /// [`handle_closed`](Self::handle_closed), and counts as a dial that has failed.
+    pub fn handle_wrong_peer(&mut self, _now: Now) {
+        self.unsent.was_established = false;
+        self.close(CloseReason::Lost);
+    }
+
+    /// Whether the peer's hello has been accepted, also if the connection has ended since.
+    pub fn was_established(&self) -> bool {
+        self.unsent.was_established
+    }
+
+    pub(super) fn waiting_or_unsent(&mut self, call: CallId) -> Option<&mut WaitingCall> {
+        self.calls
+            .waiting_mut(call)
+            .or_else(|| Some(&mut *self.unsent.calls.get_mut(&call)?.request))
+    }
+
+    /// Keeps the request of a stream that begins, if the stream may be repeated.
+    pub(super) fn keep_repeat(&mut self, call: CallId, request: &WaitingCall) {
+        if self.unsent.is_enabled
+            && request.repeats < REPEATS_MAX
+            && let Some(repeat) = self.streams.repeat(call)
+        {
+            *repeat = Some(Box::new(request.to_repeat()));
+        }
+    }
+
+    /// Sets a stream aside that the peer has turned away because this connection is going away.
+    /// Returns whether it did.
+    pub(super) fn repeat_refused(&mut self, call: CallId, status: &Status) -> bool {
+        status.code == Code::Unavailable && self.is_going_away() && self.set_aside(call, status)
+    }
+
+    /// Takes an open call out for the next connection, if `status` says that it has not run and its
+    /// request is at hand. Returns whether it did.
+    pub(super) fn set_aside(&mut self, call: CallId, status: &Status) -> bool {
+        if !self.unsent.is_enabled || status.may_have_run() {
+            return false;
+        }
+        let is_finished =
+            self.streams.get(StreamRef::Call(call)).is_some_and(|it| it.is_finished());
+        let repeat = self.streams.repeat(call).and_then(Option::take);
+        if repeat.is_none() && !self.calls.is_waiting(call) {
+            return false;
+        }
+        let Some(open) = self.calls.end(call) else { return false };
+        self.close_call(call, &open);
+        let Open { class, progress, .. } = open;
+        let mut request = match (progress, repeat) {
+            (Progress::Waiting(request), _) => {
+                self.room.leave(&request);
+                request
+            }
+            (Progress::Begun { .. }, repeat) => repeat.expect("checked above"),
+        };
+        request.charge = None;
+        let was_established = self.unsent.was_established;
+        if was_established && self.away.is_only_replaced() {
+            request.outlast_dials(self.pings.last_received + self.config.drain_timeout);
+        } else if was_established && request.dials != Dials::Never {
+            // One end leaves, or distrusts the other, so a failed dial is final.
+            request.dials = Dials::NoneYet;
+        }
+        let has_dial_failed = !was_established && status.code != Code::PeerGone;
+        let status = status.clone();
+        let unsent = UnsentCall { class, request, is_finished, has_dial_failed, status };
+        self.unsent.calls.insert(call, unsent);
+        true
+    }
+
+    /// Opens a call that another connection has set aside. It is in no queue yet.
+    fn adopt(&mut self, UnsentCall { class, request, is_finished, .. }: UnsentCall) -> CallId {
+        let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
+        let call = self.room.open(class, request, &mut self.calls);
+        self.stats.calls_out += 1;
+        if class.is_streaming {
+            self.streams.make(call, shape, chunk_len_max);
+        }
+        if is_finished && let Some(stream) = self.streams.get(StreamRef::Call(call)) {
+            // Its request waits, so the end is only noted.
+            _ = stream.finish();
+        }
+        if let Some(deadline) = deadline {
+            self.deadlines.insert(deadline, StreamRef::Call(call));
+        }
+        call
+    }
+}
