@@ -2,6 +2,7 @@
 //! place of services.
 
 mod endings;
+mod moving;
 mod room;
 
 use std::collections::VecDeque;
