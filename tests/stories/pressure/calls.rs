@@ -140,12 +140,12 @@ async fn subscribe(client: &Client<Worker>) -> Result<StreamCall<Download>, Stat
 }
 
 #[test]
-fn s5_12_2_calls_pass_768_subscriptions_and_a_further_one_is_refused() {
+fn s5_12_2_calls_pass_11_520_subscriptions_and_a_further_one_is_refused() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let endless = nodes[0].client::<Worker>(2).without_timeout();
-        let all = join_all((0..7_680).map(|_| subscribe(&endless))).await;
-        assert_eq!(all.iter().filter(|opened| opened.is_ok()).count(), 768);
+        let all = join_all((0..12_000).map(|_| subscribe(&endless))).await;
+        assert_eq!(all.iter().filter(|opened| opened.is_ok()).count(), 11_520);
         all.iter().filter_map(|it| it.as_ref().err()).for_each(|status| {
             assert_refused(status, "`in_flight_max`");
         });
