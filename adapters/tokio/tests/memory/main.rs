@@ -2,6 +2,7 @@
 //! time.
 
 mod bodies;
+mod burst;
 mod common;
 mod dialer;
 mod idle;

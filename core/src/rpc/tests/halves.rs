@@ -57,7 +57,8 @@ pub(super) struct Half {
 impl Half {
     /// `is_ours`: the connection is the caller.
     pub(super) fn open(is_ours: bool, shape: Shape) -> Self {
-        let mut end = beside_a_hand_written_peer(Config::default());
+        let mut end =
+            beside_a_hand_written_peer(Config { in_flight_max: 1_024, ..Config::default() });
         if is_ours {
             let request = Request { shape, chunk_len_max: 0, ..request(b"x") };
             let call = end.request(start(), request).expect("taken");

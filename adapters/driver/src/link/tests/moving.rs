@@ -25,6 +25,8 @@ fn answer_dial(pair: &Pair, is_accepted: bool) {
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
     if is_accepted {
         pair.sides[1].links.accept(pair.runtime.now(), Box::new(stream));
+    } else {
+        drop(stream);
     }
     pair.runtime.run();
 }
