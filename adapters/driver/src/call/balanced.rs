@@ -80,7 +80,7 @@ impl<S: Service> Balanced<S> {
     /// Whom it calls is said for each attempt.
     pub(crate) fn new(target: Target) -> Self {
         Self {
-            target,
+            target: Target { is_balanced: true, ..target },
             selector: None,
             group: None,
             attempts: RETRY_ATTEMPTS_DEFAULT,
@@ -232,7 +232,6 @@ impl<S: Service> Balanced<S> {
             target.end_all_at(deadline);
             let (mut timer, mut next) = (None, None);
             let mut waiting = |call: &Call, cx: &mut Context<'_>| {
-                call.fail_with_dials();
                 let (alarm, at) =
                     timer.get_or_insert_with(|| (Alarm::new(&*node.runtime), Some(later())));
                 while at.is_some() && alarm.poll(cx, *at).is_ready() {

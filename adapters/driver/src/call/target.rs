@@ -48,6 +48,8 @@ pub(crate) struct Target {
     pub(crate) depth: u8,
     /// Who calls, among the callers of this node: those whose calls wait take turns.
     pub(crate) caller: u64,
+    /// Whether its calls can go to other members, and so outlast no failed dial.
+    pub(super) is_balanced: bool,
     /// Since when it has sent one-way messages.
     pub(super) since: Since,
 }
@@ -109,6 +111,7 @@ impl Target {
             options: CallOptions::new(),
             depth: 0,
             caller,
+            is_balanced: false,
             since: Since::default(),
         }
     }
@@ -248,7 +251,13 @@ impl Target {
             let wire =
                 Request { shape, chunk_len_max, ..self.wire_request(now, request, deadline) };
             match link.begin(now, wire, port, waker) {
-                Ok(begun) => return Ok(Call::new(link, begun)),
+                Ok(begun) => {
+                    let call = Call::new(link, begun);
+                    if self.is_balanced && (call.may_wait || port.is_some()) {
+                        call.fail_with_dials();
+                    }
+                    return Ok(call);
+                }
                 Err(RequestError::GoingAway | RequestError::Closed) => link.retire(),
                 Err(error) => return Err(self.refused(Some(&link), request, error)),
             }

@@ -81,9 +81,11 @@ impl Connection {
         }
     }
 
-    /// Lets a waiting call end with any dial that fails, because its caller has other peers to try.
+    /// Lets a call end with any dial that fails, because its caller has other peers to try.
     pub fn fail_with_dials(&mut self, call: CallId) {
         if let Some(request) = self.waiting_or_unsent(call) {
+            request.dials = Dials::Never;
+        } else if let Some(Some(request)) = self.streams.repeat(call) {
             request.dials = Dials::Never;
         }
     }
