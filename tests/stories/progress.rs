@@ -364,7 +364,8 @@ fn s5_12_1_a_place_in_the_queue_belongs_to_no_future() {
         const CALLS: usize = 1_100;
         let (nodes, [client, _], begun) = pair(&world).await;
         let done = Arc::<AtomicUsize>::default();
-        // More than the peer takes at once, each for a second.
+        // More than the peer takes at once of calls with this timeout, each for a second.
+        let client = client.timeout(secs(10));
         for _ in 0..CALLS {
             let client = client.clone();
             count(&nodes[0], &done, async move { client.call(&wait(1_000, 0)).await.map(drop) });
