@@ -234,8 +234,8 @@ impl Table {
         }
     }
 
-    /// The connection's unsent calls are about to move. If it has not worked, the next dial backs off
-    /// as if it had ended (`docs/protocol.md` §5.9.7).
+    /// The connection's unsent calls are about to move. If it has not worked, the next dial backs
+    /// off as if it had ended (`docs/protocol.md` §5.9.7).
     pub fn handle_moving(&mut self, now: Instant, id: ConnectionId) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.peer.is_some()) {
             judge(entry, now, &mut self.backoffs);

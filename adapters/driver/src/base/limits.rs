@@ -98,8 +98,8 @@ pub const HELD_MAX_DEFAULT: usize = 1 << 30;
 /// request keeps as much of the memory that it came in at most, beside its headers.
 pub const HANDLER_HELD: usize = 16 * 1024;
 
-/// Handlers of all peers that may wait at once, however little may be held: as many as the brief calls
-/// of one peer.
+/// Handlers of all peers that may wait at once, however little may be held: as many as the brief
+/// calls of one peer.
 pub const HANDLERS_MIN: usize = 1_024;
 
 /// Handlers of calls of a node to itself that are begun within each other where they are called. A

@@ -59,7 +59,8 @@ impl RemoteEnd {
         let mut waker = Some(waker);
         let (sent, link) = self.with_state(|state, stream| {
             let sent = state.machine.send(now, stream, sent_as(body), attachments);
-            // The machine ends a call, or sets it aside, before the port hears of that and is woken.
+            // The machine ends a call, or sets it aside, before the port hears of that and is
+            // woken.
             let is_unreported =
                 matches!(sent, Err(StreamError::Ended)) && state.ports.get(stream).is_some();
             if is_unreported || matches!(sent, Err(StreamError::Blocked)) {
@@ -119,8 +120,8 @@ impl RemoteEnd {
         link.bell.ring();
     }
 
-    /// Locks the link that the call is on, and runs `work` with the stream's name there. Returns that
-    /// link too.
+    /// Locks the link that the call is on, and runs `work` with the stream's name there. Returns
+    /// that link too.
     fn with_state<T>(
         &self,
         work: impl FnOnce(&mut State, StreamRef) -> T,

@@ -71,7 +71,8 @@ impl Connection {
     }
 
     /// Returns until when the stream of a drained connection is to stay open; `None` if it is to be
-    /// dropped now (§5.9.4). `has_moved` says whether bytes were read or written since the last call.
+    /// dropped now (§5.9.4). `has_moved` says whether bytes were read or written since the last
+    /// call.
     ///
     /// Meanwhile the driver writes the remaining bytes, closes the sending half, and discards input
     /// until the stream ends. A socket that is dropped sooner resets the connection when more input

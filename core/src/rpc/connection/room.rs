@@ -295,7 +295,8 @@ impl Room {
         }
     }
 
-    /// Returns a call that has waited for as long as an overloaded queue lets it, with what it lacks.
+    /// Returns a call that has waited for as long as an overloaded queue lets it, with what it
+    /// lacks.
     pub(crate) fn pop_refused(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
         self.queues.iter_mut().find_map(|queue| {
             let mut due = core::iter::from_fn(|| queue.overload.pop_due(now));

@@ -106,8 +106,8 @@ impl Connection {
         Ok(call)
     }
 
-    /// Charges a call that waits, if the application does not hold it back by waiting for it. It ends
-    /// if there is no memory for it (`docs/protocol.md` §5.12.2).
+    /// Charges a call that waits, if the application does not hold it back by waiting for it. It
+    /// ends if there is no memory for it (`docs/protocol.md` §5.12.2).
     pub(super) fn charge_waiting(&mut self, now: Now, call: CallId) {
         let is_nested = self.calls.get(call).is_some_and(|open| open.class.depth > 0);
         let Some(waiting) = self.calls.waiting_mut(call) else { return };

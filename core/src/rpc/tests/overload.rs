@@ -60,7 +60,8 @@ impl Load {
         }
     }
 
-    /// Offers so many per cent of the capacity for `seconds`. Returns the successes in per cent of it.
+    /// Offers so many per cent of the capacity for `seconds`. Returns the successes in per cent of
+    /// it.
     fn offer(&mut self, per_cent: u32, seconds: u32) -> u32 {
         let (before, mut made) = (self.answered, 0);
         let takes_ms = u32::try_from(self.takes.as_millis()).expect("short");

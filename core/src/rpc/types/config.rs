@@ -107,8 +107,8 @@ pub const ANSWERS_FACTOR: usize = 4;
 /// end of the range by [`Connection::new`](crate::rpc::Connection::new), which cannot fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Calls from the peer that are open at once, and calls to it: 1..=16,384. The lower value of the
-    /// two ends counts.
+    /// Calls from the peer that are open at once, and calls to it: 1..=16,384. The lower value of
+    /// the two ends counts.
     ///
     /// The default, 16,384, is divided. Calls with at most 10 s left have 1,024 slots, so that an
     /// overload waits at the caller and not in handlers. Long polls, subscriptions and other
@@ -127,8 +127,8 @@ pub struct Config {
     /// wait for each other. As many bytes of one-way messages to the peer may wait here.
     pub request_budget: u32,
     /// Bytes that the streams of the peer's calls are promised together, and those of the calls to
-    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB. Unless it is
-    /// lowered, further streams of this node's own calls draw on the overflow of the node.
+    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB. Unless
+    /// it is lowered, further streams of this node's own calls draw on the overflow of the node.
     pub stream_reserve_max: u32,
     /// Bytes that all streams may have beyond what they are promised: ..=1 GiB. Default 16 MiB.
     /// When it is used up, a stream that is read fast grows on the overflow of its node.

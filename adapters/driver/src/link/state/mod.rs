@@ -138,7 +138,8 @@ impl State {
         has_any
     }
 
-    /// Moves the machine's unsent calls, with their wakers and ports, to `next`: the state of `link`.
+    /// Moves the machine's unsent calls, with their wakers and ports, to `next`: the state of
+    /// `link`.
     pub(super) fn move_unsent(
         &mut self,
         now: Now,

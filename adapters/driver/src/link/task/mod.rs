@@ -416,8 +416,8 @@ impl LinkTask {
             .min()
     }
 
-    /// Ends every call and handler, however the task ends. If its runtime drops it, no other task can
-    /// be spawned, so no call `may_move`.
+    /// Ends every call and handler, however the task ends. If its runtime drops it, no other task
+    /// can be spawned, so no call `may_move`.
     fn finish(&mut self, may_move: bool) {
         if std::mem::replace(&mut self.has_finished, true) {
             return;
