@@ -64,13 +64,14 @@ enum Outcome {
 #[track_caller]
 fn send<T: Debug, C: Codec<T>>(value: &T, plain: Option<Vec<u8>>) -> Outcome {
     let encoded = C::encode(value);
-    if let Some(plain) = &plain {
-        assert!(encoded.as_ref().is_ok_and(|it| it == plain), "{value:?} became {encoded:?}");
+    let outcome = if plain.is_some() { Outcome::Plain } else { Outcome::Tagged };
+    if let Some(plain) = plain {
+        assert!(encoded.as_ref().is_ok_and(|it| *it == plain), "{value:?} became {encoded:?}");
     }
     let Ok(bytes) = encoded else { return Outcome::Refused };
     let copy = C::decode(bytes.into());
     assert!(copy.as_ref().is_ok_and(|copy| is_same(value, copy)), "{value:?} arrived as {copy:?}");
-    if plain.is_some() { Outcome::Plain } else { Outcome::Tagged }
+    outcome
 }
 
 #[track_caller]
@@ -100,14 +101,15 @@ fn every_shape_arrives_equal_or_is_not_sent() {
 #[tokio::test]
 async fn a_call_returns_its_value_or_fails_before_it_is_sent() {
     fn check(sent: &Shape, echo: Result<Shape, Status>) -> bool {
-        match &echo {
-            Ok(echo) => assert!(is_same(sent, echo), "{sent:?} came back as {echo:?}"),
+        let has_arrived = echo.is_ok();
+        match echo {
+            Ok(echo) => assert!(is_same(sent, &echo), "{sent:?} came back as {echo:?}"),
             Err(status) => {
                 assert_eq!((status.code, status.may_have_run()), (Code::Internal, false));
                 assert!(status.message.starts_with("request not encoded"), "{status}");
             }
         }
-        echo.is_ok()
+        has_arrived
     }
     let [one, two] = cluster().await;
     two.add_service(Echo).expect("added");

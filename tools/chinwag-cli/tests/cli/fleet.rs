@@ -1,59 +1,14 @@
 //! The tool beside a fleet whose ids are made from the names of pods.
 
-use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use chinwag_admin::{
-    Admin, Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys,
-};
-use chinwag_tokio::{
-    Cause, Config, Context, Handler, Methods, Node, NodeId, Secret, Service, Status, View,
-};
+use chinwag_admin::{Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys};
+use chinwag_tokio::{Cause, Context, Handler, Methods, NodeId, Secret, Service, Status, View};
 use serde_json::Value;
-use tokio::process::Command;
 
-use crate::cluster::{Cluster, Echo, GENEROUS, ended, tool};
-
-pub(crate) fn pod(number: usize) -> String {
-    format!("checkout-service-7d9f8b6c4-x{number:04}")
-}
-
-/// Starts the node `name`, with the first node of `cluster` as its seed.
-async fn start(cluster: &Cluster, name: &str) -> Node {
-    // No test waits for a death by silence.
-    let config = Config { pause_forgiven: GENEROUS * 10, ..Config::lan() };
-    let seeds = cluster.nodes.first().map(|first| first.local_addr().to_string());
-    let mut node = Node::builder(name, ([127, 0, 0, 1], 0).into()).cluster("shop").config(config);
-    if let Some(file) = &cluster.secret {
-        node = node.secret(Secret::from_file(file).expect("it was written"));
-    }
-    let node = node.seeds(seeds).start().await.expect("a port");
-    node.add_extension(Admin::Open).await.expect("it is new");
-    node.add_service(Echo).expect("it is new");
-    node
-}
-
-/// Returns a cluster of `count` pods, all of which the first one knows.
-pub(crate) async fn fleet(count: usize, is_secured: bool) -> Cluster {
-    let mut cluster = Cluster::empty(is_secured);
-    for number in 0..count {
-        let node = start(&cluster, &pod(number)).await;
-        cluster.nodes.push(node);
-    }
-    sees(&cluster.nodes[0], count).await;
-    cluster
-}
-
-async fn sees(node: &Node, live: usize) {
-    node.wait_for(|view| view.live() == live, GENEROUS).await.expect("the view is right");
-}
-
-/// Fails if `text` has a number that is too long to read.
-#[track_caller]
-fn assert_no_ids(text: &str) {
-    assert!(text.split(|c: char| !c.is_ascii_digit()).all(|digits| digits.len() < 12), "{text}");
-}
+use crate::cluster::{Cluster, ended, tool};
+use crate::pods::{assert_no_ids, fleet, pod, sees, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_takes_a_name_and_prints_names() {
@@ -90,35 +45,6 @@ async fn every_command_takes_a_name_and_prints_names() {
     assert!(cluster.json(&["why", &evicted]).await.iter().all(|line| is_exact(line, "seen_by")));
     assert!(is_exact(&cluster.json(&["stats", &called]).await[0]["connections"][0], "peer"));
     assert_eq!(cluster.json(&["keys", "list"]).await[0]["used_by_str"][0], members[0]["id_str"]);
-}
-
-#[cfg(unix)]
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_members_are_listed_with_64_descriptors() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-    // The nodes are in this process, and connect to each other.
-    let limit = getrlimit(Resource::Nofile);
-    let _best_effort = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-    let cluster = fleet(100, false).await;
-    let limited = async |args: &[&str]| {
-        let tool = cluster.command(args);
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]).arg(tool.as_std().get_program());
-        shell.args(tool.as_std().get_args()).stdin(Stdio::null()).kill_on_drop(true);
-        for (removed, _) in tool.as_std().get_envs() {
-            shell.env_remove(removed);
-        }
-        let output = ended(shell).await;
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    };
-    let table = limited(&["members"]).await;
-    let names = table.lines().skip(1).map(|row| row.split_whitespace().nth(1).expect("a name"));
-    assert!(names.eq((0..100).map(pod)), "each has answered, and they are sorted: {table}");
-    let why = limited(&["why", &pod(99)]).await;
-    assert!(why.lines().skip(1).all(|row| row.starts_with("20")), "each has answered: {why}");
-    assert_no_ids(&why);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@
 mod cluster;
 mod fleet;
 mod keys;
+mod pods;
 mod store;
 
 use std::process::Stdio;

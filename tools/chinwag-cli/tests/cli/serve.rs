@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::browser::Browser;
 use crate::cluster::{Back, Cluster, Echo, GENEROUS};
-use crate::fleet::{fleet, pod};
+use crate::pods::{fleet, pod};
 
 /// The tool as a server on a free port, and the page's address.
 async fn serve(cluster: &Cluster) -> (Child, String) {
