@@ -74,7 +74,10 @@ pub fn layouts_text<S: Service>() -> Result<String, AddServiceError> {
 /// only if nothing else differs.
 fn differences(recorded: &str, current: &str) -> Vec<String> {
     fn entries(text: &str) -> BTreeMap<&str, &str> {
-        let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("# "));
+        // Editors add a byte order mark, and spaces at the end of a line.
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
+        let lines =
+            lines.filter(|line| !line.is_empty() && *line != "#" && !line.starts_with("# "));
         lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()
     }
     let (recorded, current) = (entries(recorded), entries(current));

@@ -346,6 +346,9 @@ fn the_file_of_layouts_names_the_changed_field() {
     let text = layouts_text::<deployed::Worker>().expect("a valid service");
     std::fs::write(&path, text.replace('\n', "\r\n")).expect("written");
     check_layouts::<deployed::Worker>(&path).expect("unchanged");
+    let edited = format!("\u{feff}{}", text.replace('\n', " \t\r\n"));
+    std::fs::write(&path, edited).expect("written");
+    check_layouts::<deployed::Worker>(&path).expect("an editor changes no layout");
     let changed = check_layouts::<other_request::Worker>(&path).expect_err("changed").to_string();
     let named: Vec<_> = changed.lines().filter(|line| line.starts_with("  ")).collect();
     assert_eq!(named, ["  worker.job request.readings[] was `f64`, and is `i64`"]);
