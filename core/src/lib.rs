@@ -84,6 +84,7 @@ extern crate alloc;
 pub mod address;
 pub mod clock;
 pub mod endpoint;
+mod failure;
 #[cfg(test)]
 mod golden;
 pub mod guest;

@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod connections;
 mod dial;
 pub(crate) mod extension;
+mod failure;
 mod find;
 pub(crate) mod follower;
 pub(crate) mod guest;

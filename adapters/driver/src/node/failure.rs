@@ -1,0 +1,40 @@
+//! The driver's errors as a [`Status`], so that `?` works on them in a handler.
+
+use chinwag_core::__into_status;
+use chinwag_core::rpc::{Code, Status};
+
+use crate::base::{node_runtime, seeds, watch};
+use crate::call::fan_out::FanOutError;
+use crate::message::malformed::Malformed;
+use crate::message::method::Method;
+use crate::node::{follower, leave, start_error};
+use crate::serve::{layout_file, service};
+
+__into_status!(
+    Malformed,
+    follower::ConnectError,
+    leave::LeaveError,
+    layout_file::LayoutsError,
+    node_runtime::Elapsed,
+    node_runtime::JoinError,
+    seeds::AddSeedError,
+    seeds::SeedError,
+    service::AddServiceError,
+    start_error::StartError,
+    watch::WaitError,
+);
+
+#[cfg(feature = "secure")]
+__into_status!(
+    crate::base::secure::CertificateFault,
+    crate::base::secure::SecretError,
+    crate::node::security::RemoveKeyError,
+    crate::node::security::RequireCertificatesError,
+    crate::node::security::RequireError,
+);
+
+impl<M: Method> From<FanOutError<M>> for Status {
+    fn from(error: FanOutError<M>) -> Self {
+        Self::new(Code::AppError, error.to_string())
+    }
+}
