@@ -9,8 +9,20 @@ use crate::time::WallTime;
 ///
 /// Ids are compared as integers. Two live nodes must not share one; see the `Conflict` event.
 /// It is the same over restarts (`docs/protocol.md` §1.1).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    rkyv::Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+)]
+#[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct NodeId(u64);
 
 impl NodeId {
@@ -58,7 +70,10 @@ impl fmt::Display for NodeId {
 
 /// Which run of a node: wall-clock milliseconds at its start, 47 bits (`docs/protocol.md` §1).
 /// Its range is in `docs/protocol.md` §1.2.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, rkyv::Archive, rkyv::Serialize,
+)]
+#[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct Epoch(u64);
 
@@ -112,8 +127,21 @@ impl fmt::Display for Epoch {
 /// How often a node has spoken about itself within its epoch: raised by refutations and metadata
 /// changes, by the node itself and nobody else.
 /// When it rises is in `docs/protocol.md` §1.3.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    rkyv::Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+)]
+#[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Incarnation(u32);
 
 impl Incarnation {
@@ -142,6 +170,73 @@ impl fmt::Debug for Incarnation {
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
+    }
+}
+
+/// Gives the archived form of a value `to_native`, and the value's own ways to print.
+macro_rules! read_in_place {
+    ($archived:ty, $native:ty, |$it:ident| $value:expr) => {
+        impl $archived {
+            /// Returns the value that was sent.
+            pub const fn to_native(self) -> $native {
+                let $it = self;
+                $value
+            }
+        }
+
+        impl From<$archived> for $native {
+            fn from(archived: $archived) -> Self {
+                archived.to_native()
+            }
+        }
+
+        // Only in this direction: with a second `PartialEq` for the value, programs that write
+        // `id == 1.into()` or `ids == []` would no longer compile.
+        impl PartialEq<$native> for $archived {
+            fn eq(&self, other: &$native) -> bool {
+                self.to_native() == *other
+            }
+        }
+
+        impl PartialOrd<$native> for $archived {
+            fn partial_cmp(&self, other: &$native) -> Option<core::cmp::Ordering> {
+                self.to_native().partial_cmp(other)
+            }
+        }
+
+        impl fmt::Debug for $archived {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(&self.to_native(), f)
+            }
+        }
+
+        impl fmt::Display for $archived {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(&self.to_native(), f)
+            }
+        }
+    };
+}
+
+pub(crate) use read_in_place;
+
+read_in_place!(ArchivedNodeId, NodeId, |it| NodeId(it.0.to_native()));
+read_in_place!(ArchivedEpoch, Epoch, |it| Epoch::new(it.0.to_native()));
+read_in_place!(ArchivedIncarnation, Incarnation, |it| Incarnation(it.0.to_native()));
+
+/// Caps the epoch, as [`Epoch::new`] does.
+impl<D: rkyv::rancor::Fallible + ?Sized> rkyv::Deserialize<Epoch, D> for ArchivedEpoch {
+    fn deserialize(&self, _: &mut D) -> Result<Epoch, D::Error> {
+        Ok(self.to_native())
+    }
+}
+
+/// Refuses a number above [`Epoch::MAX`].
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Epoch {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let epoch = Some(Self(u64::deserialize(from)?)).filter(|epoch| *epoch <= Self::MAX);
+        epoch.ok_or_else(|| serde::de::Error::custom("an epoch has 47 bits"))
     }
 }
 

@@ -35,11 +35,6 @@ pub(crate) fn key(meta: &ParseNestedMeta<'_>) -> String {
     meta.path.get_ident().map(Ident::to_string).unwrap_or_default()
 }
 
-/// Removes the attributes called `name`, and returns them.
-pub(crate) fn take(attributes: &mut Vec<Attribute>, name: &str) -> Vec<Attribute> {
-    attributes.extract_if(.., |attribute| attribute.path().is_ident(name)).collect()
-}
-
 /// The attributes called `name`.
 pub(crate) fn named<'a>(
     attributes: &'a [Attribute],

@@ -9,7 +9,8 @@ use syn::{
     Data, DeriveInput, Error, Fields, Generics, Ident, LitStr, Path, Result, Type, parse_quote,
 };
 
-use crate::arguments::{has, key, mentions, named, set};
+use crate::arguments::{has, key, named, set};
+use crate::types::is_generic;
 
 pub(crate) fn expand(root: Path, item: TokenStream) -> Result<TokenStream> {
     let DeriveInput { attrs, ident, generics, data, .. } = syn::parse2(item)?;
@@ -89,10 +90,8 @@ impl Steps {
             }
             let (located, span) = located(ty);
             self.calls.push(quote_spanned!(span=> .field::<#located>(#name)));
-            let is_generic =
-                self.generics.type_params().any(|it| mentions(ty, &it.ident.to_string()));
             // A bound on a recursive field would be a cycle.
-            if is_generic && !has(&field.attrs, "bytecheck", "omit_bounds") {
+            if is_generic(ty, &self.generics) && !has(&field.attrs, "bytecheck", "omit_bounds") {
                 self.generics.make_where_clause().predicates.push(parse_quote!(#ty: #root::Layout));
             }
         }

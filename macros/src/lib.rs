@@ -11,6 +11,8 @@ mod arguments;
 mod layout;
 mod message;
 mod service;
+mod types;
+mod width;
 mod wire;
 
 macro_rules! macros_of {
@@ -35,6 +37,20 @@ macro_rules! macros_of {
             expanded.unwrap_or_else(syn::Error::into_compile_error).into()
         }
     };
+}
+
+/// The part of `#[message]` that needs the type without the fields that `#[cfg]` removes.
+#[doc(hidden)]
+#[proc_macro_derive(Archives, attributes(__message, layout, rkyv))]
+pub fn archives(item: TokenStream) -> TokenStream {
+    message::derive::expand(item.into()).unwrap_or_else(syn::Error::into_compile_error).into()
+}
+
+/// Removes an item, once the derives above this attribute have read it.
+#[doc(hidden)]
+#[proc_macro_attribute]
+pub fn discard(_: TokenStream, _: TokenStream) -> TokenStream {
+    TokenStream::new()
 }
 
 macros_of!(chinwag: message, service, Layout);

@@ -1,12 +1,19 @@
-//! `#[message]`: rkyv's derives, the layout, and `impl Message` or `impl AppError`.
+//! `#[message]`: its arguments, and `impl Message` or `impl AppError`. [`derive`] does the rest.
 
 use proc_macro2::TokenStream;
 use quote::quote;
 use syn::parse::Parser;
-use syn::{Attribute, Data, DeriveInput, Error, Field, LitStr, Path, Result, parse_quote};
+use syn::{Attribute, Data, DeriveInput, Error, LitStr, Path, Result, parse_quote};
 
-use crate::arguments::{has, key, mentions, set, set_name, take};
+use crate::arguments::{key, mentions, named, set, set_name};
 use crate::wire::Wire;
+
+mod archive;
+mod compare;
+pub(crate) mod derive;
+mod options;
+mod serialize;
+mod shape;
 
 /// Bytes of the longest name of an error.
 const ERROR_NAME_LEN_MAX: usize = 249;
@@ -16,24 +23,25 @@ struct Arguments {
     root: Option<Path>,
     wire: Wire,
     app_error: Option<LitStr>,
+    /// The traits to derive for the type and for its archived type.
+    derives: Vec<Path>,
 }
 
 /// After a mistake in the arguments the type is still declared, so that one error is reported.
 pub(crate) fn expand(root: Path, arguments: TokenStream, item: TokenStream) -> TokenStream {
-    let mut input = match parse_type(&item) {
+    let input = match parse_type(&item) {
         Ok(input) => input,
         Err(error) => return error.into_compile_error().into_iter().chain(item).collect(),
     };
     let mut parsed = Arguments::default();
     let checked = parsed.parse(arguments);
     let root = parsed.root.clone().unwrap_or(root);
-    let impls = checked.and(pass_layouts_on(&mut input)).map(|()| parsed.impls(&root, &input));
-    let impls = impls.unwrap_or_else(Error::into_compile_error);
-    let bounds = allow_recursion(&root, &mut input);
+    let impls = checked.map_or_else(Error::into_compile_error, |()| parsed.impls(&root, &input));
+    let derives = &parsed.derives;
+    let missing = derives.iter().filter(|wanted| !is_derived(&input.attrs, wanted));
     quote! {
-        #[derive(#root::rkyv::Archive, #root::rkyv::Serialize, #root::rkyv::Deserialize)]
-        #[rkyv(crate = #root::rkyv, derive(#root::Layout), attr(layout(crate = #root)))]
-        #(#bounds)*
+        #[derive(#root::__private::Archives, #(#missing),*)]
+        #[__message(#root, #(#derives),*)]
         #input
         #impls
     }
@@ -44,10 +52,14 @@ impl Arguments {
         let parser = syn::meta::parser(|meta| match &*key(&meta) {
             "crate" => set(&mut self.root, &meta),
             "app_error" => set_name(&mut self.app_error, &meta, ERROR_NAME_LEN_MAX),
+            "derive" => meta.parse_nested_meta(|meta| {
+                self.derives.push(meta.path);
+                Ok(())
+            }),
             _ if self.wire.parse(&meta)? => Ok(()),
             _ => Err(meta.error(
                 "unknown argument: expected `name`, `reply`, `incoming`, `outgoing`, \
-                 `chunk_len_max`, `error`, `idempotent`, `app_error` or `crate`",
+                 `chunk_len_max`, `error`, `idempotent`, `app_error`, `derive` or `crate`",
             )),
         });
         parser.parse2(tokens)?;
@@ -69,7 +81,7 @@ impl Arguments {
         };
         let mut impls = TokenStream::new();
         if self.wire.name.is_some() {
-            impls.extend(implement(quote!(Message), self.wire.items(root)));
+            impls.extend(implement(quote!(Message), self.wire.items(root, &quote!(Message))));
             impls.extend(self.wire.stream_items(root).map(|it| implement(quote!(Streaming), it)));
         }
         if let Some(name) = &self.app_error {
@@ -79,6 +91,9 @@ impl Arguments {
                     ::core::option::Option::Some(#root::TypeLayout::of::<Self>());
                 fn layout_hash() -> ::core::option::Option<#root::protocol::layout::LayoutHash> {
                     #root::Layouts::error_hash::<Self>()
+                }
+                fn __explain(&self, error: &#root::rkyv::rancor::Error) -> #root::__private::String {
+                    #root::__private::explain_payload(self, error)
                 }
             };
             impls.extend(implement(quote!(AppError), items));
@@ -99,75 +114,9 @@ fn parse_type(item: &TokenStream) -> Result<DeriveInput> {
     Ok(input)
 }
 
-/// Rewrites `#[layout(..)]` so that rkyv puts it on the archived type.
-fn pass_layouts_on(input: &mut DeriveInput) -> Result<()> {
-    let pass_on = |attributes: &mut Vec<Attribute>| {
-        let metas: Vec<_> = take(attributes, "layout").into_iter().map(|it| it.meta).collect();
-        if !metas.is_empty() {
-            attributes.push(parse_quote!(#[rkyv(attr(#(#metas),*))]));
-        }
-    };
-    pass_on(&mut input.attrs);
-    fields(&mut input.data).into_iter().for_each(|field| pass_on(&mut field.attrs));
-    let Data::Enum(data) = &mut input.data else { return Ok(()) };
-    let mut result = Ok(());
-    for variant in &mut data.variants {
-        for attribute in take(&mut variant.attrs, "layout") {
-            result = result.and(attribute.parse_nested_meta(|meta| {
-                if key(&meta) != "rename" {
-                    return Err(meta.error("a variant takes `rename = \"..\"`"));
-                }
-                let (new, old) = (&variant.ident, meta.value()?.parse::<LitStr>()?);
-                input.attrs.push(parse_quote!(#[rkyv(attr(layout(variant(#new = #old))))]));
-                Ok(())
-            }));
-        }
-    }
-    result
-}
-
-/// rkyv's derives bound the type of every field, which is a cycle if the type contains itself.
-/// Removes those bounds, and returns the attributes that replace them.
-fn allow_recursion(root: &Path, input: &mut DeriveInput) -> Vec<TokenStream> {
-    let (name, mut is_recursive) = (input.ident.to_string(), false);
-    for field in fields(&mut input.data) {
-        if mentions(&field.ty, &name) && !has(&field.attrs, "rkyv", "omit_bounds") {
-            field.attrs.push(parse_quote!(#[rkyv(omit_bounds)]));
-        }
-        is_recursive |= has(&field.attrs, "rkyv", "omit_bounds");
-    }
-    let rkyv = quote!(#root::rkyv);
-    let bounds = [
-        (
-            "serialize_bounds",
-            quote!(serialize_bounds(
-                __S: #rkyv::ser::Writer + #rkyv::ser::Allocator + #rkyv::ser::Sharing,
-                __S::Error: #rkyv::rancor::Source,
-            )),
-        ),
-        (
-            "deserialize_bounds",
-            quote!(deserialize_bounds(
-                __D: #rkyv::de::Pooling,
-                __D::Error: #rkyv::rancor::Source,
-            )),
-        ),
-        (
-            "bytecheck",
-            quote!(bytecheck(bounds(
-                __C: #rkyv::validation::ArchiveContext + #rkyv::validation::SharedContext,
-                __C::Error: #rkyv::rancor::Source,
-            ))),
-        ),
-    ];
-    let missing = bounds.into_iter().filter(|(word, _)| !has(&input.attrs, "rkyv", word));
-    missing.filter(|_| is_recursive).map(|(_, bound)| quote!(#[rkyv(#bound)])).collect()
-}
-
-fn fields(data: &mut Data) -> Vec<&mut Field> {
-    match data {
-        Data::Struct(data) => data.fields.iter_mut().collect(),
-        Data::Enum(data) => data.variants.iter_mut().flat_map(|it| &mut it.fields).collect(),
-        Data::Union(_) => Vec::new(),
-    }
+/// Whether the type's own attributes derive `wanted`.
+fn is_derived(attributes: &[Attribute], wanted: &Path) -> bool {
+    let name = wanted.segments.last().map(|it| it.ident.to_string()).unwrap_or_default();
+    let conditional = named(attributes, "cfg_attr").filter(|it| !mentions(it, "rkyv"));
+    named(attributes, "derive").chain(conditional).any(|it| mentions(it, &name))
 }

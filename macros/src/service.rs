@@ -4,16 +4,23 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
 use syn::parse::Parser;
 use syn::{
-    Attribute, Error, FnArg, Generics, Ident, ImplItem, Item, ItemImpl, ItemTrait, LitStr, Path,
-    Result, ReturnType, Signature, TraitItem, Type, Visibility, parse_quote,
+    Attribute, Error, FnArg, Generics, Ident, ImplItem, ImplItemFn, Item, ItemImpl, ItemTrait,
+    LitStr, Path, ReceiverKind, Result, ReturnType, Signature, TraitItem, TraitItemFn, Type,
+    Visibility, parse_quote,
 };
 
+use self::block::Block;
 use self::call::Call;
-use crate::arguments::{key, named, set, set_name, take};
+use crate::arguments::{key, set, set_name};
+use crate::types::last_segment;
 use crate::wire::NAME_LEN_MAX;
 
+mod attributes;
+mod block;
 mod call;
 mod client;
+mod reply;
+mod request;
 
 /// A service, however it was written.
 struct Service {
@@ -22,6 +29,8 @@ struct Service {
     ident: Ident,
     vis: Visibility,
     calls: Vec<Call>,
+    /// Mistakes that are reported only under their `#[cfg]`.
+    deferred: TokenStream,
     /// The type that implements `Service`, and its generics.
     server: (Type, Generics),
     /// The same as callers name it.
@@ -35,6 +44,7 @@ struct Arguments {
     root: Option<Path>,
     name: Option<LitStr>,
     is_strict: bool,
+    has_own_mailbox: bool,
 }
 
 /// After a mistake the item is still declared, so that one error is reported.
@@ -69,7 +79,14 @@ impl Arguments {
                 self.is_strict = true;
                 Ok(())
             }
-            _ => Err(meta.error("unknown argument: expected `name`, `strict` or `crate`")),
+            "own_mailbox" => {
+                self.has_own_mailbox = true;
+                Ok(())
+            }
+            _ => {
+                Err(meta
+                    .error("unknown argument: expected `name`, `strict`, `own_mailbox` or `crate`"))
+            }
         });
         parser.parse2(tokens)?;
         let why = "write down the service's name on the wire: `#[service(name = \"..\")]`";
@@ -79,21 +96,20 @@ impl Arguments {
 
 impl Service {
     fn of_impl(root: Path, item: &mut ItemImpl) -> Result<Self> {
-        let ident = call::last_segment(&item.self_ty).map(|it| it.ident.clone());
+        let ident = last_segment(&item.self_ty).map(|it| it.ident.clone());
         let owner = ident.clone().unwrap_or_else(|| format_ident!("Service"));
-        let calls = all(item.items.iter_mut().filter_map(|item| match item {
-            ImplItem::Fn(it) => {
-                let options = take(&mut it.attrs, "method");
-                Some(Call::parse(&root, &owner, &it.vis, &options, &it.attrs, &it.sig))
-            }
-            _ => None,
-        }));
+        let mut functions: Vec<_> = item.items.iter_mut().filter_map(as_function).collect();
+        let signatures = functions.iter().map(|it| &it.sig);
+        let mut block = Block::new(&root, &owner, &item.generics, &["Client"], signatures);
+        for function in &mut functions {
+            block.add(&function.vis, &mut function.attrs, &function.sig);
+        }
         if let Some((of, _)) = &item.trait_ {
             let why = "put `#[service]` on the trait itself, and not on its implementation";
             return Err(Error::new_spanned(of, why));
         }
         let ident = ident.ok_or(Error::new_spanned(&item.self_ty, "expected a named type"))?;
-        let calls = calls?;
+        let (calls, deferred) = block.finish()?;
         let widest = calls.iter().map(|call| &call.vis).max_by_key(|vis| match vis {
             Visibility::Public(_) => 3,
             Visibility::Restricted(within) => 1 + u8::from(within.path.is_ident("crate")),
@@ -102,32 +118,37 @@ impl Service {
         let vis = widest.cloned().unwrap_or(Visibility::Inherited);
         let server = ((*item.self_ty).clone(), item.generics.clone());
         let receiver = (quote!(Self), quote!(self));
-        Ok(Self { root, ident, vis, calls, called: server.clone(), server, receiver })
+        Ok(Self { root, ident, vis, calls, deferred, called: server.clone(), server, receiver })
     }
 
     /// Also returns the wrapper, which the orphan rule requires: `impl<T: Trait> Service for T`
     /// is not allowed.
     fn of_trait(root: Path, item: &mut ItemTrait) -> Result<(Self, TokenStream)> {
         let (ident, vis) = (item.ident.clone(), item.vis.clone());
+        let signatures = item.items.iter().filter_map(|item| match item {
+            TraitItem::Fn(it) => Some(&it.sig),
+            _ => None,
+        });
+        let mut block =
+            Block::new(&root, &ident, &item.generics, &["Client", "Service"], signatures);
         let mut unreachable = Vec::new();
-        let calls = all(item.items.iter_mut().map(|item| {
-            let TraitItem::Fn(it) = item else {
-                return Err(Error::new_spanned(item, "the trait of a service has only functions"));
+        for item in &mut item.items {
+            let TraitItem::Fn(function) = item else {
+                block.refuse(Error::new_spanned(item, "the trait of a service has only functions"));
+                continue;
             };
-            let options = take(&mut it.attrs, "method");
-            let call = Call::parse(&root, &ident, &vis, &options, &it.attrs, &it.sig)?;
-            unreachable.push(never_called(&it.attrs, &it.sig));
-            let output = match &it.sig.output {
-                ReturnType::Default => quote!(()),
-                ReturnType::Type(_, output) => output.to_token_stream(),
-            };
-            it.sig.asyncness = None;
-            it.sig.output = parse_quote! {
-                -> impl ::core::future::Future<Output = #output> + ::core::marker::Send
-            };
-            it.default = it.default.take().map(|body| parse_quote!({ async move #body }));
-            Ok(call)
-        }))?;
+            let is_call = block.add(&vis, &mut function.attrs, &function.sig);
+            if is_call || function.default.is_none() {
+                unreachable.push(never_called(&function.attrs, &function.sig));
+            }
+            if is_call {
+                make_send(function);
+            } else if function.default.is_none() && function.sig.receiver().is_none() {
+                let why = "give this function a body or `self`, or move it to another trait";
+                block.refuse(Error::new_spanned(&function.sig.ident, why));
+            }
+        }
+        let (calls, deferred) = block.finish()?;
         if !item.generics.params.is_empty() {
             let why = "the trait of a service has no generics: its messages are fixed types";
             return Err(Error::new_spanned(&item.generics, why));
@@ -151,13 +172,13 @@ impl Service {
         let server = (parse_quote!(#wrapper<__T>), parse_quote!(<__T: #ident>));
         let called = (parse_quote!(#wrapper), Generics::default());
         let receiver = (quote!(<__T as #ident>), quote!(&self.0));
-        Ok((Self { root, ident, vis, calls, server, called, receiver }, tokens))
+        Ok((Self { root, ident, vis, calls, deferred, server, called, receiver }, tokens))
     }
 
     /// `impl Service`, and for each call its method and its handler.
     fn server(&self, arguments: &Arguments) -> TokenStream {
-        let Self { root, calls, server: (server, generics), .. } = self;
-        let Arguments { name, is_strict, .. } = arguments;
+        let Self { root, calls, deferred, server: (server, generics), .. } = self;
+        let Arguments { name, is_strict, has_own_mailbox, .. } = arguments;
         let (parameters, _, bounds) = generics.split_for_impl();
         let enrolments = calls.iter().map(Call::enrolment);
         let methods = calls.iter().map(|call| call.marker(root));
@@ -166,10 +187,12 @@ impl Service {
             impl #parameters #root::Service for #server #bounds {
                 const NAME: &'static str = #name;
                 const IS_STRICT: bool = #is_strict;
+                const HAS_OWN_MAILBOX: bool = #has_own_mailbox;
                 fn methods(__methods: &mut #root::Methods<Self>) { #(#enrolments)* }
             }
             #(#methods)*
             #(#handlers)*
+            #deferred
         }
     }
 }
@@ -182,25 +205,31 @@ fn never_called(attributes: &[Attribute], signature: &Signature) -> TokenStream 
             *input.pat = parse_quote!(_);
         }
     }
-    let conditions = named(attributes, "cfg");
-    quote!(#(#conditions)* #signature { match *self {} })
+    let conditions = attributes::conditions(attributes);
+    let this = match signature.receiver().map(|it| &it.kind) {
+        Some(ReceiverKind::Value) => quote!(self),
+        _ => quote!(*self),
+    };
+    quote!(#conditions #signature { match #this {} })
 }
 
-/// All calls, or all mistakes in them.
-fn all(parsed: impl Iterator<Item = Result<Call>>) -> Result<Vec<Call>> {
-    let (mut calls, mut errors) = (Vec::<Call>::new(), Vec::new());
-    for call in parsed {
-        match call {
-            Ok(call) => {
-                errors.extend(calls.iter().find_map(|earlier| call.clash(earlier)));
-                calls.push(call);
-            }
-            Err(error) => errors.push(error),
-        }
+fn as_function(item: &mut ImplItem) -> Option<&mut ImplItemFn> {
+    match item {
+        ImplItem::Fn(function) => Some(function),
+        _ => None,
     }
-    let combined = errors.into_iter().reduce(|mut all, error| {
-        all.combine(error);
-        all
-    });
-    combined.map_or(Ok(calls), Err)
+}
+
+/// Rewrites an `async fn` of a trait so that its future is `Send`.
+fn make_send(function: &mut TraitItemFn) {
+    let output = match &function.sig.output {
+        ReturnType::Default => quote!(()),
+        ReturnType::Type(_, output) => output.to_token_stream(),
+    };
+    if function.sig.asyncness.take().is_some() {
+        function.sig.output = parse_quote! {
+            -> impl ::core::future::Future<Output = #output> + ::core::marker::Send
+        };
+        function.default = function.default.take().map(|body| parse_quote!({ async move #body }));
+    }
 }

@@ -7,6 +7,7 @@ use syn::spanned::Spanned;
 use syn::{Error, Expr, LitStr, Path, Result, Type};
 
 use crate::arguments::{key, set, set_name};
+use crate::width;
 
 /// Bytes of the longest name of a service or a method.
 pub(crate) const NAME_LEN_MAX: usize = 255;
@@ -15,6 +16,8 @@ pub(crate) const NAME_LEN_MAX: usize = 255;
 pub(crate) struct Wire {
     pub(crate) name: Option<LitStr>,
     pub(crate) reply: Option<Type>,
+    /// The reply as it was written, if `reply` is computed from that.
+    pub(crate) reply_written: Option<Type>,
     pub(crate) incoming: Option<Type>,
     pub(crate) outgoing: Option<Type>,
     error: Option<Type>,
@@ -59,11 +62,13 @@ impl Wire {
         self.incoming.is_some() || self.outgoing.is_some()
     }
 
-    /// The items that `impl Message` and `impl Method` share.
-    pub(crate) fn items(&self, root: &Path) -> TokenStream {
+    /// The items that `impl Message` and `impl Method` share. `of` is that trait.
+    pub(crate) fn items(&self, root: &Path, of: &TokenStream) -> TokenStream {
         let Self { name, is_idempotent, .. } = self;
         let reply = self.reply.as_ref().map_or_else(|| quote!(()), |reply| quote!(#reply));
-        let parts = [&self.reply, &self.incoming, &self.outgoing];
+        let written = self.reply_written.as_ref().or(self.reply.as_ref());
+        let check = hook("reply", root, &quote!(<Self as #root::#of>::Reply), written);
+        let parts = [written, self.incoming.as_ref(), self.outgoing.as_ref()];
         // If a body has no layout, the compiler points at the first one that is named.
         let span = parts.into_iter().flatten().next().map_or_else(|| name.span(), Spanned::span);
         let of = match self.is_streaming() {
@@ -76,6 +81,7 @@ impl Wire {
             const NAME: &'static str = #name;
             const IDEMPOTENT: bool = #is_idempotent;
             const LAYOUTS: #root::Layouts = #root::Layouts::#of #(.with_error::<#error>())*;
+            #check
         }
     }
 
@@ -84,12 +90,22 @@ impl Wire {
         let [incoming, outgoing] = [&self.incoming, &self.outgoing]
             .map(|chunk| chunk.as_ref().map_or_else(|| quote!(#root::Never), |it| quote!(#it)));
         let len_max = self.chunk_len_max.iter();
+        let checks = [
+            hook("in", root, &incoming, self.incoming.as_ref()),
+            hook("out", root, &outgoing, self.outgoing.as_ref()),
+        ];
         self.is_streaming().then(|| {
             quote! {
                 type In = #incoming;
                 type Out = #outgoing;
                 #(const CHUNK_LEN_MAX: u32 = #len_max;)*
+                #(#checks)*
             }
         })
     }
+}
+
+/// The function that searches a body of the type `ty`, if the method has one that needs it.
+fn hook(name: &str, root: &Path, ty: &TokenStream, written: Option<&Type>) -> Option<TokenStream> {
+    Some(width::hook(name, root, ty, &width::check(root, ty, written?)?))
 }

@@ -85,6 +85,7 @@
 //! The feature `secure` brings encryption, [`Builder::secret`], and `macros` brings `#[message]`
 //! and `#[service]`; the adapters have both on by default. `json`, `cbor` and `prost` bring
 //! [bodies in those formats](codec), and `tower` makes a client a `tower::Service`.
+//! `uuid` lets a message hold a `Uuid`; [`with`] has wrappers for other foreign types.
 //! `serde` reads and writes [`Config`] and [`protocol::rpc::Config`], and writes [`Stats`],
 //! [`Member`], [`Event`] and [`Snapshot`]; `metrics` hands statistics to the crate of that name;
 //! `fuzzing` is for chinwag's own fuzz targets and benches. It needs Rust 1.88 or newer.
@@ -122,6 +123,25 @@ mod node;
 mod serve;
 #[forbid(unsafe_code)]
 mod stats;
+
+/// What the code of the macros names. It is no part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use std::string::String;
+
+    #[cfg(feature = "macros")]
+    pub use chinwag_macros::{Archives, discard};
+
+    pub use crate::message::archive::explain_payload;
+    pub use crate::message::cause::in_field;
+    pub use crate::message::field::{Checked, is_field, is_field_with, tags};
+    pub use crate::message::width::plan::Of;
+    pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};
+    pub use crate::serve::signature::{
+        Answers, Borrowed, IntoReply, Is, Otherwise, Output, Parameter, is_output, is_request,
+        is_value,
+    };
+}
 
 #[cfg(feature = "fuzzing")]
 pub use base::secure::fuzzing;
@@ -184,6 +204,7 @@ pub use message::method::{
     Body, Described, Message, Method, Never, Payload, Raw, Received, Streaming,
 };
 pub use message::view::View;
+pub use message::with;
 pub use node::builder::{Builder, OnRuntime};
 pub use node::clock::Clock;
 pub use node::connections::ConnectionStats;

@@ -40,7 +40,9 @@ mod timestamp;
 
 pub use hlc::Hlc;
 pub use shared::SharedHlc;
-pub use timestamp::{ParseTimestampError, Stamp, Timestamp, Timestamps};
+pub use timestamp::{
+    ArchivedStamp, ArchivedTimestamp, ParseTimestampError, Stamp, Timestamp, Timestamps,
+};
 
 use core::time::Duration;
 

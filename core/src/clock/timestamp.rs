@@ -4,7 +4,7 @@ use core::fmt;
 use core::iter::FusedIterator;
 use core::str::FromStr;
 
-use crate::id::NodeId;
+use crate::id::{NodeId, read_in_place};
 use crate::time::WallTime;
 
 /// Hybrid logical time: 52 bits of microseconds since the UNIX epoch, then 12 bits of counter.
@@ -12,7 +12,20 @@ use crate::time::WallTime;
 /// Later is greater. Two nodes can give the same timestamp; [`Stamp`] tells these apart. The
 /// default is 0, before every timestamp that a clock gives.
 /// Its bits are in `docs/protocol.md` §3.1.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    rkyv::Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+)]
+#[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
 pub struct Timestamp(u64);
 
 impl Timestamp {
@@ -84,6 +97,13 @@ impl serde::Serialize for Timestamp {
     }
 }
 
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Timestamp {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        alloc::string::String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
 /// `micros.counter`, the counter with all its four digits, so that text sorts as the timestamps do.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -126,7 +146,21 @@ pub struct ParseTimestampError;
 /// When and where: the total order across nodes, time first (docs/protocol.md §3.2).
 ///
 /// The node id stands beside the time and is never packed into it, so ids keep their 64 bits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    rkyv::Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+)]
+#[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Stamp {
     /// When, by the clock of `node`.
     pub time: Timestamp,
@@ -139,6 +173,12 @@ impl fmt::Display for Stamp {
         write!(f, "{}@{}", self.time, self.node)
     }
 }
+
+read_in_place!(ArchivedTimestamp, Timestamp, |it| Timestamp(it.0.to_native()));
+read_in_place!(ArchivedStamp, Stamp, |it| Stamp {
+    time: it.time.to_native(),
+    node: it.node.to_native()
+});
 
 /// Timestamps that a clock has reserved for its caller, rising, as many as were asked for.
 ///

@@ -1,4 +1,4 @@
-//! The layouts of rkyv's own archived types. The words in here are part of the wire format.
+//! The layouts of rkyv's and chinwag's archived types. Their words are part of the wire format.
 
 use alloc::format;
 use core::ffi::CStr;
@@ -21,6 +21,7 @@ use rkyv::traits::ArchivePointee;
 use rkyv::{net, ops, primitive, tuple};
 
 use super::{Description, Layout};
+use crate::{clock, id};
 
 macro_rules! leaves {
     ($($type:ty => $kind:literal),* $(,)?) => {$(
@@ -68,7 +69,14 @@ leaves! {
     net::ArchivedSocketAddrV4 => "IPv4 socket address",
     net::ArchivedSocketAddrV6 => "IPv6 socket address",
     ops::ArchivedRangeFull => "full range", PhantomPinned => "()",
+
+    id::ArchivedNodeId => "node id", id::ArchivedEpoch => "epoch",
+    id::ArchivedIncarnation => "incarnation",
+    clock::ArchivedTimestamp => "timestamp", clock::ArchivedStamp => "stamp",
 }
+
+#[cfg(feature = "uuid")]
+leaves! { uuid::Uuid => "UUID" }
 
 /// `[generics] type => kind, how<Child>(step), ...;`
 macro_rules! containers {

@@ -1,16 +1,20 @@
 //! [`Call`]: one function of a service, and the handler that calls it.
 
 use proc_macro2::{Span, TokenStream};
-use quote::{ToTokens, format_ident, quote, quote_spanned};
+use quote::{ToTokens, format_ident, quote};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Error, FnArg, GenericArgument, Ident, LitStr, Path, PathArguments, PathSegment,
-    ReceiverKind, Result, ReturnType, Signature, Type, Visibility, parse_quote,
+    Attribute, Error, FnArg, Ident, LitStr, PatType, Path, ReceiverKind, Result, ReturnType,
+    Signature, Type, Visibility, parse_quote,
 };
 
-use super::Service;
-use crate::arguments::{key, named};
+use super::attributes::{Case, is_deprecated};
+use super::reply::{self, Reply};
+use super::request::Request;
+use super::{Block, Service};
+use crate::arguments::{key, named, set};
+use crate::types::{arguments, bare, is_plain, name, placed};
 use crate::wire::Wire;
 
 pub(super) struct Call {
@@ -21,61 +25,62 @@ pub(super) struct Call {
     pub(super) conditions: TokenStream,
     /// The type that implements `Method`: the message, or a generated marker.
     pub(super) method: Type,
-    pub(super) request: Option<Type>,
+    pub(super) request: Request,
     pub(super) wire: Wire,
     pub(super) is_one_way: bool,
     is_long: bool,
     is_serial: bool,
-    /// The handler's variables, in the order of the function's parameters.
-    arguments: Vec<Ident>,
-    returns_result: bool,
+    is_deprecated: bool,
+    /// The handler's expressions, in the order of the function's parameters.
+    arguments: Vec<TokenStream>,
+    /// The item that infers the reply, if one does.
+    inference: Option<TokenStream>,
     output: Span,
 }
 
 impl Call {
     pub(super) fn parse(
-        root: &Path,
-        owner: &Ident,
+        block: &Block,
         vis: &Visibility,
-        options: &[Attribute],
+        case: &Case,
         attributes: &[Attribute],
         signature: &Signature,
     ) -> Result<Self> {
         check(signature)?;
-        let conditions = named(attributes, "cfg");
         let mut call = Self {
             ident: signature.ident.clone(),
             vis: vis.clone(),
             docs: named(attributes, "doc").cloned().collect(),
-            conditions: quote!(#(#conditions)*),
-            method: marker_type(owner, &signature.ident),
-            request: None,
+            conditions: case.conditions.clone(),
+            method: marker_type(block, &signature.ident),
+            request: Request::Absent,
             wire: Wire::default(),
             is_one_way: false,
             is_long: false,
             is_serial: false,
+            is_deprecated: is_deprecated(attributes),
             arguments: Vec::new(),
-            returns_result: false,
+            inference: None,
             output: signature.ident.span(),
         };
-        options.iter().try_for_each(|attribute| call.read_options(attribute))?;
-        for input in &signature.inputs {
-            if let FnArg::Typed(input) = input {
-                call.read_parameter(root, &input.ty)?;
+        call.read_options(&case.options)?;
+        call.read_parameters(&block.root, signature)?;
+        call.wire.check()?;
+        match (&call.wire.name, &call.request) {
+            (Some(_), _) => {}
+            (None, Request::Viewed(message)) => call.method = message.clone(),
+            (None, _) => {
+                let why = "a call without a message needs a name: add `#[method(name = \"..\")]`, \
+                           or move a helper to an `impl` block of its own";
+                return Err(Error::new_spanned(&call.ident, why));
             }
         }
         if let ReturnType::Type(_, output) = &signature.output {
-            let result = last_segment(output).filter(|it| it.ident.to_string().ends_with("Result"));
-            (call.returns_result, call.output) = (result.is_some(), output.span());
-            call.wire.reply = Some(result.and_then(first_argument).unwrap_or(output).clone());
+            call.read_output(block, output);
         }
-        call.wire.check()?;
-        if call.wire.name.is_none() && call.request.is_none() {
-            let why = "a call without a message needs a name: add `#[method(name = \"..\")]`";
-            return Err(Error::new_spanned(&call.ident, why));
-        }
-        let is_unit = |reply: &Type| matches!(reply, Type::Tuple(it) if it.elems.is_empty());
-        if call.is_one_way && (call.wire.is_streaming() || !call.wire.reply.iter().all(is_unit)) {
+        let is_unit = |reply: &Type| matches!(bare(reply), Type::Tuple(it) if it.elems.is_empty());
+        let answers = call.inference.is_none() && !call.wire.reply.iter().all(is_unit);
+        if call.is_one_way && (call.wire.is_streaming() || answers) {
             return Err(Error::new(call.output, "a one-way message has no reply and no streams"));
         }
         if call.is_serial && !call.is_one_way {
@@ -85,61 +90,73 @@ impl Call {
         Ok(call)
     }
 
-    fn read_options(&mut self, attribute: &Attribute) -> Result<()> {
-        attribute.parse_nested_meta(|meta| {
-            match &*key(&meta) {
-                "one_way" => self.is_one_way = true,
-                "long" => self.is_long = true,
-                "serial" => self.is_serial = true,
-                "reply" | "incoming" | "outgoing" => {
-                    return Err(meta.error("the function's signature gives this type"));
+    fn read_options(&mut self, attributes: &[Attribute]) -> Result<()> {
+        let mut marker = None::<Ident>;
+        for attribute in attributes {
+            attribute.parse_nested_meta(|meta| {
+                match &*key(&meta) {
+                    "one_way" => self.is_one_way = true,
+                    "long" => self.is_long = true,
+                    "serial" => self.is_serial = true,
+                    "marker" => set(&mut marker, &meta)?,
+                    "incoming" | "outgoing" => {
+                        return Err(meta.error("the function's signature gives this type"));
+                    }
+                    _ if self.wire.parse(&meta)? => {}
+                    _ => {
+                        return Err(meta.error(
+                            "unknown argument: expected `name`, `idempotent`, `error`, `reply`, \
+                             `marker`, `chunk_len_max`, `one_way`, `serial` or `long`",
+                        ));
+                    }
                 }
-                _ if self.wire.parse(&meta)? => {}
-                _ => {
-                    return Err(meta.error(
-                        "unknown argument: expected `name`, `idempotent`, `error`, \
-                         `chunk_len_max`, `one_way`, `serial` or `long`",
-                    ));
-                }
-            }
-            Ok(())
-        })
+                Ok(())
+            })?;
+        }
+        let Some(marker) = marker else { return Ok(()) };
+        self.method = parse_quote!(#marker);
+        let why = "only a function with `name = \"..\"` has a marker";
+        self.wire.name.as_ref().map(drop).ok_or_else(|| Error::new_spanned(marker, why))
     }
 
-    fn read_parameter(&mut self, root: &Path, ty: &Type) -> Result<()> {
-        let segment = last_segment(ty);
-        let name = segment.map(|it| it.ident.to_string()).unwrap_or_default();
-        let is_context = matches!(ty, Type::Reference(it)
-            if last_segment(&it.elem).is_some_and(|it| it.ident == "Context"));
-        let (variable, slot, body) = match (&*name, segment.and_then(first_argument)) {
-            _ if is_context => {
-                self.arguments.push(Ident::new("__cx", ty.span()));
-                return Ok(());
-            }
-            ("Incoming", Some(chunk)) => ("__incoming", &mut self.wire.incoming, chunk.clone()),
-            ("Outgoing", Some(chunk)) => ("__outgoing", &mut self.wire.outgoing, chunk.clone()),
-            ("View", Some(message)) => {
-                if self.wire.name.is_none() {
-                    self.method = message.clone();
+    fn read_parameters(&mut self, root: &Path, signature: &Signature) -> Result<()> {
+        let mut sent: Vec<&PatType> = Vec::new();
+        for input in &signature.inputs {
+            let FnArg::Typed(input @ PatType { ty, .. }) = input else { continue };
+            let chunk = arguments(ty).first().map(|&chunk| chunk.clone());
+            let argument = match (bare(ty), &*name(ty), chunk) {
+                (Type::Reference(it), ..) => context(root, &it.elem)?,
+                (_, "Incoming", Some(chunk)) => {
+                    stream(&mut self.wire.incoming, chunk, ty).map(|()| quote!(__incoming))?
                 }
-                ("__request", &mut self.request, message.clone())
-            }
-            _ if self.wire.name.is_none() || matches!(ty, Type::Reference(_)) => {
-                let why = "expected `View<Message>`, `&Context`, `Incoming<T>` or `Outgoing<T>`; \
-                           for a request such as `Json<T>` or `Bytes`, add \
-                           `#[method(name = \"..\")]`";
-                return Err(Error::new_spanned(ty, why));
-            }
-            ("Bytes", None) => ("__request", &mut self.request, parse_quote!(#root::Raw)),
-            _ => ("__request", &mut self.request, ty.clone()),
-        };
-        if slot.replace(body).is_some() {
-            let why = "a call has one request, and one stream in each direction: put the values \
-                       into one message";
-            return Err(Error::new_spanned(ty, why));
+                (_, "Outgoing", Some(chunk)) => {
+                    stream(&mut self.wire.outgoing, chunk, ty).map(|()| quote!(__outgoing))?
+                }
+                _ => {
+                    sent.push(input);
+                    Request::variable(sent.len() - 1).into_token_stream()
+                }
+            };
+            self.arguments.push(placed(argument, ty.span()));
         }
-        self.arguments.push(Ident::new(variable, ty.span()));
+        self.request = Request::read(&sent, self.wire.name.is_some())?;
         Ok(())
+    }
+
+    fn read_output(&mut self, block: &Block, output: &Type) {
+        self.output = output.span();
+        if self.wire.reply.is_some() {
+            return;
+        }
+        self.wire.reply = Some(match Reply::of(output, &block.generics) {
+            Reply::Evident(reply) => reply,
+            Reply::Inferred(output) => {
+                let (item, reply) = reply::infer(&block.root, &self.method, &output);
+                self.inference = Some(item);
+                self.wire.reply_written = Some(reply::likely(&output).clone());
+                reply
+            }
+        });
     }
 
     /// The error if this call and an `earlier` one are the same method.
@@ -158,17 +175,21 @@ impl Call {
     pub(super) fn marker(&self, root: &Path) -> Option<TokenStream> {
         let Self { vis, conditions, method, wire, .. } = self;
         let doc = format!("The method `{}`.", wire.name.as_ref()?.value());
-        let request = self.request.as_ref().map_or_else(|| quote!(()), |it| quote!(#it));
-        let (items, stream_items) = (wire.items(root), wire.stream_items(root).into_iter());
+        let (request, check) = (self.request.body(root), self.request.hook(root));
+        let items = wire.items(root, &quote!(Method));
+        let (inference, stream_items) =
+            (self.inference.iter(), wire.stream_items(root).into_iter());
         Some(quote! {
             #conditions
             #[doc = #doc]
             #[derive(Clone, Copy, Debug)]
             #vis struct #method;
+            #(#conditions #inference)*
             #conditions
             impl #root::Method for #method {
                 type Request = #request;
                 #items
+                #check
             }
             #(#conditions impl #root::Streaming for #method { #stream_items })*
         })
@@ -183,57 +204,69 @@ impl Call {
 
     /// `impl Handler` or `impl StreamHandler`.
     pub(super) fn handler(&self, service: &Service) -> TokenStream {
-        let Self { ident, conditions, method, arguments, is_long, .. } = self;
+        let Self { ident, conditions, method, arguments, is_long, wire, .. } = self;
         let Service { root, server: (server, generics), receiver: (owner, this), .. } = service;
         let (parameters, _, bounds) = generics.split_for_impl();
-        // The same identifiers as in the call, because hygiene tells others apart.
-        let [cx, request, incoming, outgoing] = ["__cx", "__request", "__incoming", "__outgoing"]
-            .map(|name| {
-                arguments.iter().find(|it| *it == name).map_or(quote!(_), |it| quote!(#it))
-            });
-        let (handler, streams) = match self.wire.is_streaming() {
+        let (handler, streams) = match wire.is_streaming() {
             false => (quote!(Handler), quote!()),
             true => {
                 let streams = quote! {
-                    #incoming: #root::Incoming<<#method as #root::Streaming>::In>,
-                    #outgoing: #root::Outgoing<<#method as #root::Streaming>::Out>,
+                    __incoming: #root::Incoming<<#method as #root::Streaming>::In>,
+                    __outgoing: #root::Outgoing<<#method as #root::Streaming>::Out>,
                 };
                 (quote!(StreamHandler), streams)
             }
         };
+        let reply = quote!(<#method as #root::Method>::Reply);
+        let expected = if self.is_one_way { quote!(()) } else { reply.clone() };
         // A reply of the wrong type is reported at the function's return type.
-        let reply = Ident::new("__reply", self.output);
-        let result = match self.returns_result {
-            true => quote_spanned!(self.output=> #reply.map_err(::core::convert::Into::into)),
-            false => quote_spanned!(self.output=> ::core::result::Result::Ok(#reply)),
-        };
-        let body = quote!(let #reply = #owner::#ident(#this, #(#arguments),*).await; #result);
+        let result = quote!(#root::__private::IntoReply::<#expected>::into_reply(__reply));
+        let (take, result) = (self.request.take(root), placed(result, self.output));
         let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
+        let deprecated = self.is_deprecated.then(|| quote!(#[allow(deprecated)]));
         let handle = Ident::new("handle", ident.span());
         quote! {
             #conditions
-            #[allow(clippy::let_unit_value, clippy::useless_conversion)]
+            #deprecated
+            #[allow(clippy::let_unit_value, clippy::unit_arg)]
             impl #parameters #root::#handler<#method> for #server #bounds {
                 const IS_LONG: bool = #is_long;
                 #serial
                 async fn #handle(
                     &self,
-                    #cx: &#root::Context,
-                    #request: #root::Received<<#method as #root::Method>::Request>,
+                    __cx: &#root::Context,
+                    __request: #root::Received<<#method as #root::Method>::Request>,
                     #streams
-                ) -> ::core::result::Result<<#method as #root::Method>::Reply, #root::Status> {
-                    #body
+                ) -> ::core::result::Result<#reply, #root::Status> {
+                    #take
+                    let __reply = #owner::#ident(#this, #(#arguments),*).await;
+                    #result
                 }
             }
         }
     }
 }
 
+/// The argument for a parameter of the type `&borrowed`.
+fn context(root: &Path, borrowed: &Type) -> Result<TokenStream> {
+    if is_plain(borrowed) || name(borrowed) == "str" {
+        let why = "only `&Context` is taken by reference: take `String` for `&str`, and `Vec<T>` \
+                   for `&[T]`";
+        return Err(Error::new_spanned(borrowed, why));
+    }
+    Ok(quote!(#root::__private::Borrowed::of(__cx)))
+}
+
+fn stream(slot: &mut Option<Type>, chunk: Type, written: &Type) -> Result<()> {
+    match slot.replace(chunk) {
+        Some(_) => Err(Error::new_spanned(written, "a call has one stream in each direction")),
+        None => Ok(()),
+    }
+}
+
 fn check(signature: &Signature) -> Result<()> {
     if signature.asyncness.is_none() {
-        let why = "every function of a service is a call, and so an `async fn`: move any other \
-                   function to an `impl` block of its own";
-        return Err(Error::new_spanned(&signature.ident, why));
+        return Err(Error::new_spanned(&signature.ident, "a call is an `async fn`"));
     }
     if !signature.generics.params.is_empty() {
         let why = "a call has no generics: its messages are fixed types";
@@ -247,29 +280,16 @@ fn check(signature: &Signature) -> Result<()> {
     }
 }
 
-/// `Greeter` and `say_hello` give `GreeterSayHello`.
-fn marker_type(owner: &Ident, function: &Ident) -> Type {
-    let mut name = owner.unraw().to_string();
+/// `Greeter` and `say_hello` give `GreeterSayHello`, or `GreeterSayHelloMethod` if that is taken.
+fn marker_type(block: &Block, function: &Ident) -> Type {
+    let mut name = block.ident.unraw().to_string();
     for word in function.unraw().to_string().split('_') {
         let mut letters = word.chars();
         name.extend(letters.next().into_iter().flat_map(char::to_uppercase).chain(letters));
     }
+    while block.taken.contains(&name) {
+        name += "Method";
+    }
     let marker = format_ident!("{name}", span = function.span());
     parse_quote!(#marker)
-}
-
-pub(super) fn last_segment(ty: &Type) -> Option<&PathSegment> {
-    match ty {
-        Type::Path(ty) => ty.path.segments.last(),
-        Type::Group(ty) => last_segment(&ty.elem),
-        _ => None,
-    }
-}
-
-fn first_argument(segment: &PathSegment) -> Option<&Type> {
-    let PathArguments::AngleBracketed(arguments) = &segment.arguments else { return None };
-    arguments.args.iter().find_map(|argument| match argument {
-        GenericArgument::Type(ty) => Some(ty),
-        _ => None,
-    })
 }

@@ -32,10 +32,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
 
 fn method(root: &Path, call: &Call) -> TokenStream {
     let Call { ident, vis, docs, conditions, method, .. } = call;
-    let (parameter, request) = match &call.request {
-        Some(request) => (quote!(request: &#request), quote!(request)),
-        None => (quote!(), quote!(&())),
-    };
+    let (parameter, request) = call.request.of_client(root);
     let (output, body) = if call.is_one_way {
         (quote!(()), quote!(send_method::<#method>(#request).await))
     } else if call.wire.is_streaming() {
@@ -47,6 +44,7 @@ fn method(root: &Path, call: &Call) -> TokenStream {
     let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();
     quote! {
         #conditions
+        #[allow(clippy::too_many_arguments)]
         #(#docs)*
         #(#[doc = #doc])*
         #vis async fn #ident(&self, #parameter) -> ::core::result::Result<#output, #root::Status> {

@@ -8,7 +8,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
-use crate::call::source::{Encode as _, Source};
+use crate::call::source::{self, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
@@ -336,7 +336,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {
     Ok(OutboundRequest {
-        body: body.encode_request()?,
+        body: source::encode::<M>(body)?,
         service: S::NAME,
         method: M::NAME,
         fingerprint: call_fingerprint::<M>(),

@@ -5,7 +5,7 @@ use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Status};
 
 use crate::call::target::OutboundRequest;
-use crate::message::method::Body;
+use crate::message::method::{Body, Method, encode_checked};
 
 pub(crate) enum Source<'a> {
     /// The request stays whole until the call ends.
@@ -23,10 +23,18 @@ pub(crate) trait Encode: Sync {
 impl<B: Body> Encode for B {
     #[inline(always)]
     fn encode_request(&self) -> Result<Bytes, Status> {
-        let failed =
-            |error| Status::unsent(Code::Internal, format!("request not encoded: {error}"));
-        self.encode().map_err(failed)
+        self.encode().map_err(not_encoded)
     }
+}
+
+/// Returns the bytes of a request of the method `M`.
+#[inline(always)]
+pub(super) fn encode<M: Method>(request: &M::Request) -> Result<Bytes, Status> {
+    encode_checked(M::__check_request(), request).map_err(not_encoded)
+}
+
+fn not_encoded(error: impl std::fmt::Display) -> Status {
+    Status::unsent(Code::Internal, format!("request not encoded: {error}"))
 }
 
 impl<'a> Source<'a> {

@@ -287,7 +287,7 @@ pub(crate) fn open<M: Streaming>(
     };
     let incoming = Incoming::new(end.twin(), meter.clone());
     let reader = CallReader { incoming, answer, failover: Mutex::default() };
-    Ok(StreamCall { reader, outgoing: Outgoing::new(end, meter, true) })
+    Ok(StreamCall { reader, outgoing: Outgoing::new(end, meter, true, M::__check_in()) })
 }
 
 type Opened = (Peer, End, Option<Outstanding>);

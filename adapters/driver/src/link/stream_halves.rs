@@ -14,7 +14,8 @@ use futures_core::Stream;
 use crate::base::pipe::{Arrival, Pipe};
 use crate::link::local::LocalEnd;
 use crate::link::streams::RemoteEnd;
-use crate::message::method::{Body, Received};
+use crate::message::method::{Body, Received, encode_checked};
+use crate::message::width::Check;
 use crate::stats::meter::Meter;
 
 /// One end of the stream of a call, its types forgotten.
@@ -150,12 +151,12 @@ pub struct Outgoing<B> {
     meter: Arc<Meter>,
     /// Where dropping it unfinished cancels.
     is_callers: bool,
-    body: PhantomData<fn(B)>,
+    check: Check<B>,
 }
 
 impl<B: Body> Outgoing<B> {
-    pub(crate) fn new(end: End, meter: Arc<Meter>, is_callers: bool) -> Self {
-        Self { end, meter, is_callers: is_callers && B::IS_CHUNK, body: PhantomData }
+    pub(crate) fn new(end: End, meter: Arc<Meter>, is_callers: bool, check: Check<B>) -> Self {
+        Self { end, meter, is_callers: is_callers && B::IS_CHUNK, check }
     }
 
     /// Sends a chunk, once the other end has room for it. `Ok` says that it was queued. Dropping
@@ -176,7 +177,7 @@ impl<B: Body> Outgoing<B> {
     pub async fn send_with(&mut self, chunk: &B, attachments: &[Bytes]) -> Result<(), Status> {
         let not_encoded =
             |error| Status::new(Code::Internal, format!("chunk not encoded: {error}"));
-        let body = chunk.encode().map_err(not_encoded)?;
+        let body = encode_checked(self.check, chunk).map_err(not_encoded)?;
         poll_fn(|cx| self.end.poll_send(cx, &body, attachments)).await?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());
         Ok(())

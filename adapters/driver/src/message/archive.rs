@@ -14,6 +14,7 @@ use rkyv::rancor::Error;
 use rkyv::ser::allocator::Arena;
 
 use crate::message::buffers::{self, Buffer};
+use crate::message::cause;
 use crate::message::method::Payload;
 
 /// Bytes of a chunk: what a short message keeps alive until it is sent.
@@ -47,6 +48,12 @@ pub(crate) fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
         // Serializing calls the user's code, which has come here again.
         Err(_) => encode_nested(payload),
     })
+}
+
+/// Returns why `payload` was not encoded.
+#[cold]
+pub fn explain_payload<T: Payload>(payload: &T, error: &Error) -> String {
+    cause::explain(error, &|| drop(encode_nested(payload)))
 }
 
 #[cold]

@@ -17,6 +17,8 @@ use rkyv::{Archive, Archived, Serialize};
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
 use crate::message::view::{ALIGN, View};
+use crate::message::width::Check;
+use crate::message::{archive, width};
 
 /// What a message's body can be: any [`Payload`], which is received as a [`View`] of it; [`Raw`],
 /// which is received as the [`Bytes`] it is; or [`Encoded`](crate::Encoded), which holds a serde or
@@ -57,6 +59,16 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     fn receive(bytes: Bytes) -> Result<Self::Received, Malformed>;
 }
 
+/// Returns the bytes of `body`, unless `check` finds a number in it that does not fit.
+#[inline(always)]
+pub(crate) fn encode_checked<B: Body>(
+    check: Check<B>,
+    body: &B,
+) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+    width::check(check, body)?;
+    body.encode()
+}
+
 /// What the receiver of a `B` gets: a [`View`] of a typed body, [`Bytes`] of a raw one.
 pub type Received<B> = <B as Body>::Received;
 
@@ -67,7 +79,8 @@ impl<T: Payload> Body for T {
 
     #[inline]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
-        Ok(crate::message::archive::encode(self)?)
+        width::check_exact(self)?;
+        archive::encode(self).map_err(|error| archive::explain_payload(self, &error).into())
     }
 
     #[inline]
@@ -219,6 +232,13 @@ pub trait Message: Payload + Sized {
     /// Whether handling it twice is as good as once. Such calls may be retried although the first
     /// attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
     const IDEMPOTENT: bool = false;
+
+    /// Searches a reply for a `usize` that does not fit.
+    #[doc(hidden)]
+    #[inline]
+    fn __check_reply() -> Check<Self::Reply> {
+        None
+    }
 }
 
 /// A method: what goes in, what comes out, and its name. Every [`Message`] is one; a method whose
@@ -259,6 +279,20 @@ pub trait Method: 'static {
 
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
+
+    /// Searches a request for a `usize` that does not fit.
+    #[doc(hidden)]
+    #[inline]
+    fn __check_request() -> Check<Self::Request> {
+        None
+    }
+
+    /// Searches a reply for a `usize` that does not fit.
+    #[doc(hidden)]
+    #[inline]
+    fn __check_reply() -> Check<Self::Reply> {
+        None
+    }
 }
 
 #[diagnostic::do_not_recommend]
@@ -269,6 +303,11 @@ impl<M: Message> Method for M {
     const FINGERPRINT: Fingerprint = <M as Message>::FINGERPRINT;
     const LAYOUTS: Layouts = <M as Message>::LAYOUTS;
     const IDEMPOTENT: bool = <M as Message>::IDEMPOTENT;
+
+    #[inline]
+    fn __check_reply() -> Check<M::Reply> {
+        <M as Message>::__check_reply()
+    }
 }
 
 /// A method whose caller, or handler, or both send chunks beside the request and the reply.
@@ -318,6 +357,20 @@ pub trait Streaming: Method {
     /// The directions in which the call carries chunks.
     #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
+
+    /// Searches a chunk of the caller for a `usize` that does not fit.
+    #[doc(hidden)]
+    #[inline]
+    fn __check_in() -> Check<Self::In> {
+        None
+    }
+
+    /// Searches a chunk of the handler for a `usize` that does not fit.
+    #[doc(hidden)]
+    #[inline]
+    fn __check_out() -> Check<Self::Out> {
+        None
+    }
 }
 
 impl Layouts {

@@ -3,9 +3,14 @@
 pub(crate) mod answer;
 pub(crate) mod archive;
 mod buffers;
+mod cast;
+pub(crate) mod cause;
 pub mod codec;
+pub(crate) mod field;
 pub(crate) mod layouts;
 pub(crate) mod malformed;
 pub(crate) mod method;
 pub(crate) mod mismatch;
 pub(crate) mod view;
+pub(crate) mod width;
+pub mod with;

@@ -1,21 +1,25 @@
 //! [`View`]: a received message, read where it lies.
-#![allow(unsafe_code)] // The only file of the project with `unsafe`; see `Deref` and `Stop`.
+#![allow(unsafe_code)] // See `Deref` and `Stop`.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 use std::num::NonZeroUsize;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rkyv::Archive;
 use rkyv::api::access_with_context;
+use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::{Error, Failure};
 use rkyv::validation::archive::ArchiveValidator;
 use rkyv::validation::shared::SharedValidator;
 use rkyv::validation::{ArchiveContext, Validator};
+use rkyv::{Archive, Deserialize};
 
 use crate::base::limits::DEPTH_MAX;
+use crate::message::cause;
 use crate::message::malformed::{Fault, Malformed};
 use crate::message::method::Payload;
 
@@ -31,8 +35,11 @@ const WIDE_ALIGN: usize = 4096;
 /// [`Archived<T>`](rkyv::Archived).
 ///
 /// Cloning counts a reference. The bytes stay alive as long as any clone does, so a small view may
-/// keep a receive buffer alive: take what is needed out of it (`rkyv::deserialize`, or
+/// keep a receive buffer alive: take what is needed out of it ([`View::into_owned`], or
 /// [`View::bytes`]) to keep it for long.
+///
+/// A view is compared, hashed and displayed as its archived value is. `#[message(derive(..))]`
+/// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
 pub struct View<T: Archive> {
     bytes: Bytes,
     /// `Send` and `Sync` exactly as a shared pointer to the archived value would be.
@@ -103,6 +110,30 @@ impl<T: Payload> View<T> {
     }
 }
 
+impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> View<T> {
+    /// Copies the message into the value that was sent.
+    ///
+    /// ```
+    /// # fn handler(names: chinwag::View<Vec<String>>) -> Result<(), chinwag::Status> {
+    /// let names: Vec<String> = names.into_owned()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The wrapper of a field, such as [`AsText`](crate::with::AsText), refuses what was sent.
+    pub fn into_owned(self) -> Result<T, Malformed> {
+        self.owned()
+    }
+
+    #[inline]
+    pub(crate) fn owned(&self) -> Result<T, Malformed> {
+        let read = || rkyv::deserialize::<T, Error>(&**self);
+        let why = |error| cause::explain(&error, &|| drop(read()));
+        read().map_err(|error| Malformed::undecodable("value", &why(error)))
+    }
+}
+
 /// Where validation stopped.
 struct Stop {
     error: Error,
@@ -156,6 +187,38 @@ impl<T: Archive> Deref for View<T> {
 impl<T: Archive> Clone for View<T> {
     fn clone(&self) -> Self {
         Self { bytes: self.bytes.clone(), archived: PhantomData }
+    }
+}
+
+impl<T: Archive<Archived: PartialEq<U>>, U: ?Sized> PartialEq<U> for View<T> {
+    fn eq(&self, other: &U) -> bool {
+        **self == *other
+    }
+}
+
+impl<T: Archive<Archived: Eq + PartialEq<Self>>> Eq for View<T> {}
+
+impl<T: Archive<Archived: PartialOrd<U>>, U: ?Sized> PartialOrd<U> for View<T> {
+    fn partial_cmp(&self, other: &U) -> Option<Ordering> {
+        (**self).partial_cmp(other)
+    }
+}
+
+impl<T: Archive<Archived: Ord + PartialOrd<Self>>> Ord for View<T> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (**self).cmp(other)
+    }
+}
+
+impl<T: Archive<Archived: Hash>> Hash for View<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (**self).hash(state);
+    }
+}
+
+impl<T: Archive<Archived: fmt::Display>> fmt::Display for View<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
     }
 }
 

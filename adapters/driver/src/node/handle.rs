@@ -99,7 +99,7 @@ impl Node {
 
     // ---- services and calls ----
 
-    /// Offers a service, from now on.
+    /// Offers a service, from now on. To keep using it yourself, pass an `Arc` of it.
     ///
     /// # Errors
     /// See [`AddServiceError`].

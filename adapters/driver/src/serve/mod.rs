@@ -11,4 +11,5 @@ pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod service;
 pub(crate) mod shared;
+pub(crate) mod signature;
 pub(crate) mod tasks;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::marker::PhantomData;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -21,7 +22,9 @@ use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Response;
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
-use crate::message::method::{Body, Method, Streaming, call_fingerprint, stream_fingerprint};
+use crate::message::method::{
+    Body, Method, Streaming, call_fingerprint, encode_checked, stream_fingerprint,
+};
 use crate::message::mismatch;
 use crate::serve::context::Context;
 use crate::serve::pace::Pace;
@@ -67,7 +70,14 @@ pub(crate) struct Enrolment<S> {
     offer: Offer<S>,
 }
 
-type Offer<S> = fn(Arc<Resident<S>>, Arc<Meter>) -> Arc<dyn Endpoint>;
+/// Makes the endpoint. It gets the service, and the place where that is to be dropped.
+type Offer<S> = Box<
+    dyn Fn(&Arc<S>, Option<Arc<Scope>>, Arc<Meter>) -> Arc<dyn Endpoint>
+        + Send
+        + Sync
+        + UnwindSafe
+        + RefUnwindSafe,
+>;
 
 impl<S: Service> Enrolment<S> {
     pub(crate) fn of<M: Method>() -> Self
@@ -77,7 +87,8 @@ impl<S: Service> Enrolment<S> {
         Self {
             fingerprint: M::FINGERPRINT,
             layouts: Layouts::in_call::<M>(),
-            offer: |service, meter| {
+            offer: Box::new(|service, home, meter| {
+                let service = Resident::new(service.clone(), home);
                 let about = About {
                     shape: Shape::UNARY,
                     service: S::NAME,
@@ -90,7 +101,7 @@ impl<S: Service> Enrolment<S> {
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Offered::<S, M> { service, about, method: PhantomData })
-            },
+            }),
         }
     }
 
@@ -101,7 +112,8 @@ impl<S: Service> Enrolment<S> {
         Self {
             fingerprint: M::STREAM_FINGERPRINT,
             layouts: Layouts::in_stream::<M>(),
-            offer: |service, meter| {
+            offer: Box::new(|service, home, meter| {
+                let service = Resident::new(service.clone(), home);
                 let about = About {
                     shape: M::SHAPE,
                     service: S::NAME,
@@ -114,13 +126,20 @@ impl<S: Service> Enrolment<S> {
                     is_validated: M::Request::IS_VALIDATED,
                 };
                 Arc::new(Streamed::<S, M> { service, about, method: PhantomData })
-            },
+            }),
         }
+    }
+
+    /// The same method of a service that its owner shares with the node.
+    pub(crate) fn shared(self) -> Enrolment<Arc<S>> {
+        let Self { fingerprint, layouts, offer } = self;
+        let offer: Offer<Arc<S>> = Box::new(move |outer, home, meter| offer(outer, home, meter));
+        Enrolment { fingerprint, layouts, offer }
     }
 }
 
 struct Offered<S, M> {
-    service: Arc<Resident<S>>,
+    service: Resident<Arc<S>>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -132,7 +151,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
         // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
         let future = Box::write(Box::new_uninit(), async move {
             let result = match M::Request::receive(body) {
-                Ok(request) => handled(self.service.handle(&cx, request).await),
+                Ok(request) => handled::<M>(S::handle(&self.service, &cx, request).await),
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)
@@ -146,7 +165,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
 }
 
 struct Streamed<S, M> {
-    service: Arc<Resident<S>>,
+    service: Resident<Arc<S>>,
     about: About,
     method: PhantomData<fn(M)>,
 }
@@ -159,9 +178,11 @@ impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
                 return Status::new(Code::Cancelled, "the call is over").into();
             };
             let incoming = Incoming::new(end.twin(), self.about.meter.clone());
-            let outgoing = Outgoing::new(end, self.about.meter.clone(), false);
+            let outgoing = Outgoing::new(end, self.about.meter.clone(), false, M::__check_out());
             let result = match M::Request::receive(body) {
-                Ok(request) => handled(self.service.handle(&cx, request, incoming, outgoing).await),
+                Ok(request) => {
+                    handled::<M>(S::handle(&self.service, &cx, request, incoming, outgoing).await)
+                }
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)
@@ -183,9 +204,10 @@ fn not_received(malformed: &Malformed) -> Status {
 /// from a nested call, of which that is true: the caller would ask again, and the handler would run
 /// twice (`docs/protocol.md` §5.5.3).
 #[inline]
-fn handled<B: Body>(result: Result<B, Status>) -> Result<Bytes, Status> {
+fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Bytes, Status> {
     let not_encoded = |error| Status::new(Code::Internal, format!("reply not encoded: {error}"));
-    result.map_err(Status::having_run).and_then(|reply| reply.encode().map_err(not_encoded))
+    let encode = |reply| encode_checked(M::__check_reply(), &reply).map_err(not_encoded);
+    result.map_err(Status::having_run).and_then(encode)
 }
 
 /// `endpoint`, if calls of `shape` are for it. Fingerprints tell shapes apart, so only a caller
@@ -225,7 +247,7 @@ impl Registry {
     }
 
     pub(crate) fn add<S: Service>(&self, service: S) -> Result<(), AddServiceError> {
-        let service = Resident::new(service, self.home.clone());
+        let service = Resident::new(Arc::new(service), self.home.clone());
         let methods = Methods::<S>::of_service()?;
         let writer = lock(&self.writer);
         if *writer {
@@ -235,9 +257,9 @@ impl Registry {
         if services.contains_key(S::NAME) {
             return Err(AddServiceError::DuplicateService(S::NAME));
         }
-        let (service, meters) = (Arc::new(service), self.meters.of(S::NAME));
+        let meters = self.meters.of(S::NAME);
         let offer = |(name, method): (&'static str, Enrolment<S>)| {
-            (name, (method.offer)(service.clone(), meters.of(name).clone()))
+            (name, (method.offer)(&service, self.home.clone(), meters.of(name).clone()))
         };
         services.insert(S::NAME, methods.table.into_iter().map(offer).collect());
         self.replace(services, writer);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
+use std::sync::Arc;
 
 use chinwag_core::rpc::{Fingerprint, Status, config::NAME_LEN_MAX};
 
@@ -61,6 +62,20 @@ pub trait Service: Sized + Send + Sync + 'static {
 
     /// Names the methods: one [`Methods::add`] for each message the service handles.
     fn methods(methods: &mut Methods<Self>);
+}
+
+/// A service that its owner keeps using: `node.add_service(shop.clone())`. Callers name it as `S`.
+impl<S: Service> Service for Arc<S> {
+    const NAME: &'static str = S::NAME;
+    const IS_STRICT: bool = S::IS_STRICT;
+    const HAS_OWN_MAILBOX: bool = S::HAS_OWN_MAILBOX;
+
+    fn methods(methods: &mut Methods<Self>) {
+        let mut own = Methods { table: BTreeMap::new(), fault: None };
+        S::methods(&mut own);
+        methods.table.extend(own.table.into_iter().map(|(name, method)| (name, method.shared())));
+        methods.fault = methods.fault.or(own.fault);
+    }
 }
 
 /// How a [`Service`] answers one method. Written as a plain `async fn`.

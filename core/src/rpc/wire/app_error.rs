@@ -87,6 +87,12 @@ pub trait AppError:
     fn layout_hash() -> Option<LayoutHash> {
         Self::LAYOUT.map(TypeLayout::hash)
     }
+
+    /// Why the value was not encoded. `#[message]` replaces this with one that names the field.
+    #[doc(hidden)]
+    fn __explain(&self, error: &Error) -> String {
+        error.to_string()
+    }
 }
 
 impl<E: AppError> From<E> for Status {
@@ -94,6 +100,7 @@ impl<E: AppError> From<E> for Status {
         let bytes = match rkyv::to_bytes::<Error>(&error) {
             Ok(bytes) => bytes,
             Err(why) => {
+                let why = error.__explain(&why);
                 let why = format!("the handler's error was not encoded: {why} ({error})");
                 return Self::new(Code::Internal, why);
             }

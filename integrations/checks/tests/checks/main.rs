@@ -1,10 +1,15 @@
 //! The macros, the codecs and tower, as a program uses them that depends on one adapter.
 #![expect(clippy::disallowed_types, reason = "the messages of users hold a `HashMap`")]
 
+mod archives;
 mod bodies;
+mod errors;
+mod fields;
 mod golden;
 mod layers;
+mod signatures;
 mod values;
+mod widths;
 
 use std::collections::HashMap;
 use std::time::Duration;

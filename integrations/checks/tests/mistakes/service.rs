@@ -10,7 +10,10 @@ impl Greeter {}
 
 #[service(name = "greeter")]
 impl Greeter {
-    fn not_async(&self, _: View<Hello>) {}
+    #[method(name = "a")]
+    fn not_async(&self) {}
+    #[method(name = "b")]
+    async fn borrowed(&self, _: &str) {}
     async fn exclusive(&mut self, _: View<Hello>) {}
     async fn owned(&self, _: Hello) {}
     async fn nameless(&self) {}

@@ -1,0 +1,133 @@
+//! Finds the `usize` and `isize` values that an archive cannot hold. rkyv casts them to 32 bits
+//! without a check, so they are checked before it sees them.
+//!
+//! | where the number is | what checks it |
+//! |---|---|
+//! | in a field of a `#[message]` type | the type's `Serialize`, with [`check_field`] |
+//! | in another body of a method that a macro declares | the method's `__check_*` functions |
+//! | alone, or in one `Option` or `Vec`, as any body | `Body::encode`, with [`check_exact`] |
+//!
+//! No bound on a body or a field may ask for [`Widths`], since types of other crates lack it. So
+//! [`plan`] finds out at compile time how much of a type can be searched.
+
+use std::num::{NonZeroIsize, NonZeroUsize};
+
+use rkyv::primitive::{FixedIsize, FixedUsize};
+use rkyv::rancor;
+
+use crate::message::{cast, cause};
+
+mod builtin;
+pub(crate) mod plan;
+
+/// A number that does not fit its archived type.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "{}the `{from}` {value} does not fit the {bits} bits that it has in a message: use `{wide}`",
+    .field.map(|field| format!("in `{field}`, ")).unwrap_or_default(),
+    bits = FixedUsize::BITS
+)]
+pub struct TooWide {
+    field: Option<&'static str>,
+    value: i128,
+    /// The number's type, and the type that holds all of its values.
+    from: &'static str,
+    wide: &'static str,
+}
+
+/// Searches a value. `None` stands for a type that has no such numbers.
+pub type Check<T> = Option<fn(&T) -> Result<(), TooWide>>;
+
+/// A type whose `usize` and `isize` values can all be found. A `#[message]` type reports only those
+/// in its type parameters, because its `Serialize` checks the others.
+pub trait Widths {
+    /// Whether there can be any.
+    const HAS_ANY: bool = false;
+
+    /// Returns the first number that does not fit.
+    #[inline]
+    fn check(&self) -> Result<(), TooWide> {
+        Ok(())
+    }
+}
+
+macro_rules! numbers {
+    ($($type:ident as $plain:ty => $fixed:ty, $wide:literal;)*) => {
+        $(impl Widths for $type {
+            const HAS_ANY: bool = true;
+
+            #[inline]
+            fn check(&self) -> Result<(), TooWide> {
+                let value = <$plain>::from(*self);
+                if <$fixed>::try_from(value).is_ok() {
+                    return Ok(());
+                }
+                let from = stringify!($type);
+                Err(TooWide { field: None, value: value as i128, from, wide: $wide })
+            }
+        })*
+
+        /// Returns whether [`check_exact`] knows `T`.
+        #[inline]
+        pub(super) fn is_exact<T: ?Sized>() -> bool {
+            $(cast::is::<T, $type>() || cast::is::<T, Option<$type>>()
+                || cast::is::<T, Vec<$type>>())||*
+        }
+
+        /// Checks a value of any type, if it is such a number, or an `Option` or a `Vec` of them.
+        #[inline]
+        pub(super) fn check_exact<T: ?Sized>(value: &T) -> Result<(), TooWide> {
+            if !is_exact::<T>() {
+                return Ok(());
+            }
+            $(
+                let one = cast::to_concrete::<T, $type>(value);
+                let optional = cast::to_concrete::<T, Option<$type>>(value).into_iter().flatten();
+                let listed = cast::to_concrete::<T, Vec<$type>>(value).into_iter().flatten();
+                one.into_iter().chain(optional).chain(listed).try_for_each(Widths::check)?;
+            )*
+            Ok(())
+        }
+    };
+}
+
+numbers! {
+    usize as usize => FixedUsize, "u64";
+    isize as isize => FixedIsize, "i64";
+    NonZeroUsize as usize => FixedUsize, "NonZeroU64";
+    NonZeroIsize as isize => FixedIsize, "NonZeroI64";
+}
+
+/// Searches `value`.
+#[inline]
+pub(crate) fn check<T: ?Sized>(check: Check<T>, value: &T) -> Result<(), TooWide> {
+    check.map_or(Ok(()), |check| check(value))
+}
+
+/// Searches `value`, which is called `field` in the error.
+#[inline]
+pub fn check_named<T: ?Sized>(
+    search: Check<T>,
+    value: &T,
+    field: &'static str,
+) -> Result<(), TooWide> {
+    check(search, value).map_err(|found| TooWide { field: found.field.or(Some(field)), ..found })
+}
+
+/// Searches a field for a serializer whose error is `E`. Only chinwag's error type can be made
+/// here: a bound on `E` would break the programs that serialize a message generically.
+#[inline]
+pub fn check_field<T: ?Sized, E>(
+    search: Check<T>,
+    value: &T,
+    field: &'static str,
+) -> Result<(), E> {
+    check_named(search, value, field).or_else(|found| refuse(&found))
+}
+
+#[cold]
+fn refuse<E>(found: &TooWide) -> Result<(), E> {
+    cause::in_field(found.field.unwrap_or_default());
+    let error: rancor::Error = cause::fail(TooWide { field: None, ..*found });
+    cast::from_concrete(error).map_or(Ok(()), Err)
+}
