@@ -74,6 +74,10 @@ struct Story {
     reached: Reached,
     /// The leave is complete, and the node hears nothing more.
     is_over: bool,
+    /// The data centre that the user has set.
+    data_center: Option<String>,
+    /// Whether the machine has reported that its datagrams are blocked.
+    is_blocked: bool,
 }
 
 impl Story {
@@ -117,6 +121,8 @@ impl Story {
             past: Vec::new(),
             reached: Reached::default(),
             is_over: false,
+            data_center: None,
+            is_blocked: false,
         }
     }
 
@@ -349,6 +355,10 @@ impl Story {
         }
         while let Some(event) = self.machine.poll_event() {
             self.is_over |= matches!(event, Event::LeaveCompleted { .. });
+            if matches!(event, Event::DatagramsBlocked | Event::DatagramsRestored) {
+                self.is_blocked = event == Event::DatagramsBlocked;
+                self.restate_metadata();
+            }
         }
         self.machine.poll_lookup();
         self.pings.extend(&sent);
@@ -424,6 +434,15 @@ impl Story {
         self.asked_again();
     }
 
+    /// Gives the model the user's metadata, and the entry of a node whose datagrams are blocked
+    /// (§4.19.2). Returns whether it was taken.
+    fn restate_metadata(&mut self) -> bool {
+        let blocked = self.is_blocked.then_some(("chinwag.udp", "blocked"));
+        let data_center = self.data_center.as_deref().map(|value| ("dc", value));
+        let pairs: Vec<_> = blocked.into_iter().chain(data_center).collect();
+        self.model.set_metadata(model::metadata::bytes(&pairs))
+    }
+
     fn verb(&mut self, input: &mut Input<'_>) {
         let now = self.now();
         match input.u8() % 16 {
@@ -431,7 +450,8 @@ impl Story {
                 let value = input.below(4).to_string();
                 let metadata = Metadata::new().with("dc", &value).expect("short");
                 let taken = self.machine.set_metadata(now, metadata).is_ok();
-                let expected = self.model.set_metadata(model::metadata::bytes(&[("dc", &value)]));
+                self.data_center = Some(value);
+                let expected = self.restate_metadata();
                 assert_eq!(taken, expected, "§4.2, §1.3: metadata is taken until the node leaves");
             }
             8 if input.u8() > 128 => {

@@ -4,6 +4,7 @@
 use core::net::SocketAddr;
 
 use super::action::ConnectionId;
+use super::limits::DIALS_CROSS_WITHIN;
 use super::strangers::Host;
 use crate::id::{Epoch, NodeId};
 use crate::membership::{Destination, StreamPeer};
@@ -26,6 +27,8 @@ pub(super) struct Entry {
     pub(super) has_worked_at: Instant,
     /// Whether the backoff of its target has been told if it worked.
     pub(super) is_judged: bool,
+    /// When the peer's hello came.
+    pub(super) greeted_at: Option<Instant>,
 }
 
 impl Entry {
@@ -53,8 +56,12 @@ impl Entry {
             return rival.misses(self);
         }
         let dialer = |it: &Self| if it.target.is_some() { Some(local) } else { it.member };
+        // The second of two dials that did not cross was made because the first is of no use.
+        let hellos = self.greeted_at.zip(rival.greeted_at);
+        let are_apart = hellos.is_some_and(|(a, b)| a.max(b).since(a.min(b)) > DIALS_CROSS_WITHIN);
         match (self.epoch(), rival.epoch()) {
             (Some(ours), Some(theirs)) if ours != theirs => ours > theirs,
+            _ if are_apart => self.greeted_at > rival.greeted_at,
             _ if dialer(self) != dialer(rival) => dialer(self) < dialer(rival),
             _ => self.id > rival.id,
         }

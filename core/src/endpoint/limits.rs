@@ -34,3 +34,7 @@ pub const LIFELINE_AGAIN: Duration = Duration::from_millis(200);
 
 /// How often the node looks whether it is connected to all of them.
 pub const LIFELINE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How far apart the hellos of two connections to one peer may be, for the dials to count as
+/// simultaneous. Of two that are further apart, the newer one stays.
+pub const DIALS_CROSS_WITHIN: Duration = Duration::from_secs(2);

@@ -300,7 +300,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
                     Waiting::Dial(id, to) => Output::Gossip(id, to),
                 });
             }
-            let transmit = self.membership.poll_transmit(now, buf)?;
+            let (transmit, redials) = self.membership.poll_routed(now, buf)?;
             let to = transmit.to;
             if transmit.plane == Plane::Datagram {
                 return self.seal(now, to, buf).or_else(|| {
@@ -308,7 +308,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
                     Some(Output::Random)
                 });
             }
-            match self.connect(now, to) {
+            let connect = if redials { Table::redial } else { Table::connect };
+            match self.table(|table| connect(table, now.mono, to)) {
                 Ok(id) => self.waiting = Some((Waiting::Dial(id, to), take(buf))),
                 Err(_) => self.membership.handle_stream_failed(now, to),
             }

@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use super::action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
 use super::backoffs::{Backoffs, Reach};
 use super::entry::Entry;
-use super::limits::{STRANGER_IDLE_MIN, WORKED_AFTER};
+use super::limits::{DIALS_CROSS_WITHIN, STRANGER_IDLE_MIN, WORKED_AFTER};
 use super::strangers::{Admission, Host, admit};
 use crate::id::{Epoch, NodeId};
 use crate::membership::{Destination, Event, Member};
@@ -103,6 +103,32 @@ impl Table {
         if let Some(id) = asker.or_else(|| self.route(to.id?)).or(dialed) {
             return Ok(id);
         }
+        self.add_dial(now, to, home)
+    }
+
+    /// Returns a new connection to `to`, because the present one is silent. That one carries the
+    /// calls until the new one has its hello (`docs/protocol.md` §4.3.7).
+    pub(super) fn redial(
+        &mut self,
+        now: Instant,
+        to: Destination,
+    ) -> Result<ConnectionId, NoConnection> {
+        let greeted_at = to.id.and_then(|id| self.entries[&self.route(id)?].greeted_at);
+        if self.is_closed || greeted_at.is_none_or(|at| now <= at + DIALS_CROSS_WITHIN) {
+            return self.connect(now, to);
+        }
+        let last = self.by_addr.get(&to.addr).map(|id| &self.entries[id]);
+        let pending = last.filter(|it| it.is_usable && it.target == Some(to) && it.peer.is_none());
+        pending.map(|it| it.id).map_or_else(|| self.add_dial(now, to, None), Ok)
+    }
+
+    /// Dials `to`. The calls to `home` wait for this dial.
+    fn add_dial(
+        &mut self,
+        now: Instant,
+        to: Destination,
+        home: Option<NodeId>,
+    ) -> Result<ConnectionId, NoConnection> {
         let id = self.add(Some(to), None)?;
         self.by_addr.insert(to.addr, id);
         let backoff = self.backoffs.get(to);
@@ -182,6 +208,7 @@ impl Table {
             return Ok(());
         };
         (entry.peer, entry.has_worked_at) = (Some(peer.into()), now + WORKED_AFTER);
+        entry.greeted_at = Some(now);
         if peer.is_guest && entry.target.is_none_or(|target| target.id.is_none()) {
             // It calls, and nothing goes to it, whatever its id (docs/protocol.md §5.15.2).
             return Ok(());
@@ -380,6 +407,7 @@ impl Table {
             is_usable: true,
             has_worked_at,
             is_judged: false,
+            greeted_at: None,
         };
         self.entries.insert(id, entry);
         Ok(id)

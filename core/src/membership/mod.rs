@@ -8,6 +8,7 @@
 //!             +----->| Claims { Table, Rumors, Suspicions }   Checks   Addresses   Broadcasts   |
 //!                    | Prober   CrashDetector { Refusals }   AntiEntropy   Join   Reconnect     |
 //!                    | Leave   Fitness { LinkCheck }   Contact   Ticks   Foreigners   Pings     |
+//!                    | RollCall   Fallback                                                      |
 //!                    +----------------------------------v---------------------------------------+
 //!                                                    Outbox
 //!                               v                        v                         v

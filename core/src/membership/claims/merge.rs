@@ -37,6 +37,10 @@ impl Claims {
         let is_decided = via == Via::Decided && claim.epoch != known.epoch;
         if claim <= known && !is_decided {
             self.merge_lesser(inputs, slot, update, via, changed);
+            // §4.11.8: the accuser has missed the departure.
+            if known.state == State::Left && matches!(claim.state, State::Suspect | State::Dead) {
+                self.spread(slot, changed);
+            }
             return;
         }
         if claim.epoch != known.epoch && update.details.is_none() {

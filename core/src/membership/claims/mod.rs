@@ -307,6 +307,8 @@ impl Claims {
             changed.event = Some(Event::Joined(self.table.member(slot)));
             changed.effects.push(Effect::EndSolitude);
             self.spread_via(slot, via, changed);
+        } else if update.state == State::Dead {
+            changed.effects.push(Effect::Reconnect);
         }
         self.trim_tombstones(inputs.config, changed);
     }

@@ -194,6 +194,16 @@ impl Suspicion {
         }
     }
 
+    /// When it runs out.
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Whether it lasts only its minimum, so that no further accuser shortens it.
+    pub(crate) fn is_shortest(&self) -> bool {
+        self.deadline <= self.began + self.min
+    }
+
     fn timeout(&self) -> Duration {
         let confirmations =
             u32::try_from(self.accusers.len().saturating_sub(1)).expect("at most 8");

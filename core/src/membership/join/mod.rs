@@ -5,9 +5,10 @@
 //! ```
 //!
 //! Rounds go on for as long as the node runs: with a growing wait while it is alone, at a slow and
-//! steady rate afterwards. Dead members are pinged one at a time. So the sides of a partition find
+//! steady rate afterwards. Dead members are pinged, ever more rarely. So the sides of a partition find
 //! each other with no help.
 
+pub(super) mod reconnect;
 #[cfg(test)]
 mod tests;
 
@@ -20,8 +21,7 @@ use crate::address::Address;
 use crate::id::NodeId;
 use crate::membership::Event;
 use crate::membership::shared::context::Context;
-use crate::membership::shared::outbox::{Destination, Outbox, Plane};
-use crate::membership::shared::pings::Purpose;
+use crate::membership::shared::outbox::{Destination, Outbox};
 use crate::membership::sync::AntiEntropy;
 use crate::membership::table::{LOCAL, Table};
 use crate::membership::types::config::{Config, SEED_TRIES_MAX, SEED_TRY_INTERVAL, SEEDS_MAX};
@@ -83,6 +83,11 @@ impl Join {
         self.due = Some(now);
         self.is_early = true;
         self.wait = config.join_retry_min;
+    }
+
+    /// Begins the next round at once, if the node has begun to join.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.map(|due| due.min(now));
     }
 
     /// Returns whether the seeds are to be looked up: true once for each round.
@@ -228,39 +233,6 @@ impl Join {
     fn emit_isolated(&mut self, out: &mut Outbox) {
         if !core::mem::replace(&mut self.is_isolation_reported, true) {
             out.emit(Event::Isolated);
-        }
-    }
-}
-
-/// Pings of dead members (`docs/protocol.md` §4.8.2).
-#[derive(Debug, Default)]
-pub(crate) struct Reconnect {
-    /// When one is tried next; `None` while none is remembered.
-    at: Option<Instant>,
-}
-
-impl Reconnect {
-    pub(crate) const fn due(&self) -> Option<Instant> {
-        self.at
-    }
-
-    /// Arms the timer if there are dead members, and disarms it if there are none.
-    pub(crate) fn arm(&mut self, cx: &mut Context<'_>) {
-        if cx.table.dead_count() == 0 || cx.table.has_left() {
-            self.at = None;
-        } else if self.at.is_none() {
-            let interval = cx.config.reconnect_interval;
-            self.at = Some(cx.now + interval / 2 + jitter(cx.rng, interval));
-        }
-    }
-
-    /// Tells one dead member that it is thought dead. If it lives, it refutes.
-    pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
-        self.at = None;
-        self.arm(cx);
-        if let Some(slot) = cx.table.random_dead(cx.rng) {
-            let seq = cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);
-            cx.out.warn(cx.table, slot, seq, Plane::Datagram);
         }
     }
 }

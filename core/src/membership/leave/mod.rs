@@ -1,8 +1,9 @@
 //! Going in good order (`docs/protocol.md` §4.11).
 //!
-//! The node says that it has left, to a few members at a time, until enough of those that are still
-//! there have acknowledged: each of them notifies the rest. It answers pings meanwhile, so nobody
-//! suspects it, and afterwards only the farewells of others.
+//! The node says that it has left, to more members in each round, until enough members that stay
+//! have acknowledged: each of them notifies the rest. A member that leaves later passes the recent
+//! departures on with its own. The node answers pings meanwhile, so nobody suspects it, and
+//! afterwards only the farewells of others.
 
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,9 @@ use crate::membership::shared::speaker::Speaker;
 use crate::membership::sync::AntiEntropy;
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
-use crate::membership::{BROADCAST_LEN_MAX, BROADCASTS_MAX, Certified, Event, STREAM_LEN_MAX};
+use crate::membership::{
+    BROADCAST_LEN_MAX, BROADCASTS_MAX, Certified, Config, Event, STREAM_LEN_MAX, State,
+};
 use crate::time::Instant;
 use crate::wire::Reader;
 use crate::wire::datagram::{self, Message, NACK_LEN, Next, Run};
@@ -44,6 +47,7 @@ struct Farewell {
     seq: u32,
     /// Acknowledgements that are enough, however many members are there.
     needed_max: usize,
+    /// Members that have acknowledged, and are not known to leave themselves.
     acked: SmallVec<[NodeId; 4]>,
     /// Members to which the farewell has gone over a connection, too, and that have not answered.
     dialled: BTreeSet<NodeId>,
@@ -54,8 +58,8 @@ struct Farewell {
     /// Nodes whose acks are awaited in any case, each with the number of the farewell to it: seeds
     /// that may let the node in yet, or members that take over its broadcasts.
     awaited: Vec<(u32, Destination)>,
-    /// Whether the first round is over.
-    is_repeated: bool,
+    /// The number of rounds that were sent.
+    rounds: u32,
     next_at: Instant,
     ends: Instant,
 }
@@ -63,6 +67,26 @@ struct Farewell {
 fn send_leave(to: Destination, plane: Plane, seq: u32, out: &mut Outbox) {
     let body = Body::Leave { seq };
     out.send(Intent { to, plane, body, peer: None, has_own_claim: true, carries_rumors: true });
+}
+
+/// Members that one round goes to at most. The rounds within `leave_timeout` then find the few that
+/// stay among 1,000 that leave.
+const ROUND_MAX: usize = 64;
+
+/// Departures that fit one datagram beside a Leave and the longest own record.
+const DEPARTURES_PER_DATAGRAM: usize = 16;
+
+/// Returns the members that have left a moment ago, the latest first. Their departures go along
+/// with a Leave and its ack, because this node may be the only one that knows of them
+/// (`docs/protocol.md` §4.11.6).
+pub(crate) fn departures<'a>(
+    table: &'a Table,
+    now: Instant,
+    config: &Config,
+) -> impl Iterator<Item = Slot> + use<'a> {
+    let age_max = config.leave_timeout;
+    let recent = table.tombstones().rev().take_while(move |(since, _)| since.age(now) <= age_max);
+    recent.map(|(_, slot)| slot).filter(|&slot| table.get(slot).state == State::Left)
 }
 
 /// Members that take over the broadcasts of a leaving node: one of them may be gone or leave, too.
@@ -88,6 +112,10 @@ fn hand_over(cx: &mut Context<'_>) -> Vec<Destination> {
     heirs
 }
 
+fn is_live(table: &Table, id: NodeId) -> bool {
+    table.find(id).is_some_and(|slot| table.get(slot).state.is_live())
+}
+
 impl Farewell {
     /// Whether the member needs no further farewell.
     fn is_settled(&self, id: NodeId) -> bool {
@@ -105,9 +133,8 @@ impl Farewell {
     /// Acknowledgements that are wanted: of as many as are still there, and no more than are
     /// enough.
     fn needed(&self, table: &Table) -> usize {
-        let is_live =
-            |id: &&NodeId| table.find(**id).is_some_and(|slot| table.get(slot).state.is_live());
-        let settled = self.acked.iter().chain(&self.refused).filter(is_live).count();
+        let settled =
+            self.acked.iter().chain(&self.refused).filter(|&&id| is_live(table, id)).count();
         let unsettled = table.live_count().saturating_sub(settled);
         self.needed_max.min(self.acked.len() + unsettled)
     }
@@ -155,7 +182,8 @@ impl Leave {
 
     /// Begins the farewell. A node that has no members yet says goodbye to the seeds that it has
     /// asked for the table: they may have let it in (`docs/protocol.md` §4.11.3).
-    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
+    /// One that is cut off sends a single round and waits for nobody (§4.11.7).
+    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy, is_cut_off: bool) {
         let (config, is_joined) = (cx.config, cx.table.live_count() > 0);
         let seq = cx.out.next_seq();
         let awaited = if is_joined { hand_over(cx) } else { sync.abandon().collect() };
@@ -180,6 +208,9 @@ impl Leave {
         if is_joined {
             self.pass(cx);
         }
+        if is_cut_off {
+            self.end(cx);
+        }
     }
 
     /// Notifies some more members, or ends the farewell.
@@ -188,20 +219,24 @@ impl Leave {
         if farewell.ends <= cx.now {
             return self.end(cx);
         }
-        let is_repeated = core::mem::replace(&mut farewell.is_repeated, true);
+        let round = farewell.rounds;
+        farewell.rounds += 1;
         farewell.next_at = cx.now + cx.config.gossip_interval;
         if farewell.needed_max == 0 {
             return;
         }
-        let (plane, wanted) =
-            (cx.out.certified.plane(), farewell.needed_max - farewell.acked.len());
-        // Some of those drawn may be settled already, so more are drawn than are missing.
-        for slot in cx.table.draw_live(cx.rng, wanted + cx.config.gossip_fanout, LOCAL) {
-            if !farewell.is_settled(cx.table.get(slot).id) {
+        let wanted = farewell.needed_max.saturating_sub(farewell.acked.len());
+        let departed = departures(cx.table, cx.now, cx.config).nth(DEPARTURES_PER_DATAGRAM);
+        let plane = if departed.is_some() { Plane::Stream } else { cx.out.certified.plane() };
+        // Each round is twice as wide as the last, because most members may be leaving, too. Those
+        // that have acknowledged are asked again, and name the departures that they know by now.
+        let count = ((wanted + cx.config.gossip_fanout) << round.min(6)).min(ROUND_MAX);
+        for slot in cx.table.draw_live(cx.rng, count, LOCAL) {
+            if !farewell.refused.contains(&cx.table.get(slot).id) {
                 send_leave(cx.table.destination(slot), plane, farewell.seq, cx.out);
             }
         }
-        if is_repeated {
+        if round > 0 {
             (0..wanted).for_each(|_| farewell.dial(cx));
         }
     }
@@ -219,14 +254,9 @@ impl Leave {
         self.review(cx);
     }
 
-    /// Counts an acknowledgement of the farewell; answers whether it was one.
-    pub(crate) fn acked(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: NodeId,
-        seq: u32,
-        subject: Run,
-    ) -> bool {
+    /// Counts an acknowledgement of the farewell, and returns whether it was one. The rest of its
+    /// payload may say that the sender leaves, so [`review`](Self::review) follows that.
+    pub(crate) fn acked(&mut self, cx: &Context<'_>, from: NodeId, seq: u32, subject: Run) -> bool {
         let Some(farewell) = &mut self.running else { return false };
         let awaited = farewell.awaited.iter().position(|&(number, _)| number == seq);
         if subject != cx.table.run(LOCAL) || (farewell.seq != seq && awaited.is_none()) {
@@ -237,17 +267,16 @@ impl Leave {
         } else if !farewell.acked.contains(&from) && farewell.acked.len() < farewell.needed_max {
             farewell.acked.push(from);
         }
-        self.review(cx);
         true
     }
 
     /// Ends the farewell if nobody is left who has to be notified.
     #[inline(always)]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
-        let is_over = self.running.as_ref().is_some_and(|farewell| {
-            !farewell.awaits_anybody(cx.table) && farewell.acked.len() >= farewell.needed(cx.table)
-        });
-        if is_over {
+        let Some(farewell) = &mut self.running else { return };
+        // A member that leaves may end before it has passed the news on (§4.11.2).
+        farewell.acked.retain(|id| is_live(cx.table, *id));
+        if !farewell.awaits_anybody(cx.table) && farewell.acked.len() >= farewell.needed(cx.table) {
             self.end(cx);
         }
     }
@@ -278,10 +307,15 @@ pub(crate) fn acknowledge(
         cx.out.stats.misdirected += 1;
         return;
     }
+    let subject = speaker.run;
     cx.out.send(Intent {
         to: speaker.reply,
         plane: speaker.plane,
-        body: Body::AckFor { seq, subject: speaker.run },
+        body: if speaker.is_proven {
+            Body::LeaveAck { seq, subject }
+        } else {
+            Body::AckFor { seq, subject }
+        },
         peer: None,
         // `docs/protocol.md` §4.11.2: of two that leave together none waits for the other.
         has_own_claim: cx.table.has_left() && speaker.is_proven,

@@ -34,6 +34,7 @@ impl Membership {
         if self.has_left() {
             return Err(MetadataError::HasLeft);
         }
+        let metadata = self.out.streams.announce(metadata);
         if self.claims.table().local().metadata == metadata {
             return Ok(());
         }
@@ -152,7 +153,7 @@ impl Membership {
         self.prober.probe.abandon(Instant::FAR_FUTURE);
         let mut cx = context!(self, now);
         self.reconnect.arm(&mut cx);
-        self.leave.begin(&mut cx, &mut self.sync);
+        self.leave.begin(&mut cx, &mut self.sync, self.contact.is_cut_off());
         self.arm_gossip(now);
     }
 

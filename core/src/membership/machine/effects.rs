@@ -105,6 +105,10 @@ impl Membership {
             let mut cx = context!(self, now);
             self.crashes.review(&cx, member);
             self.contact.review(&cx, &event);
+            cx.out.streams.review(member);
+            if matches!(event, Event::Recovered(_)) {
+                self.roll_call.recovered(&cx);
+            }
             if member.addr == cx.table.addr(LOCAL) {
                 let wait = self.prober.answer_wait(&self.config);
                 self.checks.ask_predecessor(&mut cx, wait, member);
@@ -151,6 +155,7 @@ impl Membership {
             Effect::Forgot(id) => {
                 self.broadcasts.forget(id);
                 self.addresses.forget(id);
+                self.out.streams.forget(id);
                 self.out.stats.tombstones_forgotten += 1;
                 self.out.emit(Event::Forgotten(id));
             }
@@ -294,6 +299,7 @@ impl Membership {
 
     /// The node holds itself dead from now on, in a life past `claim`.
     pub(super) fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
+        self.roll_call.abandon();
         self.fitness.begin(FitnessInputs::of(now.mono, &self.config, &self.claims));
         let death = Arc::new(Death::new(cause, [self.local_id()]));
         self.change_claims(now, |claims, inputs| claims.withdraw(inputs, claim, death));
@@ -307,6 +313,15 @@ impl Membership {
         self.change_claims(now, |claims, inputs| claims.come_back(inputs));
         self.push(now);
         self.out.emit(Event::Readmitted);
+    }
+
+    /// Datagrams have stopped or begun to work for this node: it tells the user, and the others
+    /// (§4.19.2).
+    pub(super) fn announce_planes(&mut self, now: Now) {
+        let is_blocked = self.out.streams.is_blocked;
+        self.out.emit(if is_blocked { Event::DatagramsBlocked } else { Event::DatagramsRestored });
+        // It fails only after a leave, and then nobody sends to this node.
+        _ = self.set_metadata(now, self.claims.table().local().metadata.clone());
     }
 
     /// A rumour waits, so the next tick is armed.

@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::address::Address;
 use crate::id::{Epoch, NodeId};
 use crate::membership::claims::{ClaimInputs, Effect};
-use crate::membership::probe::relay;
+use crate::membership::probe::{ProbeStep, relay};
 use crate::membership::quarantine::{FitnessInputs, Step};
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
@@ -159,6 +159,8 @@ impl Membership {
                 }
                 TimeoutReason::Quarantine => self.on_quarantine_due(now),
                 TimeoutReason::Contact => self.contact.pass(&mut cx),
+                TimeoutReason::RollCall => self.on_roll_call_due(now),
+                TimeoutReason::Datagrams => self.fallback.pass(&mut cx),
                 TimeoutReason::Gossip => self.on_gossip_due(now),
                 TimeoutReason::Sync => {
                     if self.sync.pass(&mut cx) {
@@ -184,6 +186,8 @@ impl Membership {
         self.pings.retain(|ping| ping.due().is_none_or(|due| due > now.mono));
         self.checks.extend_all(late);
         self.crashes.refusals.forget_cases();
+        self.roll_call.abandon();
+        self.fallback.abandon();
         self.fitness.excuse();
         self.contact.extend(late);
         if !self.has_left() {
@@ -249,18 +253,42 @@ impl Membership {
         self.carry_out_one(now, Effect::Reconnect);
     }
 
-    pub(super) fn on_probe_due(&mut self, now: Now) {
-        let began = self.prober.probe.round().map(|round| round.began);
-        let next = match began {
+    fn on_probe_due(&mut self, now: Now) {
+        let next = match self.prober.probe.round() {
             None => self.prober.next(now, &self.config, &mut self.claims, &mut self.rng),
             Some(_) => None,
         };
         let mut cx = context!(self, now);
-        if let Some((began, (slot, witnesses))) = began.zip(self.prober.pass(&mut cx, next)) {
-            self.fitness.probe_missed(&cx, began);
-            // §4.16.3: in quarantine the fault is the node's own.
-            if !self.fitness.is_in_quarantine() {
+        // §4.16.3: in quarantine the fault is the node's own.
+        let may_accuse = !self.fitness.is_in_quarantine();
+        match self.prober.pass(&mut cx, next) {
+            Some(ProbeStep::AskedHelpers { target, ends }) if may_accuse => {
+                self.roll_call.sample(&mut cx, target, ends);
+            }
+            Some(ProbeStep::Heard(run)) => {
+                self.roll_call.probe_answered();
+                self.fallback.doubt(&cx, run);
+            }
+            Some(ProbeStep::Failed { slot, began, witnesses }) => {
+                self.fitness.probe_missed(&cx, began);
+                if self.roll_call.probe_failed(now.mono) {
+                    // All members that this node knows may have been replaced.
+                    self.join.hurry(now.mono);
+                }
+                if may_accuse {
+                    self.accuse(now, slot, &witnesses);
+                }
+            }
+            Some(ProbeStep::AskedHelpers { .. }) | None => {}
+        }
+    }
+
+    fn on_roll_call_due(&mut self, now: Now) {
+        let wait = self.prober.healthy_wait(&self.config);
+        for (id, witnesses) in self.roll_call.pass(&mut context!(self, now), wait) {
+            if let Some(slot) = self.claims.table().find(id) {
                 self.accuse(now, slot, &witnesses);
+                self.roll_call.accused(&context!(self, now), slot);
             }
         }
     }

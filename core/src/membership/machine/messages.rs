@@ -69,6 +69,9 @@ impl Membership {
         }
         self.read_messages(now, &speaker, &mut reader);
         let mut cx = context!(self, now);
+        if speaker.is_proven {
+            self.roll_call.heard(speaker.run);
+        }
         self.contact.heard(&mut cx, &speaker);
         self.leave.review(&mut cx);
     }
@@ -162,7 +165,12 @@ impl Membership {
         hearsay: &mut Option<usize>,
     ) {
         if let Some(left) = hearsay {
-            if ![self.local_id(), speaker.run.id].contains(&update.id) {
+            // §4.11.6: a member that has left passes the departures of others on.
+            let is_handed_over = update.state == State::Left
+                && update.details.is_none()
+                && speaker.is_proven
+                && self.claims.table().find_run(speaker.run).is_some();
+            if !is_handed_over && ![self.local_id(), speaker.run.id].contains(&update.id) {
                 let Some(fewer) = left.checked_sub(1) else {
                     return self.out.stats.updates_refused += 1;
                 };
@@ -183,6 +191,13 @@ impl Membership {
         if self.claims.is_repetition(update, guess) {
             return self.out.stats.count_claim(ClaimOutcome::Stale);
         }
+        if update.state.is_live()
+            && self.sync.should_know(self.claims.table(), update.epoch)
+            && via != Via::FirstTransfer
+            && self.claims.table().find(update.id).is_none()
+        {
+            return self.ask(now, update, via);
+        }
         let is_refused = update.cause == Some(Cause::Refused) && via == Via::Link;
         let table = self.claims.table();
         let is_admitted = !is_refused || self.crashes.admits_claim(now.mono, table, update);
@@ -190,10 +205,13 @@ impl Membership {
     }
 
     fn on_message(&mut self, now: Now, speaker: &Speaker, message: &Message<'_>) {
-        let mut cx = context!(self, now);
         if matches!(message, Message::Ack { .. } | Message::AckFor { .. } | Message::Nack { .. }) {
-            self.contact.answered(&mut cx, speaker);
+            self.contact.answered(&mut context!(self, now), speaker);
+            if self.fallback.answered(&mut self.out.streams, speaker) {
+                self.announce_planes(now);
+            }
         }
+        let mut cx = context!(self, now);
         match *message {
             Message::Ping { seq, target } => self.on_ping(speaker, seq, target),
             Message::PingReq { seq, target, budget_ms } => {
@@ -208,7 +226,10 @@ impl Membership {
             }
             Message::Nack { seq, subject } => {
                 let is_probe = matches!(cx.pings.find(seq, subject), Some(Purpose::Probe { .. }));
-                if !is_probe || !self.prober.probe.nacked(now.mono, speaker.run.id) {
+                if self.roll_call.nacked(now.mono, speaker.run.id, seq, subject) {
+                    // A witness has answered in time, so the silence is not this node's fault.
+                    self.prober.awareness.better();
+                } else if !is_probe || !self.prober.probe.nacked(now.mono, speaker.run.id) {
                     self.out.stats.acks_unmatched += 1;
                 }
             }
@@ -333,7 +354,9 @@ impl Membership {
         let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
         let mut cx = context!(self, now);
         let Some(Ping { purpose, sent, ends, .. }) = cx.pings.answer(speaker, seq, subject) else {
-            let is_matched = is_occupant || self.leave.acked(&mut cx, speaker.run.id, seq, subject);
+            let is_matched = is_occupant
+                || self.roll_call.acked(speaker.run, seq, subject)
+                || self.leave.acked(&cx, speaker.run.id, seq, subject);
             return self.out.stats.acks_unmatched += u64::from(!is_matched);
         };
         match purpose {
@@ -342,7 +365,12 @@ impl Membership {
                     self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
                 }
                 self.prober.awareness.better();
-                self.prober.rest(&mut context!(self, now));
+                let mut cx = context!(self, now);
+                self.prober.rest(&mut cx);
+                self.roll_call.probe_answered();
+                if is_direct && speaker.plane == Plane::Stream {
+                    self.fallback.doubt(&cx, subject);
+                }
                 if !self.has_left() && self.fitness.answered() {
                     self.come_back(now);
                 }
@@ -362,6 +390,11 @@ impl Membership {
             Purpose::Reconnect => self.sync.begin_with_dead(&mut cx, subject.id),
             Purpose::Link => self.fitness.acked(sent),
             Purpose::Observe => self.crashes.refusals.acked(subject, sent),
+            Purpose::Datagrams => {
+                if self.fallback.acked(&mut cx.out.streams, speaker, seq) {
+                    self.announce_planes(now);
+                }
+            }
             // Any ack shows contact, and was counted for that.
             Purpose::Contact => {}
         }
@@ -447,7 +480,7 @@ impl Membership {
         if own.id == self.local_id() {
             return self.meet_rival(now, speaker, details);
         }
-        let asker = Asker { to: speaker.reply, exchange, is_joining };
+        let asker = Asker { to: speaker.reply, exchange };
         let case = self.claims.case(own, Via::FirstHand);
         let is_disputed =
             !case.is_same_address && decide(case, Answers::default()) == Decision::Ask;
@@ -464,7 +497,8 @@ impl Membership {
             let wait = self.prober.answer_wait(&self.config);
             self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
         }
-        let parts = Parts::differing(theirs, self.claims.table());
+        let table = self.claims.table();
+        let parts = if is_joining { Parts::ALL } else { Parts::differing(theirs, table) };
         if parts.is_empty() {
             self.claims.end_burst(&self.config);
         }

@@ -21,10 +21,13 @@ use crate::membership::claims::{Changed, Claims};
 use crate::membership::crash::CrashDetector;
 use crate::membership::gossip::Ticks;
 use crate::membership::gossip::broadcasts::Broadcasts;
-use crate::membership::join::{Join, Reconnect};
+use crate::membership::join::Join;
+use crate::membership::join::reconnect::Reconnect;
 use crate::membership::leave::Leave;
 use crate::membership::probe::Prober;
 use crate::membership::probe::contact::Contact;
+use crate::membership::probe::fallback::Fallback;
+use crate::membership::probe::roll_call::RollCall;
 use crate::membership::quarantine::Fitness;
 use crate::membership::shared::outbox::Outbox;
 use crate::membership::shared::pings::Pings;
@@ -60,6 +63,8 @@ pub struct Membership {
     pub(super) checks: Checks,
     pub(super) addresses: Addresses,
     pub(super) prober: Prober,
+    pub(super) roll_call: RollCall,
+    pub(super) fallback: Fallback,
     pub(super) crashes: CrashDetector,
     pub(super) fitness: Fitness,
     pub(super) contact: Contact,
@@ -122,6 +127,8 @@ impl Membership {
             checks: Checks::default(),
             addresses: Addresses::default(),
             prober: Prober::new(&config, first_probe),
+            roll_call: RollCall::default(),
+            fallback: Fallback::default(),
             crashes: CrashDetector::default(),
             fitness: Fitness::default(),
             contact: Contact::default(),
@@ -206,6 +213,12 @@ impl Membership {
     /// Whether this run was evicted: see [`Event::Evicted`].
     pub const fn is_evicted(&self) -> bool {
         self.leave.is_evicted
+    }
+
+    /// Whether this node sends everything over connections because its datagrams get no answers:
+    /// true from [`Event::DatagramsBlocked`] to [`Event::DatagramsRestored`].
+    pub const fn are_datagrams_blocked(&self) -> bool {
+        self.out.streams.is_blocked
     }
 
     /// The awareness score: 0 is healthy, each point stretches probes by one interval.

@@ -9,6 +9,7 @@ use crate::clock::SharedHlc;
 use crate::id::Incarnation;
 use crate::id::{Epoch, Fence, NodeId};
 use crate::membership::claims::Claims;
+use crate::membership::leave;
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane, Transmit};
 use crate::membership::sync::AntiEntropy;
@@ -21,6 +22,9 @@ use crate::wire::datagram::{Header, encode};
 
 /// Members named to an asker that is sent on.
 const ALTERNATIVES: usize = 8;
+
+/// The length of the shortest claim that a member has left, in bytes.
+const DEPARTURE_LEN_MIN: usize = 22;
 
 impl Membership {
     /// The next event, if there is one.
@@ -58,6 +62,8 @@ impl Membership {
         first.offer(self.crashes.due(), TimeoutReason::Refusal);
         first.offer(self.fitness.due().filter(|_| !has_left), TimeoutReason::Quarantine);
         first.offer(self.contact.due().filter(|_| !has_left), TimeoutReason::Contact);
+        first.offer(self.roll_call.due().filter(|_| !has_left), TimeoutReason::RollCall);
+        first.offer(self.fallback.due().filter(|_| !has_left), TimeoutReason::Datagrams);
         first.offer(self.gossip.due(), TimeoutReason::Gossip);
         first.offer(self.sync.due(), TimeoutReason::Sync);
         first.offer(self.join.due(), TimeoutReason::Join);
@@ -75,13 +81,21 @@ impl Membership {
     /// goes. A datagram is never longer than the configured maximum; a stream payload never
     /// longer than [`STREAM_LEN_MAX`].
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
+        self.poll_routed(now, buf).map(|(transmit, _)| transmit)
+    }
+
+    /// [`poll_transmit`](Self::poll_transmit), and whether the payload wants a new connection
+    /// (§4.3.7).
+    #[inline]
+    pub(crate) fn poll_routed(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
         let Self { config, fence, clock, rng, claims, sync, .. } = self;
         let mut encoder = Encoder { now, config, fence: *fence, clock, rng, claims, sync };
         while let Some(intent) = self.out.next() {
             buf.clear();
             if encoder.write(&intent, buf) {
                 self.out.stats.count_out(intent.plane, buf.len());
-                return Some(Transmit { to: intent.to, plane: intent.plane });
+                let redials = matches!(intent.body, Body::Redial { .. });
+                return Some((Transmit { to: intent.to, plane: intent.plane }, redials));
             }
         }
         buf.clear();
@@ -90,7 +104,7 @@ impl Membership {
         let cx = context!(self, now);
         self.sync.write_chunk(&cx, buf);
         self.out.stats.count_out(Plane::Stream, buf.len());
-        Some(Transmit { to, plane: Plane::Stream })
+        Some((Transmit { to, plane: Plane::Stream }, false))
     }
 
     /// An address to which a new connection is wanted for what becomes of it, and for nothing else:
@@ -180,6 +194,12 @@ impl Encoder<'_> {
         if intent.has_own_claim {
             write_fitting(LOCAL, true);
         }
+        if matches!(intent.body, Body::Leave { .. } | Body::LeaveAck { .. }) {
+            let table = self.claims.table();
+            let departed = leave::departures(table, self.now.mono, self.config);
+            let others = departed.filter(|&slot| Some(table.get(slot).id) != intent.to.id);
+            others.take(limit / DEPARTURE_LEN_MIN).for_each(|slot| write_fitting(slot, false));
+        }
         if intent.carries_rumors {
             // A stream payload takes no more of them than a datagram would: the rest go to others.
             let limit = limit.min(self.config.datagram_len_max);
@@ -204,7 +224,9 @@ impl Encoder<'_> {
     #[inline(always)]
     fn write_body(&mut self, intent: &Intent, buf: &mut Vec<u8>) {
         match &intent.body {
-            Body::Ping { seq, target } | Body::Warning { seq, target } => {
+            Body::Ping { seq, target }
+            | Body::Warning { seq, target }
+            | Body::Redial { seq, target } => {
                 encode::ping(buf, *seq, *target);
             }
             Body::PingReq { seq, target, budget_ms } => {
@@ -213,7 +235,9 @@ impl Encoder<'_> {
             Body::Ack { seq } => {
                 encode::ack(buf, *seq, self.claims.table().local().incarnation);
             }
-            Body::AckFor { seq, subject } => encode::ack_for(buf, *seq, *subject),
+            Body::AckFor { seq, subject } | Body::LeaveAck { seq, subject } => {
+                encode::ack_for(buf, *seq, *subject);
+            }
             Body::Nack { seq, subject } => encode::nack(buf, *seq, *subject),
             Body::Gossip => {}
             Body::Broadcasts(all) => {
@@ -241,7 +265,7 @@ impl Encoder<'_> {
                         buf,
                         *exchange,
                         *is_joining,
-                        self.claims.table().digest(),
+                        &self.sync.digest(self.claims.table(), *is_joining),
                         &own,
                     );
                 }

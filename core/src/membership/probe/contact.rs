@@ -6,9 +6,9 @@
 //!      └─────────── an ack or a nack of any member ────────────┘
 //! ```
 //!
-//! A node that is cut off accuses its members one at a time, and ever more slowly (§4.4), so its
-//! view is full for minutes. This timer does not depend on the size of the cluster, and accuses
-//! nobody. Only answers count, because a node that hears others may still not be heard.
+//! A node that is cut off has no witness for a roll call (§4.18), so its view is full for minutes.
+//! This timer does not depend on the size of the cluster, and accuses nobody. Only answers count,
+//! because a node that hears others may still not be heard.
 
 use core::time::Duration;
 

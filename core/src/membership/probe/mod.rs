@@ -8,12 +8,14 @@
 //!   └─────────────┴───────────────────────────────────────────────┘
 //! ```
 //!
-//! One round at a time, so two rounds cannot disagree about one member. The verdict falls when the
-//! helpers have had as long as the pings before them; a later answer changes nothing.
+//! One round runs at a time; [`roll_call`] takes over when many members are silent. The verdict
+//! falls when the helpers have had as long as the pings before them; a later answer changes nothing.
 
 pub(super) mod awareness;
 pub(super) mod contact;
+pub(super) mod fallback;
 pub(super) mod relay;
+pub(super) mod roll_call;
 #[cfg(test)]
 mod tests;
 
@@ -29,13 +31,24 @@ use crate::membership::shared::outbox::{Body, Intent, Plane};
 use crate::membership::shared::pings::Purpose;
 use crate::membership::table::Table;
 use crate::membership::table::ring::Slot;
-use crate::membership::{Config, PINGS_MAX, Planes};
+use crate::membership::{Config, PINGS_MAX};
 use crate::rng::{Rng, mix};
 use crate::time::{Instant, Now, nanos};
 use crate::wire::datagram::Run;
 
 /// Members that have pinged one that is accused, too, and got no answer.
 pub(crate) type Witnesses = SmallVec<[NodeId; 4]>;
+
+/// What a step of a probe means for the rest of the machine.
+#[derive(Debug)]
+pub(crate) enum ProbeStep {
+    /// The target has not answered by itself, and the round goes on until `ends`.
+    AskedHelpers { target: NodeId, ends: Instant },
+    /// The target was heard, but no ping was answered.
+    Heard(Run),
+    /// The round has ended without an answer.
+    Failed { slot: Slot, began: Instant, witnesses: Witnesses },
+}
 
 /// Probes one member after the other, and learns from that how long answers take and how far the
 /// node can trust itself.
@@ -63,26 +76,25 @@ impl Prober {
         self.awareness.scale(config.probe_timeout_max)
     }
 
-    /// Does what is due: a new round is about `next`. Returns the member that has failed its probe,
-    /// if one has.
-    pub(crate) fn pass(
-        &mut self,
-        cx: &mut Context<'_>,
-        next: Option<Slot>,
-    ) -> Option<(Slot, Witnesses)> {
-        match &self.probe {
+    /// Does what is due: a new round is about `next`.
+    pub(crate) fn pass(&mut self, cx: &mut Context<'_>, next: Option<Slot>) -> Option<ProbeStep> {
+        match self.probe {
             Probe::Idle { .. } => self.begin(cx, next),
             // §4.3.6: it lives, whatever became of the pings.
-            Probe::Running(round) if round.is_heard => {
+            Probe::Running(Round { is_heard: true, target, .. }) => {
                 cx.out.stats.probes_heard += 1;
                 self.rest(cx);
+                return Some(ProbeStep::Heard(target));
             }
             Probe::Running(Round { stage: Stage::Direct, due, helped_at, .. })
                 if due < helped_at =>
             {
                 self.repeat_ping(cx);
             }
-            Probe::Running(Round { stage: Stage::Direct, .. }) => self.ask_helpers(cx),
+            Probe::Running(Round { stage: Stage::Direct, target, ends, .. }) => {
+                self.ask_helpers(cx);
+                return Some(ProbeStep::AskedHelpers { target: target.id, ends });
+            }
             Probe::Running(Round { stage: Stage::Indirect { .. }, .. }) => return self.end(cx),
         }
         None
@@ -106,12 +118,11 @@ impl Prober {
         let Some(slot) = next else { return self.probe.abandon(now + config.probe_interval) };
         let wait = self.ping_wait(config);
         // A stream repeats by itself what is lost, so there is one ping, and helpers come next.
-        let direct = match config.planes {
-            Planes::Both => {
-                let max = self.answer_wait(config);
-                wait * u32::try_from(max.as_nanos() / wait.as_nanos()).unwrap_or(1).max(1)
-            }
-            Planes::StreamOnly => wait,
+        let direct = if cx.out.streams.is_used(table.get(slot).id) {
+            wait
+        } else {
+            let max = self.answer_wait(config);
+            wait * u32::try_from(max.as_nanos() / wait.as_nanos()).unwrap_or(1).max(1)
         };
         let (target, ends) = (table.run(slot), now + self.awareness.scale(config.verdict_after()));
         let seq = cx.expect_ack(target, Purpose::Probe { is_timed: true }, ends);
@@ -128,16 +139,22 @@ impl Prober {
             stage: Stage::Direct,
         });
         cx.out.stats.probes += 1;
+        fallback::retry_datagram(cx, slot);
         cx.out.ping(table, slot, seq, Plane::Datagram);
     }
 
     /// How long a ping waits for its ack before the next one (`docs/protocol.md` §4.3.1).
     fn ping_wait(&self, config: &Config) -> Duration {
-        let (min, max) = (config.probe_timeout_min, config.probe_timeout_max);
-        let pings = u32::try_from(PINGS_MAX).expect("a few");
         // D2 of other implementations: the timeout stretches with the interval, not the interval
         // alone.
-        self.awareness.scale(self.round_trip.timeout(min, max).max(max / pings))
+        self.awareness.scale(self.healthy_wait(config))
+    }
+
+    /// [`ping_wait`](Self::ping_wait) at awareness 0.
+    pub(crate) fn healthy_wait(&self, config: &Config) -> Duration {
+        let (min, max) = (config.probe_timeout_min, config.probe_timeout_max);
+        let pings = u32::try_from(PINGS_MAX).expect("a few");
+        self.round_trip.timeout(min, max).max(max / pings)
     }
 
     /// Pings the target once more: a lost datagram is no reason to ask others.
@@ -174,16 +191,21 @@ impl Prober {
             let body = Body::PingReq { seq, target, budget_ms };
             cx.out.send(Intent::to_member(table, relay, Plane::Datagram, body));
         }
-        if config.stream_pings {
+        if cx.out.streams.is_used(target.id) {
+            // §4.3.7: the first ping went over the connection, which may be broken.
+            let body = Body::Redial { seq: by_stream, target };
+            cx.out.send(Intent::to_member(table, slot, Plane::Stream, body));
+        } else if config.stream_pings {
             cx.out.ping(table, slot, by_stream, Plane::Stream);
         }
     }
 
     /// Passes the verdict on a member that has not answered (`docs/protocol.md` §4.3.4).
-    fn end(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Witnesses)> {
+    fn end(&mut self, cx: &mut Context<'_>) -> Option<ProbeStep> {
         let slot = self.target(cx.table);
         let Probe::Running(round) = &self.probe else { return None };
         let (life, misses_nacks) = (round.life, cx.config.nacks && round.missing_nacks() > 0);
+        let began = round.began;
         let witnesses = match cx.config.probes_as_published {
             true => SmallVec::new(),
             false => round.witnesses().into(),
@@ -192,12 +214,15 @@ impl Prober {
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
         // D4 of other implementations: a failed probe counts, and missing nacks count once more
-        // (Lifeguard §IV-A).
-        self.awareness.worse();
-        if misses_nacks {
+        // (Lifeguard §IV-A). A member that others have found silent says nothing about this node.
+        if cx.config.probes_as_published || !is_witnessed(cx, slot) {
             self.awareness.worse();
+            if misses_nacks {
+                self.awareness.worse();
+            }
         }
-        (cx.table.get(slot).rank().life() == life).then_some((slot, witnesses))
+        let is_same_life = cx.table.get(slot).rank().life() == life;
+        is_same_life.then_some(ProbeStep::Failed { slot, began, witnesses })
     }
 
     /// The member on trial, if it is still in the view under the same run.
@@ -242,6 +267,11 @@ impl Prober {
             claims.observe_round_trip(slot, sample, now);
         }
     }
+}
+
+/// Whether at least two members accuse the member in `slot`.
+fn is_witnessed(cx: &Context<'_>, slot: Slot) -> bool {
+    cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.accusers.len() > 1)
 }
 
 fn whole_millis(duration: Duration) -> u32 {

@@ -6,7 +6,6 @@
 
 use core::time::Duration;
 
-use crate::membership::RELAYS_MAX;
 use crate::membership::admission::addresses::Addresses;
 use crate::membership::probe::awareness::Awareness;
 use crate::membership::shared::context::Context;
@@ -14,8 +13,12 @@ use crate::membership::shared::outbox::{Body, Plane};
 use crate::membership::shared::pings::{Purpose, Relay};
 use crate::membership::shared::speaker::Speaker;
 use crate::membership::table::LOCAL;
+use crate::membership::{RELAYS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::{NACK_LEN, Run};
+
+/// Relays that are due so close together are handled at once. A roll call sends many in one burst.
+const TOGETHER_WITHIN: Duration = Duration::from_millis(1);
 
 /// A member asks for a ping on its behalf (§4.3.3).
 pub(crate) fn ask(
@@ -43,6 +46,10 @@ pub(crate) fn ask(
     if !addresses.take_answer(speaker, NACK_LEN) {
         return;
     }
+    if speaker.is_proven && table.get(slot).state == State::Left {
+        // §4.11.8: the asker has missed the departure.
+        return cx.out.answer(speaker.reply, speaker.plane, Body::Claim(target.id));
+    }
     let interval = cx.config.probe_interval;
     let budget = Duration::from_millis(u64::from(budget_ms)).min(awareness.scale(interval));
     let nack_at = (budget_ms > 0).then(|| cx.now + budget * 4 / 5);
@@ -67,14 +74,15 @@ pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Ins
 
 /// Sends the nacks that are due, and ends what is over.
 pub(crate) fn pass(cx: &mut Context<'_>) {
+    let soon = cx.now + TOGETHER_WITHIN;
     cx.pings.pass_relays(|relay, subject, ends| {
-        let is_nacked = relay.nack_at.take_if(|at| *at <= cx.now).is_some();
+        let is_nacked = relay.nack_at.take_if(|at| *at <= soon).is_some();
         if is_nacked {
             let nack = Body::Nack { seq: relay.asker_seq, subject };
             cx.out.answer(relay.asker.reply, relay.asker.plane, nack);
         }
         // §4.6: whose address is not known to be its own gets no ack after a nack.
-        ends > cx.now && (relay.asker.is_proven || !is_nacked)
+        ends > soon && (relay.asker.is_proven || !is_nacked)
     });
 }
 

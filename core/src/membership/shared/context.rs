@@ -2,9 +2,10 @@
 
 use crate::membership::Config;
 use crate::membership::claims::Claims;
-use crate::membership::shared::outbox::Outbox;
+use crate::membership::shared::outbox::{Body, Intent, Outbox, Plane};
 use crate::membership::shared::pings::{Ping, Pings, Purpose};
 use crate::membership::table::Table;
+use crate::membership::table::ring::Slot;
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
@@ -38,6 +39,13 @@ macro_rules! context {
 pub(crate) use context;
 
 impl Context<'_> {
+    /// Sends `body` to the member in `slot`, without rumours: it is probably gone, and they would
+    /// count as sent.
+    pub(crate) fn send_alone(&mut self, slot: Slot, body: Body) {
+        let intent = Intent::to_member(self.table, slot, Plane::Datagram, body);
+        self.out.send(Intent { carries_rumors: false, ..intent });
+    }
+
     /// Enters a ping that is sent now and waits until `ends`. Returns its number.
     pub(crate) fn expect_ack(&mut self, target: Run, purpose: Purpose, ends: Instant) -> u32 {
         let seq = self.out.next_seq();

@@ -4,3 +4,4 @@ pub(super) mod context;
 pub(super) mod outbox;
 pub(super) mod pings;
 pub(super) mod speaker;
+pub(super) mod streams;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::gossip::rumors::Broadcast;
+use crate::membership::shared::streams::Streams;
 use crate::membership::table::Table;
 use crate::membership::table::ring::Slot;
 use crate::membership::{Certified, EVENTS_MAX, Event, OUTBOX_MAX, Planes, Stats};
@@ -84,6 +85,16 @@ impl Intent {
             carries_rumors: true,
         }
     }
+
+    /// Whether it may go over a connection instead of a datagram (§4.19). An answer goes back the
+    /// way its question came, and a bare ping is sent to test a plane or an address.
+    fn may_change_plane(&self) -> bool {
+        match self.body {
+            Body::Ack { .. } => false,
+            Body::Broadcasts(_) | Body::Leave { .. } => true,
+            _ => self.peer.is_some(),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -95,6 +106,11 @@ pub(crate) enum Body {
     /// A ping that says what is thought of its target whether or not Buddy is on: it is sent for
     /// that.
     Warning {
+        seq: u32,
+        target: Run,
+    },
+    /// A ping over a new connection, because the present one is silent (§4.3.7).
+    Redial {
         seq: u32,
         target: Run,
     },
@@ -143,6 +159,11 @@ pub(crate) enum Body {
     Leave {
         seq: u32,
     },
+    /// The ack of a Leave, with the recent departures of others.
+    LeaveAck {
+        seq: u32,
+        subject: Run,
+    },
     Conflict {
         rival: Run,
         addr: SocketAddr,
@@ -162,7 +183,8 @@ pub(crate) struct Outbox {
     intents: VecDeque<Intent>,
     events: VecDeque<Event>,
     lost: u64,
-    planes: Planes,
+    /// The members that get no datagrams.
+    pub(crate) streams: Streams,
     /// Which members prove over connections who they are (§4.9.12).
     pub(crate) certified: Certified,
     /// The number of the last ping.
@@ -178,7 +200,7 @@ impl Outbox {
             intents: VecDeque::new(),
             events: VecDeque::new(),
             lost: 0,
-            planes,
+            streams: Streams::new(planes),
             certified: Certified::default(),
             seq,
             stats: Stats::default(),
@@ -193,7 +215,8 @@ impl Outbox {
 
     /// Queues a message, on the plane that is in use.
     pub(crate) fn send(&mut self, mut intent: Intent) {
-        if self.planes == Planes::StreamOnly {
+        let falls_back = |id| self.streams.is_used(id) && intent.may_change_plane();
+        if self.streams.is_configured() || intent.to.id.is_some_and(falls_back) {
             intent.plane = Plane::Stream;
         }
         if self.intents.len() >= OUTBOX_MAX {
@@ -223,7 +246,7 @@ impl Outbox {
 
     /// Pings `run` at `addr`. By its address: an open connection to its id may lead elsewhere.
     pub(crate) fn ping_at(&mut self, addr: SocketAddr, run: Run, seq: u32, plane: Plane) {
-        let is_datagram = plane == Plane::Datagram && self.planes == Planes::Both;
+        let is_datagram = plane == Plane::Datagram && !self.streams.is_configured();
         let to = Destination::new(addr, Some(run.id).filter(|_| is_datagram));
         self.answer(to, plane, Body::Ping { seq, target: run });
     }

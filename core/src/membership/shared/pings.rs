@@ -12,6 +12,8 @@ use core::net::SocketAddr;
 use bytes::Bytes;
 
 use crate::membership::gossip::rumors::Broadcast;
+use crate::membership::join::reconnect;
+use crate::membership::probe::fallback;
 use crate::membership::quarantine::link;
 use crate::membership::shared::speaker::Speaker;
 use crate::membership::{ADDRESSES_ASKED_MAX, CHECKS_MAX, PINGS_MAX, RELAYS_MAX};
@@ -43,6 +45,8 @@ pub(crate) enum Purpose {
     Observe,
     /// No member has answered for long (§4.17).
     Contact,
+    /// The node tests whether its datagrams get through (§4.19).
+    Datagrams,
 }
 
 /// Who has asked for a relayed ping.
@@ -74,10 +78,11 @@ impl Purpose {
             Self::Relay(_) => RELAYS_MAX,
             Self::Check => 2 * CHECKS_MAX,
             Self::Address(_) => ADDRESSES_ASKED_MAX,
-            Self::Reconnect => 1,
+            Self::Reconnect => reconnect::DRAWS_MAX,
             Self::Link => link::PINGS as usize,
             Self::Observe => OBSERVING_MAX,
             Self::Contact => CONTACT_MAX,
+            Self::Datagrams => fallback::PINGS_MAX,
         }
     }
 }
@@ -148,9 +153,11 @@ impl Pings {
             _ if speaker.run != subject => None,
             Purpose::Address(question) if question.addr != speaker.reply.addr => None,
             Purpose::Check | Purpose::Observe | Purpose::Contact => Some(ping.clone()),
-            Purpose::Relay(_) | Purpose::Address(_) | Purpose::Reconnect | Purpose::Link => {
-                Some(self.take(at))
-            }
+            Purpose::Relay(_)
+            | Purpose::Address(_)
+            | Purpose::Reconnect
+            | Purpose::Link
+            | Purpose::Datagrams => Some(self.take(at)),
         }
     }
 

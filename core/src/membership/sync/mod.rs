@@ -22,18 +22,26 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use crate::id::NodeId;
+use crate::id::{Epoch, NodeId};
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::{Body, Destination, Plane};
 use crate::membership::shared::speaker::Speaker;
-use crate::membership::sync::parts::{Parts, finer_digest};
+use crate::membership::sync::parts::{Parts, finer_digest, is_large};
 use crate::membership::table::ring::Slot;
 use crate::membership::table::{LOCAL, Table};
 use crate::membership::types::config::{Config, STREAM_LEN_MAX};
 use crate::membership::types::since::jitter;
 use crate::membership::{EXCHANGES_MAX, TRANSFERS_MAX};
 use crate::time::{Instant, nanos};
-use crate::wire::datagram::encode;
+use crate::wire::datagram::{BUCKETS, encode};
+
+/// Exchanges in which a new node asks for the whole table (§4.7.2). One is not enough, because the
+/// first answerer may be new itself, or of a release that gives joiners no tombstones.
+const WHOLE_EXCHANGES: u8 = 2;
+
+/// How much older than this node a run has to be, for its absence from the first table to count
+/// against it (§4.9.13). Nodes that start together do not ask each other.
+const STALE_AFTER: Duration = Duration::from_secs(30);
 
 /// Exchanges, transfers, and when the next exchange begins.
 #[derive(Debug, Default)]
@@ -48,6 +56,8 @@ pub(crate) struct AntiEntropy {
     last_number: u32,
     /// The count of claims before the exchange whose last chunk is being read.
     ending: Option<u64>,
+    /// Own exchanges that were answered to their end, up to [`WHOLE_EXCHANGES`].
+    completed: u8,
     /// The wait after the next failure.
     retry: Duration,
     /// Bytes that may be sent now; below zero they are owed.
@@ -235,7 +245,7 @@ impl AntiEntropy {
         self.ending = Some(ours.applied);
         // The asker's side goes out once, when the answer is whole.
         if !parts.is_empty() && !ours.is_joining {
-            let to = Asker { to: speaker.reply, exchange: ours.number, is_joining: false };
+            let to = Asker { to: speaker.reply, exchange: ours.number };
             let (transfer, version_max) = (Transfer::reply(to, parts), ours.version);
             self.queue(Transfer { is_reply: false, version_max, ..transfer }, cx.table);
         }
@@ -248,6 +258,7 @@ impl AntiEntropy {
     #[inline]
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
         let Some(applied) = self.ending.take() else { return };
+        self.completed = WHOLE_EXCHANGES.min(self.completed + 1);
         self.retry = cx.config.sync_interval_min;
         if cx.out.stats.updates_applied > applied {
             self.interval = cx.config.sync_interval_min;
@@ -256,6 +267,21 @@ impl AntiEntropy {
             self.interval = self.interval.saturating_mul(2).min(interval_max(cx));
             self.schedule(cx, self.interval);
         }
+    }
+
+    /// Returns the digest for the next question. Digests cover only live members, so a new node
+    /// sends one that differs in every bucket, and gets all tombstones (§4.7.2). A joiner gets them
+    /// anyway, and every bucket of a large table has live members.
+    pub(crate) fn digest(&self, table: &Table, is_joining: bool) -> [u64; BUCKETS] {
+        let wants_all = self.completed < WHOLE_EXCHANGES && !is_joining && !is_large(table);
+        table.digest().map(|bucket| if wants_all { !bucket } else { bucket })
+    }
+
+    /// Whether an unknown run is so old that the table which this node was given should have held
+    /// it. A host that was away may still report such a run long after its end (§4.9.13).
+    pub(crate) fn should_know(&self, table: &Table, epoch: Epoch) -> bool {
+        let age = table.local().epoch.get().saturating_sub(epoch.get());
+        self.completed > 0 && Duration::from_millis(age) > STALE_AFTER
     }
 
     /// The finer digest that goes along with the next question, if differences are expected: the
@@ -360,7 +386,6 @@ pub(crate) struct Exchange {
 pub(crate) struct Asker {
     pub(crate) to: Destination,
     pub(crate) exchange: u32,
-    pub(crate) is_joining: bool,
 }
 
 /// A part of the table on its way to a peer.
@@ -373,8 +398,6 @@ pub(crate) struct Transfer {
     pub(crate) is_reply: bool,
     /// Records changed after this table version are left out.
     pub(crate) version_max: u64,
-    /// Whether the dead and the left go along.
-    pub(crate) has_tombstones: bool,
     /// Whether the receiver has to pass the run of its id that is held here (§4.9.2).
     pub(crate) is_passed: bool,
 }
@@ -389,20 +412,17 @@ impl Transfer {
             cursor: LOCAL,
             is_reply: true,
             version_max: u64::MAX,
-            has_tombstones: !asker.is_joining,
             is_passed: false,
         }
     }
 
-    /// Writes the record under the cursor, if it is part of the transfer. A claim about the
-    /// receiver itself always is: a node that comes back has to learn what is said of it. If the
-    /// held run of the receiver's id is over, and the receiver has to pass it, the claim is that
-    /// the run is dead (§4.9.2).
+    /// Writes the record under the cursor, if it is part of the transfer. If the held run of the
+    /// receiver's id is over, and the receiver has to pass it, the claim is that the run is dead
+    /// (§4.9.2).
     pub(crate) fn write_record(&self, cx: &Context<'_>, buf: &mut Vec<u8>) {
         let Some(record) = cx.table.try_get(self.cursor) else { return };
         let is_receiver = self.to.id == Some(record.id);
-        let is_wanted = record.state.is_live() || self.has_tombstones || is_receiver;
-        if !is_wanted || !self.parts.has(record.id) || record.changed > self.version_max {
+        if !self.parts.has(record.id) || record.changed > self.version_max {
             return;
         }
         if self.is_passed && is_receiver {

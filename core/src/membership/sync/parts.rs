@@ -87,8 +87,13 @@ impl Parts {
 /// if the buckets are fine enough.
 pub(crate) fn finer_digest(table: &Table) -> Option<Vec<u8>> {
     let count = (table.live_count() + 1).next_power_of_two().min(PARTS_MAX);
-    let digests = (count > MEMBERS_MIN).then(|| digests_of(table, count))?;
+    let digests = is_large(table).then(|| digests_of(table, count))?;
     Some(digests.into_iter().flat_map(u32::to_le_bytes).collect())
+}
+
+/// Whether `table` has so many live members that a finer digest is worth its bytes.
+pub(crate) fn is_large(table: &Table) -> bool {
+    table.live_count() >= MEMBERS_MIN
 }
 
 fn digests_of(table: &Table, count: usize) -> Vec<u32> {

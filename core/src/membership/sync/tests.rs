@@ -40,9 +40,9 @@ fn a_lasting_difference_is_not_asked_about_without_end() {
     }
 }
 
-/// §4.7: a joiner gets the living and no tombstones.
+/// §4.7: a joiner gets the living and the tombstones.
 #[test]
-fn a_joiner_gets_no_tombstones() {
+fn a_joiner_gets_the_tombstones() {
     let mut net = Net::converged(24, Config::lan(), 4);
     net.crash(3);
     assert!(net.run_until(secs(30), |net| net.emitted(0, 3).contains(&"died")));
@@ -50,7 +50,20 @@ fn a_joiner_gets_no_tombstones() {
     net.start(4, &[0]);
     net.run_for(millis(20));
     assert_eq!(net.hosts[4].machine.live_count(), 3);
-    assert_eq!(net.hosts[4].machine.get(id(3)), None);
+    assert_eq!(net.hosts[4].machine.get(id(3)), net.hosts[0].machine.get(id(3)));
+}
+
+/// §4.7.2: a node that is found by others gets the tombstones of buckets without live members.
+#[test]
+fn a_node_without_seeds_gets_the_tombstones_after_a_restart() {
+    let mut net = Net::converged(24, Config::lan(), 6);
+    (3..6).for_each(|host| net.crash(host));
+    assert!(net.run_until(secs(60), Net::is_converged));
+    net.crash(0);
+    net.start(0, &[]);
+    net.run_for(secs(20));
+    assert!(net.is_converged());
+    assert_eq!(net.hosts[0].machine.sizes().tombstones, 3);
 }
 
 /// §4.7: a node that has sent its share sends the next asker on.
@@ -81,14 +94,15 @@ fn the_asker_gives_what_it_had() {
     // Gossip would be faster.
     net.no_datagrams = true;
     let mut forge = Forge::of(&net, 0);
+    let epoch = net.hosts[0].machine.local().epoch;
     let [early, late] = [1_000, 1_001].map(NodeId::new);
     for member in [early, late] {
-        let bytes = forge.alive(member, Epoch::new(5), Incarnation::ZERO, addr(500));
+        let bytes = forge.alive(member, epoch, Incarnation::ZERO, addr(500));
         net.inject(1, addr(0), &bytes);
     }
     net.tap = Some(Vec::new());
     net.with(1, ask_for_table);
-    let bytes = forge.alive(late, Epoch::new(5), Incarnation::new(1), addr(500));
+    let bytes = forge.alive(late, epoch, Incarnation::new(1), addr(500));
     net.inject(1, addr(0), &bytes);
     net.run_for(millis(30));
     let sent = net.tap.take().unwrap();

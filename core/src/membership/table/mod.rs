@@ -328,7 +328,7 @@ impl Table {
     }
 
     /// The dead and left members, the longest gone first.
-    pub(crate) fn tombstones(&self) -> impl Iterator<Item = (Since, Slot)> {
+    pub(crate) fn tombstones(&self) -> impl DoubleEndedIterator<Item = (Since, Slot)> {
         self.tombstones.iter().copied()
     }
 

@@ -101,7 +101,7 @@ pub const RELAYED_RUMORS_MAX: usize = 64;
 )]
 pub enum Planes {
     /// Datagrams, with streams for table transfers, long messages, and pings whose datagrams go
-    /// unanswered.
+    /// unanswered. Where datagrams turn out to be blocked, streams take their place.
     Both,
     /// Streams alone, for networks without UDP.
     StreamOnly,
@@ -197,7 +197,8 @@ pub struct Config {
     pub join_retry_max: Duration,
     /// Seeds that a round begins to try at once, 1 to [`SEED_TRIES_MAX`]. Default 3.
     pub join_fanout: usize,
-    /// Time between pings of one remembered dead member, drawn at random. Default 2 s.
+    /// Time between pings of remembered dead members, drawn at random. They become rarer as a
+    /// death ages (§4.8.2). Default 2 s.
     pub reconnect_interval: Duration,
     /// Time between look-ups of the seeds by a node that has found others, up to 8 members; grows
     /// with the number of members beyond (§4.8.1). Default 15 s.

@@ -33,6 +33,10 @@ pub enum TimeoutReason {
     Tombstone,
     /// No member has answered for long: some are pinged, or the node is cut off.
     Contact,
+    /// Many members are silent, and a step of pinging all of them is due.
+    RollCall,
+    /// A member answers only over a connection, and datagrams are tested.
+    Datagrams,
 }
 
 /// The earliest deadline so far, and among equals the one offered first. This is asked for several

@@ -132,6 +132,12 @@ pub enum Event {
     CutOff,
     /// A member answers again after [`Event::CutOff`].
     Reconnected,
+    /// Members answer this node over connections, but not its datagrams: UDP is blocked. The node
+    /// works like one with [`Planes::StreamOnly`](crate::membership::Planes::StreamOnly) from now
+    /// on, and asks the others to reach it that way (`docs/protocol.md` §4.19).
+    DatagramsBlocked,
+    /// A member answers a datagram again after [`Event::DatagramsBlocked`].
+    DatagramsRestored,
 }
 
 impl Event {
@@ -161,6 +167,8 @@ impl Event {
             Self::TooOld { .. } => "too_old",
             Self::CutOff => "cut_off",
             Self::Reconnected => "reconnected",
+            Self::DatagramsBlocked => "datagrams_blocked",
+            Self::DatagramsRestored => "datagrams_restored",
         }
     }
 

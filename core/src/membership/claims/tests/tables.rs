@@ -126,7 +126,9 @@ fn the_greater_claim_holds_and_every_change_says_what_it_asks_for() {
         assert_eq!(bench.rank(SUBJECT), after, "row {at}");
         let is_news = changed.effects.contains(&Effect::Gossip);
         let is_live_news = outcome == Applied && (event.is_some() || held.is_some());
-        assert_eq!(is_news, is_live_news, "row {at}: {changed:?}");
+        // §4.11.8: an accuser that has missed a leave hears of it again.
+        let is_repeated = held == left;
+        assert_eq!(is_news, is_live_news || is_repeated, "row {at}: {changed:?}");
         let is_asleep = bench.claims.suspicions().len() == 0;
         let is_suspect = after.is_some_and(|(.., state)| state == Suspect);
         assert_ne!(is_asleep, is_suspect, "row {at}: exactly the suspects have a suspicion");

@@ -1,3 +1,4 @@
+mod reconnect;
 mod rules;
 mod seeds;
 mod tries;

@@ -1,6 +1,6 @@
 //! Going in good order (`docs/protocol.md` §4.11).
 
-use crate::membership::tests::net::{Net, id, millis, secs};
+use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Cause, Config, Event, EvictError, State};
 
 /// §4.11.1, §4.11.2: a cluster that stops at once is gone at once, whether processes end as soon as
@@ -98,4 +98,63 @@ fn an_eviction_waits_for_who_is_away() {
             net.emitted(observer, 2).iter().filter(|&&emitted| emitted == "joined").count();
         assert_eq!(joined, 1, "nobody takes it in again");
     }
+}
+
+/// Runs until all of `hosts` are done. Each host vanishes with its process, as a pod does.
+fn end_as_pods(net: &mut Net, hosts: core::ops::Range<usize>) {
+    while hosts.clone().any(|host| net.hosts[host].is_up) {
+        for host in hosts.clone() {
+            if net.hosts[host].is_up && net.hosts[host].machine.is_done() {
+                net.silent.insert(addr(host));
+                net.crash(host);
+            }
+        }
+        net.run_for(millis(1));
+    }
+}
+
+#[test]
+fn s4_11_2_the_few_that_stay_hear_of_every_leave() {
+    for (seed, (count, staying)) in (0..12).zip([(12, 2), (40, 4), (30, 1)].into_iter().cycle()) {
+        let mut net = Net::converged(seed, Config::lan(), count);
+        net.checks_folds = false;
+        net.run_for(secs(10));
+        for host in staying..count {
+            net.with(host, |machine, now| machine.leave(now));
+            net.run_for(millis(seed % 4));
+        }
+        let began = net.now;
+        end_as_pods(&mut net, staying..count);
+        assert!(net.now.since(began) < secs(2), "seed {seed}: nobody waits for its timeout");
+        net.run_for(secs(60));
+        assert_eq!((net.count_emitted("died"), net.is_converged()), (0, true), "seed {seed}");
+    }
+}
+
+#[test]
+fn s4_11_6_a_departure_outlives_the_members_that_acknowledged_it() {
+    let mut net = Net::converged(1, Config::lan(), 3);
+    net.partition(&[0], &[1, 2]);
+    net.with(2, |machine, now| machine.leave(now));
+    net.run_for(secs(1));
+    net.crash(2);
+    net.hosts[1].machine.claims.drop_rumors();
+    net.cut.clear();
+    net.with(1, |machine, now| machine.leave(now));
+    net.run_for(millis(20));
+    assert_eq!(net.hosts[0].machine.get(id(2)).unwrap().state, State::Left);
+}
+
+#[test]
+fn s4_11_8_a_member_that_has_missed_a_leave_is_told_when_it_probes() {
+    let mut net = Net::converged(1, Config::lan(), 6);
+    net.run_for(secs(70));
+    net.partition(&[0], &[1, 2, 3, 4, 5]);
+    net.with(5, |machine, now| machine.leave(now));
+    end_as_pods(&mut net, 5..6);
+    (1..5).for_each(|host| net.hosts[host].machine.claims.drop_rumors());
+    net.cut.clear();
+    net.without_streams.insert(0);
+    net.run_for(secs(30));
+    assert_eq!(net.emitted(0, 5), ["joined", "left"]);
 }

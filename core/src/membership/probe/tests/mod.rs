@@ -1,4 +1,5 @@
 mod contact;
 mod pace;
+mod roll_call;
 mod rules;
 mod silence;

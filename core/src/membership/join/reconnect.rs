@@ -1,0 +1,93 @@
+//! Pings of dead members, which may be alive beyond a partition (`docs/protocol.md` §4.8.2).
+//!
+//! The attempts fade with the age of a death, because the address may belong to somebody else by
+//! then. They never stop, because two parts of a cluster may have no seed in common.
+
+use core::time::Duration;
+
+use crate::membership::Cause;
+use crate::membership::shared::context::Context;
+use crate::membership::shared::outbox::Plane;
+use crate::membership::shared::pings::Purpose;
+use crate::membership::table::ring::Slot;
+use crate::membership::types::since::jitter;
+use crate::time::{Instant, nanos};
+
+/// For how many `reconnect_interval` a death by silence is fresh: five minutes in the preset `lan`.
+const FRESH_IF_SILENT: u32 = 150;
+/// The same for other deaths, after which only a new process can answer: one minute.
+const FRESH_IF_ENDED: u32 = 30;
+/// Dead members that are drawn in one interval at most.
+pub(crate) const DRAWS_MAX: usize = 8;
+/// Dead members for each one that is drawn.
+const DEAD_PER_DRAW: usize = 8;
+/// Nodes that ping one dead member in an interval, in a cluster of any size.
+const PINGERS_MAX: usize = 8;
+
+/// The timer of the pings.
+#[derive(Debug, Default)]
+pub(crate) struct Reconnect {
+    /// When members are drawn next; `None` while no dead one is remembered.
+    at: Option<Instant>,
+}
+
+impl Reconnect {
+    pub(crate) const fn due(&self) -> Option<Instant> {
+        self.at
+    }
+
+    /// Arms the timer if there are dead members, and disarms it if there are none.
+    pub(crate) fn arm(&mut self, cx: &mut Context<'_>) {
+        if cx.table.dead_count() == 0 || cx.table.has_left() {
+            self.at = None;
+        } else if self.at.is_none() {
+            let interval = cx.config.reconnect_interval;
+            self.at = Some(cx.now + interval / 2 + jitter(cx.rng, interval));
+        }
+    }
+
+    /// Sends some dead members the claim that they are dead. One that lives refutes it.
+    pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
+        self.at = None;
+        self.arm(cx);
+        for draw in 0..cx.table.dead_count().div_ceil(DEAD_PER_DRAW).min(DRAWS_MAX) {
+            let Some(slot) = cx.table.random_dead(cx.rng) else { return };
+            // The further draws keep many real deaths from hiding the other side of a partition.
+            if (draw == 0 || may_be_split_off(cx, slot)) && is_tried(cx, slot) {
+                let seq =
+                    cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);
+                cx.out.warn(cx.table, slot, seq, Plane::Datagram);
+            }
+        }
+    }
+}
+
+/// Whether the member in `slot` may still run.
+fn is_silent(cx: &Context<'_>, slot: Slot) -> bool {
+    let cause = cx.table.death(slot).map(|death| death.cause);
+    !matches!(cause, Some(Cause::Refused | Cause::Superseded | Cause::Evicted))
+}
+
+fn fresh_for(cx: &Context<'_>, slot: Slot) -> Duration {
+    let intervals = if is_silent(cx, slot) { FRESH_IF_SILENT } else { FRESH_IF_ENDED };
+    cx.config.reconnect_interval.saturating_mul(intervals)
+}
+
+fn age(cx: &Context<'_>, slot: Slot) -> Duration {
+    cx.table.gone_since(slot).map_or(Duration::ZERO, |since| since.age(cx.now))
+}
+
+/// Whether the member in `slot` fell silent a short time ago.
+fn may_be_split_off(cx: &Context<'_>, slot: Slot) -> bool {
+    is_silent(cx, slot) && age(cx, slot) <= fresh_for(cx, slot)
+}
+
+/// Decides by chance whether the drawn member is pinged. The chance falls with the square of the
+/// age of its death, and with the number of nodes that draw it, too.
+fn is_tried(cx: &mut Context<'_>, slot: Slot) -> bool {
+    let (fresh, age) = (nanos(fresh_for(cx, slot)), nanos(age(cx, slot)));
+    let pingers = cx.table.dead_count() * PINGERS_MAX;
+    let members = cx.claims.cluster_size();
+    (members <= pingers || cx.rng.index(members) < pingers)
+        && (age <= fresh || (0..2).all(|_| cx.rng.below_u64(age) < fresh))
+}

@@ -1,0 +1,460 @@
+//! Probes of all members at once, after many have fallen silent (`docs/protocol.md` §4.18).
+//!
+//! ```text
+//! a probe asks helpers ──> sample ──the probe fails, and one of the sample is silent──> everybody
+//!
+//! one member:  pinged ──silent──> a member that has answered pings it ──nack──> accused
+//! ```
+//!
+//! Regular probes find one silent member in a second, so the few on one side of a split would need
+//! minutes. A roll call accuses only with a witness, so its suspicions are confirmed from the
+//! start, and a node that is cut off or slow accuses nobody by it.
+//!
+//! Rejected: to divide the members among the survivors. They do not know each other yet.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::id::{Epoch, Incarnation, NodeId};
+use crate::membership::probe::{Witnesses, whole_millis};
+use crate::membership::shared::context::Context;
+use crate::membership::shared::outbox::{Body, Intent, Plane};
+use crate::membership::table::ring::Slot;
+use crate::membership::table::{LOCAL, Table};
+use crate::membership::{Config, RELAYS_MAX};
+use crate::time::Instant;
+use crate::wire::datagram::Run;
+
+/// Members in the sample. It shows a silent quarter of the cluster nine times in ten.
+const SAMPLE: usize = 8;
+/// Pings of a silent member of the sample at most, one in each step.
+const SAMPLE_PINGS: u8 = 5;
+/// Steps in one `probe_timeout_max`.
+const STEPS: u32 = 5;
+/// Steps in which all members get their first ping, as far as [`CALLS_PER_STEP`] allows.
+const CALLING_STEPS: usize = 15;
+/// The fewest and the most members that get their first ping in one step.
+const CALLS_PER_STEP: (usize, usize) = (32, 256);
+/// Pings of a silent member while no loss is seen.
+const PINGS: u8 = 3;
+/// Pings of a silent member once another one has answered only a repeated ping. At a loss of 20 %
+/// each way, all eight fail once in 3,500 times.
+const PINGS_WITH_LOSS: u8 = 8;
+/// Requests to witnesses for one member at most.
+const REQUESTS_MAX: u8 = 8;
+/// Requests that are open at one time. One witness may get them all, and has room for them.
+const REQUESTS_OPEN_MAX: usize = RELAYS_MAX * 3 / 4;
+/// Silent members that are also dialled, because datagrams alone may fail. More would cost a
+/// connection attempt for each member that is gone.
+const DIALS_MAX: u8 = 8;
+/// Members that have answered and are kept as witnesses.
+const PRESENT_MAX: usize = 32;
+/// Those of them that are sent the accusations directly.
+const TOLD_MAX: usize = 8;
+/// Suspicions that fit the shortest datagram.
+const SUSPICIONS_PER_DATAGRAM: usize = 24;
+/// Reminders that are sent in one step at most.
+const REMINDERS_PER_STEP: usize = 128;
+
+/// The roll call that runs, and the reminders that follow one.
+#[derive(Debug, Default)]
+pub(crate) struct RollCall {
+    running: Option<Roll>,
+    /// When suspects are sent their suspicion again. Gossip may have gone to the silent alone, and
+    /// a member that is back in time has to refute.
+    reminders: BTreeSet<(Instant, NodeId)>,
+    /// No reminder is sent before this instant.
+    reminds_at: Instant,
+    /// The reminders are not brought forward again before this instant.
+    hurries_at: Instant,
+}
+
+#[derive(Debug)]
+struct Roll {
+    /// The number of all its pings and requests.
+    seq: u32,
+    due: Instant,
+    scope: Scope,
+    /// Members that have not been pinged yet.
+    uncalled: Vec<NodeId>,
+    /// Members that were pinged and have not answered.
+    calls: BTreeMap<NodeId, Call>,
+    /// Members that have answered.
+    present: Vec<NodeId>,
+    has_loss: bool,
+    dials: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// A few members, while the probe of `probed` runs until `ends`.
+    Sample {
+        probed: NodeId,
+        ends: Instant,
+    },
+    Everybody,
+}
+
+/// One member that has not answered.
+#[derive(Debug)]
+struct Call {
+    /// The life that is tried. A claim about a later one counts as an answer.
+    life: (Epoch, Incarnation),
+    began: Instant,
+    pings: u8,
+    ping_at: Instant,
+    requests: u8,
+    request: Option<Request>,
+    witnesses: Witnesses,
+}
+
+/// A PingReq that waits for its nack.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    to: NodeId,
+    sent: Instant,
+    budget: Duration,
+}
+
+impl Request {
+    /// Whether the witness may still be pinging the member.
+    fn is_open(self, now: Instant) -> bool {
+        now < self.sent + self.budget
+    }
+
+    /// Whether a nack could still count. A later one shows that this node reads too slowly.
+    fn is_awaited(self, now: Instant) -> bool {
+        now < self.sent + 2 * self.budget
+    }
+}
+
+fn step(config: &Config) -> Duration {
+    config.probe_timeout_max / STEPS
+}
+
+/// Returns the slot of `id`, if that member is live.
+fn find_live(table: &Table, id: NodeId) -> Option<Slot> {
+    table.find(id).filter(|&slot| table.get(slot).state.is_live())
+}
+
+/// Whether the member in `slot` is suspected, and no further accuser would shorten that.
+fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
+    cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.is_shortest())
+}
+
+impl RollCall {
+    #[inline]
+    pub(crate) fn due(&self) -> Option<Instant> {
+        let reminder = self.reminders.first().map(|&(at, _)| at.max(self.reminds_at));
+        self.running.as_ref().map(|roll| roll.due).into_iter().chain(reminder).min()
+    }
+
+    /// The probe of `probed`, which runs until `ends`, has to ask helpers: a sample is pinged.
+    pub(crate) fn sample(&mut self, cx: &mut Context<'_>, probed: NodeId, ends: Instant) {
+        let config = cx.config;
+        let has_witnesses = config.nacks && config.indirect_probes > 0 && cx.table.live_count() > 1;
+        if config.probes_as_published || !has_witnesses || self.calls_everybody() {
+            return;
+        }
+        let live = cx.table.iter().filter(|&(slot, it)| slot != LOCAL && it.state.is_live());
+        self.running = Some(Roll {
+            seq: cx.out.next_seq(),
+            // A helper usually brings an ack sooner, and ends the sample before its first ping.
+            due: cx.now + step(config),
+            scope: Scope::Sample { probed, ends },
+            uncalled: live.map(|(_, record)| record.id).filter(|&id| id != probed).collect(),
+            calls: BTreeMap::new(),
+            present: Vec::new(),
+            has_loss: false,
+            dials: 0,
+        });
+    }
+
+    /// Whether more than a sample is being called.
+    pub(super) fn calls_everybody(&self) -> bool {
+        self.running.as_ref().is_some_and(|roll| roll.scope == Scope::Everybody)
+    }
+
+    /// The probe has ended with an answer, so its sample is of no use.
+    #[inline]
+    pub(crate) fn probe_answered(&mut self) {
+        if self.running.is_some() && !self.calls_everybody() {
+            self.running = None;
+        }
+    }
+
+    /// The probe has failed. If a member of the sample is silent, too, everybody is called. Returns
+    /// whether the whole sample is silent.
+    pub(crate) fn probe_failed(&mut self, now: Instant) -> bool {
+        let Some(roll) = &mut self.running else { return false };
+        let Scope::Sample { probed, .. } = roll.scope else { return false };
+        if roll.calls.is_empty() {
+            self.running = None;
+            return false;
+        }
+        roll.uncalled.push(probed);
+        roll.scope = Scope::Everybody;
+        roll.due = now;
+        roll.present.is_empty()
+    }
+
+    /// Ends the roll call without a verdict, because this node was asleep or leaves.
+    pub(crate) fn abandon(&mut self) {
+        self.running = None;
+    }
+
+    /// A payload of `run` has come.
+    #[inline]
+    pub(crate) fn heard(&mut self, run: Run) {
+        if let Some(roll) = &mut self.running {
+            roll.heard(run);
+        }
+    }
+
+    /// `from` has sent an ack about `subject`. Returns whether it belongs to the roll call.
+    pub(crate) fn acked(&mut self, from: Run, seq: u32, subject: Run) -> bool {
+        let Some(roll) = self.running.as_mut().filter(|roll| roll.seq == seq) else { return false };
+        if from == subject {
+            roll.heard(subject);
+        } else if roll.present.contains(&from.id) {
+            roll.calls.remove(&subject.id);
+        }
+        true
+    }
+
+    /// `from` has sent a nack about `subject`. Returns whether that makes it a witness.
+    pub(crate) fn nacked(&mut self, now: Instant, from: NodeId, seq: u32, subject: Run) -> bool {
+        let roll = self.running.as_mut().filter(|roll| roll.seq == seq);
+        let Some(call) = roll.and_then(|roll| roll.calls.get_mut(&subject.id)) else {
+            return false;
+        };
+        // A member that cannot ask nacks at once, and one that has asked waits first (§4.3.3).
+        let has_waited = |request: &mut Request| {
+            request.to == from
+                && now >= request.sent + request.budget / 2
+                && request.is_awaited(now)
+        };
+        let is_witness = call.request.take_if(has_waited).is_some();
+        call.witnesses.extend(is_witness.then_some(from));
+        is_witness
+    }
+
+    /// Takes the step that is due. A ping is repeated after `wait`. Returns the members to accuse,
+    /// each with its witnesses.
+    pub(crate) fn pass(
+        &mut self,
+        cx: &mut Context<'_>,
+        wait: Duration,
+    ) -> Vec<(NodeId, Witnesses)> {
+        self.remind(cx);
+        let Some(mut roll) = self.running.take_if(|roll| roll.due <= cx.now) else {
+            return Vec::new();
+        };
+        for slot in roll.call_more(cx) {
+            self.remind_last(cx, slot);
+        }
+        let mut accused = roll.step(cx, wait);
+        for (id, _) in accused.extract_if(.., |(_, witnesses)| witnesses.is_empty()) {
+            cx.table.find(id).into_iter().for_each(|slot| self.remind_last(cx, slot));
+        }
+        roll.spread(cx, accused.len());
+        let is_over = match roll.scope {
+            Scope::Sample { ends, .. } => cx.now > ends || roll.calls.is_empty(),
+            Scope::Everybody => roll.is_over(cx),
+        };
+        roll.due = cx.now + step(cx.config);
+        self.running = (!is_over).then_some(roll);
+        accused
+    }
+
+    /// The member in `slot` was accused. It is sent its suspicion now, and shortly before the end.
+    pub(crate) fn accused(&mut self, cx: &Context<'_>, slot: Slot) {
+        self.reminders.insert((cx.now, cx.table.get(slot).id));
+        self.remind_last(cx, slot);
+    }
+
+    fn remind_last(&mut self, cx: &Context<'_>, slot: Slot) {
+        if let Some(suspicion) = cx.claims.suspicions().get(slot) {
+            let left = suspicion.deadline().since(cx.now);
+            let at = cx.now + left.saturating_sub(cx.config.probe_timeout_max / 2);
+            self.reminders.insert((at, cx.table.get(slot).id));
+        }
+    }
+
+    /// A suspect has refuted. The other suspects may be back as well, so all are reminded now.
+    pub(crate) fn recovered(&mut self, cx: &Context<'_>) {
+        if !self.reminders.is_empty() && cx.now >= self.hurries_at {
+            self.hurries_at = cx.now + cx.config.probe_interval;
+            let ids: Vec<NodeId> = self.reminders.iter().map(|&(_, id)| id).collect();
+            self.reminders.extend(ids.into_iter().map(|id| (cx.now, id)));
+        }
+    }
+
+    /// Sends the reminders that are due, to those members that are still suspected.
+    fn remind(&mut self, cx: &mut Context<'_>) {
+        let mut sent = 0;
+        while self.reminds_at <= cx.now
+            && let Some(&(_, id)) = self.reminders.first().filter(|&&(at, _)| at <= cx.now)
+        {
+            self.reminders.pop_first();
+            let slot = cx.table.find(id);
+            if let Some(slot) = slot.filter(|&slot| cx.claims.suspicions().get(slot).is_some()) {
+                let body = Body::Warning { seq: cx.out.next_seq(), target: cx.table.run(slot) };
+                cx.send_alone(slot, body);
+                sent += 1;
+            }
+            if sent == REMINDERS_PER_STEP {
+                self.reminds_at = cx.now + step(cx.config);
+            }
+        }
+    }
+}
+
+impl Roll {
+    fn heard(&mut self, run: Run) {
+        if self.calls.get(&run.id).is_some_and(|call| call.life.0 == run.epoch)
+            && let Some(call) = self.calls.remove(&run.id)
+        {
+            self.has_loss |= call.pings > 1;
+            if self.present.len() < PRESENT_MAX {
+                self.present.push(run.id);
+            }
+        }
+    }
+
+    /// Begins the calls of this step, in random order. Returns the members that are passed over,
+    /// because their suspicions are confirmed already.
+    fn call_more(&mut self, cx: &mut Context<'_>) -> Vec<Slot> {
+        let (least, most) = CALLS_PER_STEP;
+        let mut wanted = match self.scope {
+            Scope::Sample { .. } if self.calls.is_empty() && self.present.is_empty() => SAMPLE,
+            Scope::Sample { .. } => 0,
+            Scope::Everybody => (cx.table.live_count() / CALLING_STEPS).clamp(least, most),
+        };
+        let mut confirmed = Vec::new();
+        while wanted > 0 && !self.uncalled.is_empty() {
+            let id = self.uncalled.swap_remove(cx.rng.index(self.uncalled.len()));
+            let Some(slot) = find_live(cx.table, id) else { continue };
+            if is_confirmed(cx, slot) {
+                confirmed.push(slot);
+            } else {
+                self.calls.insert(id, Call::new(cx.table.get(slot).rank().life(), cx.now));
+                wanted -= 1;
+            }
+        }
+        confirmed
+    }
+
+    fn pings_wanted(&self) -> u8 {
+        match self.scope {
+            _ if self.has_loss => PINGS_WITH_LOSS,
+            Scope::Sample { .. } => SAMPLE_PINGS,
+            Scope::Everybody => PINGS,
+        }
+    }
+
+    /// Pings the silent, and asks witnesses about them. Returns the members that have stayed silent.
+    /// One without witnesses was confirmed by others meanwhile.
+    fn step(&mut self, cx: &mut Context<'_>, wait: Duration) -> Vec<(NodeId, Witnesses)> {
+        let (now, config, table) = (cx.now, cx.config, cx.table);
+        let (seq, pings_wanted) = (self.seq, self.pings_wanted());
+        self.present.retain(|&id| find_live(table, id).is_some());
+        let witnesses_wanted = config.confirmations.min(self.present.len()).max(1);
+        let budget = (2 * wait).min(config.probe_timeout_max);
+        let is_open = |call: &&Call| call.request.is_some_and(|request| request.is_open(now));
+        let open = self.calls.values().filter(is_open).count();
+        let mut room = REQUESTS_OPEN_MAX.saturating_sub(open).min(REQUESTS_OPEN_MAX / 2);
+        let mut accused = Vec::new();
+        self.calls.retain(|&id, call| {
+            let is_same = |&slot: &Slot| table.get(slot).rank().life() == call.life;
+            let Some(slot) = find_live(table, id).filter(is_same) else { return false };
+            if call.pings < pings_wanted && call.ping_at <= now {
+                call.ping(cx, slot, seq, wait);
+            }
+            if self.scope != Scope::Everybody || now < call.began + config.probe_timeout_max {
+                return true;
+            }
+            if call.witnesses.len() >= witnesses_wanted || is_confirmed(cx, slot) {
+                let has_waited = call.pings >= pings_wanted && call.ping_at <= now;
+                let is_due = has_waited && now >= call.began + config.verdict_after();
+                accused.extend(is_due.then(|| (id, core::mem::take(&mut call.witnesses))));
+                return !is_due;
+            }
+            if room == 0 || call.request.is_some_and(|request| request.is_awaited(now)) {
+                return true;
+            }
+            if call.requests == REQUESTS_MAX {
+                return false;
+            }
+            if call.ask(cx, slot, seq, budget, &self.present) {
+                room -= 1;
+                if call.requests == 1 && self.dials < DIALS_MAX && config.stream_pings {
+                    self.dials += 1;
+                    let body = Body::Ping { seq, target: table.run(slot) };
+                    cx.out.answer(table.destination(slot), Plane::Stream, body);
+                }
+            }
+            true
+        });
+        accused
+    }
+
+    /// Gossips `count` new accusations to members that have answered, because random members are
+    /// mostly gone. The payloads are written later, when the accusations are in the queue.
+    fn spread(&self, cx: &mut Context<'_>, count: usize) {
+        for slot in self.present.iter().take(TOLD_MAX).filter_map(|&id| cx.table.find(id)) {
+            for _ in 0..count.div_ceil(SUSPICIONS_PER_DATAGRAM) {
+                cx.out.send(Intent::to_member(cx.table, slot, Plane::Datagram, Body::Gossip));
+            }
+        }
+    }
+
+    /// Whether all members are decided, or nobody has answered who could be a witness.
+    fn is_over(&self, cx: &Context<'_>) -> bool {
+        let is_silent = |call: &Call| cx.now >= call.began + cx.config.verdict_after();
+        self.uncalled.is_empty()
+            && (self.calls.is_empty()
+                || self.present.is_empty() && self.calls.values().all(is_silent))
+    }
+}
+
+impl Call {
+    fn new(life: (Epoch, Incarnation), now: Instant) -> Self {
+        let witnesses = Witnesses::new();
+        Self { life, began: now, pings: 0, ping_at: now, requests: 0, request: None, witnesses }
+    }
+
+    fn ping(&mut self, cx: &mut Context<'_>, slot: Slot, seq: u32, wait: Duration) {
+        let target = cx.table.run(slot);
+        // A stream repeats what is lost, unless the connection itself is broken (§4.3.7).
+        let body = match (cx.out.streams.is_used(target.id), self.pings) {
+            (false, _) | (true, 0) => Some(Body::Ping { seq, target }),
+            (true, 1) => Some(Body::Redial { seq, target }),
+            (true, _) => None,
+        };
+        body.into_iter().for_each(|body| cx.send_alone(slot, body));
+        self.pings += 1;
+        self.ping_at = cx.now + wait;
+    }
+
+    /// Asks one of `present` that is no witness yet to ping the member in `slot`. Returns whether
+    /// there was one.
+    fn ask(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        seq: u32,
+        budget: Duration,
+        present: &[NodeId],
+    ) -> bool {
+        let (before, after) = present.split_at(cx.rng.index(present.len()));
+        let helper = after.iter().chain(before).find(|id| !self.witnesses.contains(id));
+        let Some(helper) = helper.and_then(|&id| cx.table.find(id)) else { return false };
+        self.requests += 1;
+        self.request = Some(Request { to: cx.table.get(helper).id, sent: cx.now, budget });
+        let (target, budget_ms) = (cx.table.run(slot), whole_millis(budget).max(1));
+        cx.send_alone(helper, Body::PingReq { seq, target, budget_ms });
+        true
+    }
+}
