@@ -188,6 +188,6 @@ impl Court<'_> {
         let may_be_lost = |op: &&Op| {
             op.begins.is_empty() || self.was_gone(op, &(op.started.time..flush.ended().time))
         };
-        self.has_own_node_left(flush) || recent.any(|op| may_be_lost(&op))
+        self.has_own_node_left(flush) || recent.any(may_be_lost)
     }
 }
