@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, LazyLock, Mutex, Once};
 
+use chinwag::NodeRuntime;
 use chinwag_sim::check::Moment;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -33,7 +34,7 @@ pub(crate) fn install() {
     });
 }
 
-/// Lines at the level `WARN` or above, each with its fields, as in ` local=1`.
+/// Lines at the level `WARN` or above, each with its fields and its node, as in ` local=1`.
 #[derive(Clone, Default)]
 pub(crate) struct Warnings(Arc<Mutex<Vec<String>>>);
 
@@ -68,7 +69,8 @@ impl Subscriber for Router {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let (mut line, level) = (Line(String::from(" ")), *event.metadata().level());
+        let node = NodeRuntime::try_current().map(|node| format!(" local={}", node.id()));
+        let (mut line, level) = (Line(node.unwrap_or_default() + " "), *event.metadata().level());
         event.record(&mut line);
         if level <= *PRINTED {
             print(level, &line.0);
