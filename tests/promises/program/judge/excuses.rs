@@ -105,6 +105,7 @@ impl Court<'_> {
             Code::Overloaded => {
                 never_ran && (is_impatient || self.fills_the_queue(op)) || self.needs_memory(op)
             }
+            Code::Unavailable if self.has_dial_failed(op, status) => true,
             Code::Unavailable | Code::PeerGone => {
                 was_gone || never_ran && self.has_peer_left(op, life) || self.has_own_node_left(op)
             }
@@ -115,6 +116,15 @@ impl Court<'_> {
             Code::Cancelled => self.has_own_node_left(op),
             _ => false,
         }
+    }
+
+    /// Whether a call has failed with the dial that it waited for, on a broken link. Only calls
+    /// that have waited on an established connection outlast failed dials.
+    fn has_dial_failed(&self, op: &Op, status: &Status) -> bool {
+        let is_of_dial =
+            ["cannot connect", "no hello"].iter().any(|it| status.message.contains(it));
+        let start = op.started.time..op.started.time;
+        op.order.kind.is_call() && status.never_sent() && is_of_dial && self.was_broken(op, &start)
     }
 
     /// Whether the timeout had really passed. A nested call has less time, which it inherits.
