@@ -3,7 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use chinwag::{
-    Bytes, CallInfo, Code, Context, Incoming, Interceptor, Node, Outgoing, Raw, Status, service,
+    Bytes, CallInfo, Code, Context, Handler, Incoming, Interceptor, Method, Methods, Node,
+    Outgoing, Raw, Service, Status, service,
 };
 
 use super::attempt::{Clients, Manner};
@@ -169,13 +170,32 @@ impl Quick {
     }
 }
 
+/// It is written without the macro, so that the program covers both forms.
 pub(super) struct Slow(Instance);
 
-#[service(name = "slow")]
-impl Slow {
-    #[method(name = "job", one_way, serial)]
-    pub(super) async fn job(&self, cx: &Context, request: Bytes) {
+impl Service for Slow {
+    const NAME: &'static str = "slow";
+    const HAS_OWN_MAILBOX: bool = true;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<SlowJob>();
+    }
+}
+
+pub(super) struct SlowJob;
+
+impl Method for SlowJob {
+    type Request = Raw;
+    type Reply = ();
+    const NAME: &'static str = "job";
+}
+
+impl Handler<SlowJob> for Slow {
+    const IS_SERIAL: bool = true;
+
+    async fn handle(&self, cx: &Context, request: Bytes) -> Result<(), Status> {
         self.0.hold(cx, request).await;
+        Ok(())
     }
 }
 
