@@ -4,9 +4,20 @@ use std::process::Stdio;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::Command;
+use tokio::time::timeout;
 
-use crate::cluster::ended;
-use crate::pods::{assert_no_ids, fleet, pod};
+use crate::cluster::{GENEROUS, ended};
+use crate::pods::{assert_no_ids, fleet, pod, sees};
+
+fn with_64_descriptors(tool: &std::process::Command) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]).arg(tool.get_program());
+    shell.args(tool.get_args()).stdin(Stdio::null()).kill_on_drop(true);
+    for (removed, _) in tool.get_envs() {
+        shell.env_remove(removed);
+    }
+    shell
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_members_are_listed_with_64_descriptors() {
@@ -14,15 +25,20 @@ async fn a_hundred_members_are_listed_with_64_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     let _best_effort = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     let cluster = fleet(100, false).await;
+    for node in &cluster.nodes {
+        sees(node, 100).await;
+    }
     let limited = async |args: &[&str]| {
-        let tool = cluster.command(args);
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]).arg(tool.as_std().get_program());
-        shell.args(tool.as_std().get_args()).stdin(Stdio::null()).kill_on_drop(true);
-        for (removed, _) in tool.as_std().get_envs() {
-            shell.env_remove(removed);
-        }
-        let output = ended(shell).await;
+        // The tool gives a seed 5 s, which a busy host can exceed.
+        let connected = async {
+            loop {
+                let output = ended(with_64_descriptors(cluster.command(args).as_std())).await;
+                if output.status.code() != Some(3) {
+                    return output;
+                }
+            }
+        };
+        let output = timeout(GENEROUS, connected).await.expect("the seed answers");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text")
     };
