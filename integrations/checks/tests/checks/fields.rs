@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -231,4 +232,38 @@ struct Odd(#[rkyv(omit_bounds)] Box<Even>);
 fn two_types_can_contain_each_other() {
     let even = Even(Some(Box::new(Odd(Box::new(Even(None, 2))))), 0);
     assert_eq!(received(&even).0.as_ref().map(|odd| odd.0.1.to_native()), Some(2));
+}
+
+/// rkyv's own options, on the kind of enum whose archived type the macro declares.
+#[message]
+#[rkyv(compare(PartialEq, PartialOrd), derive(Debug), attr(non_exhaustive), resolver = Pending)]
+pub enum Level {
+    /// A level.
+    At {
+        /// Its height.
+        #[rkyv(attr(doc(alias = "altitude")))]
+        height: u32,
+    },
+    /// No level.
+    Unknown,
+}
+
+#[message]
+struct Niched(#[rkyv(niche)] NonZeroU32);
+
+#[message]
+struct Slot(#[rkyv(with = rkyv::with::DefaultNiche)] Option<Niched>);
+
+#[test]
+fn the_options_of_rkyv_still_apply() {
+    let level = received(&Level::At { height: 2 });
+    assert!(*level == Level::At { height: 2 } && *level < Level::Unknown);
+    assert_eq!(format!("{:?}", *level), "At { height: 2 }");
+    assert!(size_of::<Pending>() <= 1 && size_of::<ArchivedSlot>() == 4);
+    assert!(received(&Slot(None)).0.is_none());
+}
+
+#[test]
+fn comparisons_of_ids_still_infer_their_types() {
+    assert!(NodeId::new(1) == 1.into() && Vec::<Stamp>::new() == []);
 }
