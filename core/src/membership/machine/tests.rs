@@ -199,7 +199,7 @@ fn a_seed_is_a_run() {
     assert!(one != other, "another seed, other bytes");
 }
 
-/// B8: an early timeout does nothing; a timeout that fires moves the deadline on.
+/// An early timeout does nothing; a timeout that fires moves the deadline on.
 #[test]
 fn timeouts_make_progress() {
     let mut net = Net::converged(22, Config::lan(), 6);

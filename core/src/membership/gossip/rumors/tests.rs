@@ -178,7 +178,7 @@ fn any_run_matches_the_model_and_drains() {
             check(&rumors, &model);
         }
         assert_eq!(rumors.entries.len(), high, "freed entries are used again");
-        // In a quiet state it drains within limit · length sendings (B1).
+        // In a quiet state it drains within limit · length sendings.
         for _ in 0..6 * rumors.len() {
             let Some(at) = rumors.first() else { break };
             assert_eq!(rumors.sent(at, 6), model.sent(at, 6));

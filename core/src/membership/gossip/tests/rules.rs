@@ -16,7 +16,7 @@ use crate::membership::{
 };
 use crate::wire::datagram::{Message, Run, encode};
 
-/// §2.3, B2: what goes along with a long message does not make it too long.
+/// §2.3: what goes along with a long message does not make it too long.
 #[test]
 fn a_long_message_to_a_suspect_keeps_to_the_datagram() {
     let mut net = Net::converged(2, Config::lan(), 5);
@@ -127,7 +127,7 @@ fn what_waited_in_solitude_is_reported() {
     assert!(net.hosts[0].machine.claims.rumors().is_empty());
 }
 
-/// B2: what is said of a suspect beside a payload is left out where it would not fit.
+/// What is said of a suspect beside a payload is left out where it would not fit.
 /// §4.5.2: what is thought of the suspect goes along, and must fit.
 #[test]
 fn a_payload_to_a_suspect_keeps_to_the_mtu() {
@@ -168,7 +168,7 @@ fn longer_payloads_than_may_be_sent_are_refused() {
     }
 }
 
-/// §4.6, B1, B2: rumours die out, and a quiet cluster has an empty queue and no gossip timer.
+/// §4.6: rumours die out, and a quiet cluster has an empty queue and no gossip timer.
 #[test]
 fn rumours_die_out() {
     let mut net = Net::converged(11, Config::lan(), 10);
