@@ -7,6 +7,7 @@
 //!   claims              claims alone against that model, in `tests/claims.rs` and not a target
 //!   connection_bytes    a peer that may say anything, to one connection
 //!   connection_ops      two connections, with the stream split anywhere and not split
+//!   channel             one-way messages over connections that stall, overlap and break
 //!   endpoint            a connection table under any inputs; three endpoints on a bad network
 //!   schedule            a fuzzer's bytes as everything that the simulator leaves to chance
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
@@ -25,6 +26,7 @@
 //! `docs/testing.md` says how to run the targets, and how to keep what they find.
 #![forbid(unsafe_code)]
 
+pub mod channel;
 pub mod claims;
 pub mod connection_bytes;
 pub mod connection_ops;
@@ -59,7 +61,8 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
+    ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
     ("datagram", datagram::run),

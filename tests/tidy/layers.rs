@@ -15,11 +15,16 @@ const SIM: &[&str] = &[
     "base", "fault", "network", "checker", "protocol", "node", "disk", "history", "check",
     "search", "lab", "cli",
 ];
+const RPC: &[&str] = &["types", "wire", "flow", "send", "recv", "stream", "connection", "channel"];
 
-/// The sources that have layers, and those layers, lowest first. A file imports its own layer and
-/// those before it.
-pub(crate) const LAYERED: &[(&str, &[&str])] =
-    &[("adapters/driver/src", DRIVER), ("extensions/store/src", STORE), ("sim/src", SIM)];
+/// The sources of a crate, the module of it that has layers (`None` for the whole crate), and those
+/// layers, lowest first. A file imports its own layer and those before it.
+pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
+    ("core/src", Some("rpc"), RPC),
+    ("adapters/driver/src", None, DRIVER),
+    ("extensions/store/src", None, STORE),
+    ("sim/src", None, SIM),
+];
 
 /// The files of one crate and what each of them imports, by module path such as `link::task`.
 pub(crate) struct Imports {
@@ -47,6 +52,18 @@ impl Imports {
             of.insert(module.clone(), imported);
         }
         Self { of }
+    }
+
+    /// The files below `module`, named from there, with their imports of each other. A name that
+    /// `module` itself re-exports counts as an import from above all layers.
+    pub(crate) fn within(self, module: &str) -> Self {
+        let prefix = format!("{module}::");
+        let inner = |path: &String| path.strip_prefix(&prefix).map(String::from);
+        let of = self.of.iter().filter_map(|(file, imported)| {
+            let own = |path: &String| inner(path).or((path == module).then(|| path.clone()));
+            Some((inner(file)?, imported.iter().filter_map(own).collect()))
+        });
+        Self { of: of.collect() }
     }
 
     /// How many files there are.
@@ -230,4 +247,13 @@ fn an_import_that_runs_up_is_seen_in_every_form() {
     }
     let stray = imports(&[root, ("stray.rs", "")]).upward(DRIVER);
     assert!(stray[0].starts_with("stray is in none of the layers"), "{stray:?}");
+}
+
+#[test]
+fn the_layers_of_one_module_are_checked_apart_from_its_crate() {
+    let text = "use crate::{rpc::{Event, send::calls::Calls}, wire::Reader};";
+    let files = [("rpc/mod.rs", ""), ("rpc/send/calls.rs", ""), ("wire/mod.rs", "")];
+    let found = imports(&[&files[..], &[("rpc/types/ids.rs", text)]].concat()).within("rpc");
+    let above = |other| format!("types::ids imports {other}, which is above it");
+    assert_eq!(found.upward(RPC), ["rpc", "send::calls"].map(above));
 }

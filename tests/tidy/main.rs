@@ -68,7 +68,7 @@ fn every_cited_rule_exists() {
 
 #[test]
 fn imports_run_down_the_layers() {
-    for (folder, layers) in layers::LAYERED {
+    for (folder, module, layers) in layers::LAYERED {
         let folder = root().join(folder);
         let mut files = Vec::new();
         walk(&folder, &mut files, &[".rs"]);
@@ -76,7 +76,10 @@ fn imports_run_down_the_layers() {
             let name = path.strip_prefix(&folder).expect("walked from there").to_string_lossy();
             (name.replace('\\', "/"), read(path))
         });
-        let imports = Imports::parse(&named.collect::<Vec<_>>());
+        let mut imports = Imports::parse(&named.collect::<Vec<_>>());
+        if let Some(module) = module {
+            imports = imports.within(module);
+        }
         assert!(imports.len() > layers.len(), "{}: {} files", folder.display(), imports.len());
         assert_none(&imports.upward(layers));
     }

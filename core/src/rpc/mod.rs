@@ -21,9 +21,12 @@
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
 //! | `stream` | the halves of streams, their windows, and [`Event`] |
 //! | `connection` | the machine, its timers, and its queues of calls that wait for room |
+//! | [`channel`] | one-way messages that outlive connections |
 //!
 //! Not here: opening and reconnecting streams, choosing a peer, retries, encoding messages. Those
 //! are the driver's.
+
+pub mod channel;
 
 mod connection;
 mod flow;

@@ -1,5 +1,6 @@
 //! The fuzz targets on stable: kept inputs, and inputs that tests draw.
 
+mod channel;
 mod claims;
 mod endpoint;
 mod own_service;

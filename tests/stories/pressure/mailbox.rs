@@ -120,14 +120,15 @@ fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
                 assert_eq!(client.flush().await.map_err(|it| it.code), Err(Code::DeadlineExceeded));
             }
             assert!(client.send(&step(9_999)).now_or_never().is_none(), "it waits, and is dropped");
-            // A future that is polled once holds up nobody, and its message goes.
-            let (held, next) = (step(accepted), step(accepted + 1));
+            // A future that is polled once holds up nobody, and has sent nothing.
+            let (held, next) = (step(accepted + 1), step(accepted));
             let mut held = Box::pin(client.send(&held));
             assert!(held.as_mut().now_or_never().is_none());
             client.clone().without_timeout().send(&next).await.expect("room comes");
             world.run_for(secs(10)).await;
-            worker.assert_begun(0, accepted + 2);
+            worker.assert_begun(0, accepted + 1);
             assert_eq!((held.await, client.flush().await), (Ok(()), Ok(())));
+            worker.assert_begun(0, accepted + 2);
         },
     );
 }
@@ -213,7 +214,7 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
     });
 }
 
-/// The queue of the old connection takes longer than `drain_timeout`.
+/// The queue takes longer than `drain_timeout`.
 #[test]
 fn s5_6_3_order_holds_while_connections_are_replaced() {
     check(0..1, |world| async move {

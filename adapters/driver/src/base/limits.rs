@@ -32,8 +32,7 @@ pub const INBOX_FAILURES_MAX: usize = 1_024;
 /// [`endpoint::CONNECTIONS_MAX`].
 pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 
-/// One-way messages of one sender that are being handled at once; further ones wait in its mailbox.
-/// As many as brief calls may be open at once by default.
+/// One-way messages of one sender to one mailbox that are being handled at once; further ones wait.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
 /// Has no effect.
@@ -47,7 +46,7 @@ pub const LETTER_HELD: usize = 256;
 /// what is left of the connection once that has ended.
 pub const MAILBOX_HELD: usize = 8 * 1024;
 
-/// Bytes of small one-way messages of one peer that wait for their handlers; further ones are
+/// Bytes of small one-way messages that wait in one mailbox of one peer; further ones are
 /// dropped. A peer that keeps to its window stays far below. It is for those that have none.
 pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 
@@ -59,7 +58,7 @@ pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 /// It is one call's default timeout, and counts towards `drain_timeout`.
 pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Members of which a node remembers that one-way messages to them were lost.
+/// Mailboxes of which a node remembers that one-way messages to them were lost.
 pub const LOSSES_MAX: usize = 8_192;
 
 /// Bytes of answers that the handlers of one batch make before the connection is given them, and

@@ -1,102 +1,142 @@
 //! [`Losses`]: the one-way messages that were accepted and may not have begun, kept for
-//! [`Client::flush`](crate::Client::flush).
+//! [`Client::flush`](crate::Client::flush) (`docs/protocol.md` §5.6.6).
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
 
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::channel::{Lost, MailboxId};
 use chinwag_core::rpc::{Code, Loss, Status};
+use chinwag_core::time::Instant;
 
 use crate::base::limits::LOSSES_MAX;
 use crate::base::sync::lock;
+use crate::base::warned::Warned;
 
-/// The last loss on the way to each member. It outlives the connection that had it.
+/// The last loss on the way to each mailbox of each member. It outlives the channel that had it.
 #[derive(Default)]
 pub(crate) struct Losses {
-    /// Rises with each loss.
-    serial: AtomicU64,
-    by_peer: Mutex<BTreeMap<NodeId, Lost>>,
+    /// All messages that were lost. It serves as the clock of losses.
+    total: AtomicU64,
+    by_mailbox: Mutex<BTreeMap<(NodeId, MailboxId), Entry>>,
+    warned: Mutex<Warned>,
 }
 
-struct Lost {
-    serial: u64,
-    /// Messages since the last report before this loss.
-    count: u64,
-    why: Loss,
+struct Entry {
+    /// The total after this loss.
+    at: u64,
+    /// Its count includes the earlier losses that were not reported either.
+    lost: Lost,
     is_reported: bool,
 }
 
-/// Since when one client has sent, or when it was last told of losses. A later loss is reported to
-/// it, even if another client has been told already. Clones share it once it is set, which only a
-/// client pays for that sends.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Since(OnceLock<Arc<AtomicU64>>);
+/// The total of losses when a client was made or last flushed. A later loss is reported to it, even
+/// if another client has been told already.
+#[derive(Debug)]
+pub(crate) struct Since(AtomicU64);
 
 impl Losses {
-    pub(crate) fn add(&self, peer: NodeId, count: u64, why: Loss) {
-        let mut by_peer = lock(&self.by_peer);
-        let serial = self.serial.fetch_add(1, Ordering::SeqCst) + 1;
-        let before = by_peer.get(&peer).filter(|lost| !lost.is_reported).map_or(0, |it| it.count);
-        by_peer.insert(peer, Lost { serial, count: before + count, why, is_reported: false });
-        if by_peer.len() > LOSSES_MAX {
-            by_peer.retain(|_, lost| lost.serial + LOSSES_MAX as u64 / 2 > serial);
+    pub(crate) fn total(&self) -> u64 {
+        self.total.load(Ordering::SeqCst)
+    }
+
+    /// Returns the mark of a client that is made now.
+    #[inline]
+    pub(crate) fn since_now(&self) -> Since {
+        Since(self.total().into())
+    }
+
+    /// Records a loss. It runs no user code, so it may be called under a lock.
+    pub(crate) fn add(&self, peer: NodeId, mailbox: MailboxId, mut lost: Lost) {
+        let mut by_mailbox = lock(&self.by_mailbox);
+        let at = self.total.fetch_add(lost.count, Ordering::SeqCst) + lost.count;
+        let untold = by_mailbox.get(&(peer, mailbox)).filter(|entry| !entry.is_reported);
+        lost.count += untold.map_or(0, |entry| entry.lost.count);
+        by_mailbox.insert((peer, mailbox), Entry { at, lost, is_reported: false });
+        if by_mailbox.len() > LOSSES_MAX {
+            let mut times: Vec<u64> = by_mailbox.values().map(|entry| entry.at).collect();
+            let median = *times.select_nth_unstable(LOSSES_MAX / 2).1;
+            by_mailbox.retain(|_, entry| entry.at >= median);
         }
     }
 
-    /// Notes that a client sends, or begins to flush.
-    #[inline]
-    pub(crate) fn watch<'a>(&self, since: &'a Since) -> &'a AtomicU64 {
-        since.0.get_or_init(|| Arc::new(self.serial.load(Ordering::SeqCst).into()))
+    /// Logs a loss: as a warning once a minute for each peer and cause. Nothing may be locked.
+    pub(crate) fn log(&self, now: Instant, peer: NodeId, lost: Lost) {
+        // The panic may be the log's own, and a second one would abort the process.
+        if std::thread::panicking() {
+            return;
+        }
+        let text = describe(peer, lost);
+        let repeats = lock(&self.warned).admit(now, &format!("{peer} {:?}", lost.why));
+        match repeats {
+            Some(repeats) => tracing::warn!(target: "chinwag::call", "{text}{repeats}"),
+            None => tracing::debug!(target: "chinwag::call", "{text}"),
+        }
     }
 
-    /// Reports the losses on the way to `peer` of which nobody, or not this client, was told.
-    pub(crate) fn report(&self, peer: NodeId, since: &Since) -> Result<(), Status> {
-        let mut by_peer = lock(&self.by_peer);
-        let since = self.watch(since).swap(self.serial.load(Ordering::SeqCst), Ordering::Relaxed);
-        let is_news = |lost: &&mut Lost| !lost.is_reported || lost.serial > since;
-        let Some(lost) = by_peer.get_mut(&peer).filter(is_news) else { return Ok(()) };
-        lost.is_reported = true;
-        let Lost { count, why, .. } = *lost;
-        let code = match why {
+    /// Reports the losses on the way to a mailbox of which no client, or not this one, was told.
+    pub(crate) fn report(
+        &self,
+        peer: NodeId,
+        mailbox: MailboxId,
+        since: &Since,
+    ) -> Result<(), Status> {
+        let mut by_mailbox = lock(&self.by_mailbox);
+        let since = since.0.swap(self.total(), Ordering::Relaxed);
+        let is_news = |entry: &&mut Entry| !entry.is_reported || entry.at > since;
+        let Some(entry) = by_mailbox.get_mut(&(peer, mailbox)).filter(is_news) else {
+            return Ok(());
+        };
+        entry.is_reported = true;
+        let code = match entry.lost.why {
             Loss::Expired => Code::DeadlineExceeded,
             Loss::Unfit => Code::TooLarge,
-            Loss::Closed => Code::ConnectionLost,
+            Loss::Closed | Loss::Gone | Loss::Forgotten | Loss::ShutDown => Code::ConnectionLost,
             _ => Code::Unavailable,
         };
-        let text = format!(
-            "{count} of the one-way messages to node {peer} may not have begun; the last one \
-             because {why}"
-        );
-        Err(Status::new(code, text).having_run())
+        Err(Status::new(code, describe(peer, entry.lost)).having_run())
     }
+}
+
+fn describe(peer: NodeId, Lost { count, why, code, .. }: Lost) -> String {
+    let code = code.map(|code| format!(" ({code:?})")).unwrap_or_default();
+    format!(
+        "{count} of the one-way messages to node {peer} may not have begun; the last one because \
+         {why}{code}"
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const SHARED: MailboxId = MailboxId::SHARED;
+
     #[test]
-    fn a_loss_is_reported_once_to_each_client_that_sent_before_it() {
+    fn s5_6_6_a_loss_is_reported_once_to_each_client_that_was_made_before_it() {
         let (losses, peer) = (Losses::default(), NodeId::new(2));
-        let [one, other, fresh] = <[Since; 3]>::default();
-        [&one, &other].into_iter().for_each(|since| _ = losses.watch(since));
-        losses.add(peer, 3, Loss::Closed);
-        assert_eq!(losses.report(NodeId::new(3), &Since::default()), Ok(()));
-        for since in [&one, &other] {
-            let status = losses.report(peer, &since.clone()).expect_err("lost");
+        let clients = [losses.since_now(), losses.since_now()];
+        losses.add(peer, SHARED, Lost::new(3, Loss::Gone));
+        assert_eq!(losses.report(NodeId::new(3), SHARED, &losses.since_now()), Ok(()));
+        assert_eq!(losses.report(peer, MailboxId::of_service("a"), &losses.since_now()), Ok(()));
+        for since in &clients {
+            let status = losses.report(peer, SHARED, since).expect_err("lost");
             assert!(status.code == Code::ConnectionLost && status.message.starts_with("3 of"));
-            assert_eq!(losses.report(peer, since), Ok(()));
+            assert_eq!(losses.report(peer, SHARED, since), Ok(()));
         }
-        assert_eq!(losses.report(peer, &fresh), Ok(()));
-        losses.add(peer, 1, Loss::Dropped);
-        assert!(losses.report(peer, &Since::default()).is_err(), "nobody was told of this one");
+        assert_eq!(losses.report(peer, SHARED, &losses.since_now()), Ok(()));
+        losses.add(peer, SHARED, Lost::new(1, Loss::Dropped));
+        assert!(losses.report(peer, SHARED, &losses.since_now()).is_err(), "no client was told");
+        assert_eq!(losses.total(), 4);
     }
 
     #[test]
     fn the_oldest_losses_are_forgotten() {
         let losses = Losses::default();
-        (0..3 * LOSSES_MAX as u64).for_each(|id| losses.add(NodeId::new(id), 1, Loss::Closed));
-        assert!((LOSSES_MAX / 2..=LOSSES_MAX).contains(&lock(&losses.by_peer).len()));
+        for id in 0..3 * LOSSES_MAX as u64 {
+            losses.add(NodeId::new(id), SHARED, Lost::new(1_000, Loss::Gone));
+        }
+        assert!((LOSSES_MAX / 2..=LOSSES_MAX).contains(&lock(&losses.by_mailbox).len()));
     }
 }

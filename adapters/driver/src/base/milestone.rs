@@ -37,8 +37,12 @@ impl Milestone {
         woken.into_iter().for_each(Waker::wake);
     }
 
+    pub(crate) fn reached(&self) -> u64 {
+        lock(&self.0).reached
+    }
+
     pub(crate) fn has_reached(&self, target: u64) -> bool {
-        lock(&self.0).reached >= target
+        self.reached() >= target
     }
 
     /// Returns a future that is ready once `target` is reached.

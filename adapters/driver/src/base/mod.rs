@@ -27,6 +27,7 @@ pub(crate) mod state;
 pub(crate) mod streak;
 pub(crate) mod sync;
 pub mod text;
+pub(crate) mod unfinished;
 pub(crate) mod warned;
 pub(crate) mod watch;
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::rng::mix;
 use chinwag_core::rpc;
 use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
 
@@ -19,7 +20,8 @@ use crate::base::scope::Scope;
 use crate::base::secure::Security;
 use crate::base::seeds::SeedList;
 use crate::base::streak::Streak;
-use crate::base::sync::{WaitList, lock};
+use crate::base::sync::lock;
+use crate::base::unfinished::Unfinished;
 
 /// Who a node is, what it runs on, and how far it is in its life.
 pub(crate) struct NodeState {
@@ -42,10 +44,11 @@ pub(crate) struct NodeState {
     pub(crate) rpc: Arc<rpc::Config>,
     /// What all connections may hold together for their peers.
     pub(crate) budget: Arc<rpc::Budget>,
-    /// Handlers that wait: those of peers' calls over all connections, and of one-way messages.
+    /// Handlers of peers' calls that wait, over all connections.
     handlers: AtomicUsize,
-    /// The mailboxes that wait until there are fewer of them.
-    pub(crate) handler_room: WaitList,
+    /// The random number by which peers find this node's record (docs/protocol.md §5.6.4).
+    pub(crate) nonce: u64,
+    pub(crate) one_ways: Arc<Unfinished>,
     pub(crate) losses: Losses,
     /// Calls that may have ended without a wait: those that failed, and those to this node.
     pub(crate) quick_calls: Streak,
@@ -76,7 +79,7 @@ pub(crate) struct NodeParts {
 }
 
 impl NodeState {
-    pub(crate) fn new(parts: NodeParts) -> Self {
+    pub(crate) fn new(parts: NodeParts, seed: u64) -> Self {
         let NodeParts {
             runtime,
             id,
@@ -111,7 +114,8 @@ impl NodeState {
             security,
             rpc,
             budget: rpc::Budget::new(held_max),
-            handler_room: WaitList::default(),
+            nonce: mix(!seed ^ mix(epoch.get())),
+            one_ways: Unfinished::new(life.clone()),
             losses: Losses::default(),
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
@@ -133,8 +137,9 @@ impl NodeState {
 
     /// Whether no further call of a peer may begin that has so many calls around it, because as
     /// many handlers wait as may (docs/protocol.md §5.12.9).
-    pub(crate) fn are_handlers_full(&self, depth: u8, is_call: bool) -> bool {
-        self.handlers.load(Ordering::SeqCst) >= self.handlers_max(depth, is_call)
+    pub(crate) fn are_handlers_full(&self, depth: u8) -> bool {
+        let max = self.handlers_max();
+        self.handlers.load(Ordering::SeqCst) >= if depth == 0 { max - max / 4 } else { max }
     }
 
     pub(crate) fn begin_handler(&self) {
@@ -142,18 +147,16 @@ impl NodeState {
     }
 
     pub(crate) fn end_handler(&self) {
-        if self.handlers.fetch_sub(1, Ordering::SeqCst) == self.handlers_max(0, false) {
-            self.handler_room.wake_all();
-        }
+        self.handlers.fetch_sub(1, Ordering::SeqCst);
     }
 
-    fn handlers_max(&self, depth: u8, is_call: bool) -> usize {
-        let max = (self.budget.max() / HANDLER_HELD).max(HANDLERS_MIN);
-        match (is_call, depth) {
-            (false, _) => max / 2,
-            (true, 0) => max - max / 4,
-            (true, _) => max,
-        }
+    /// Handlers of one-way messages that may wait at once, beside those of calls.
+    pub(crate) fn one_way_handlers_max(&self) -> usize {
+        self.handlers_max() / 2
+    }
+
+    fn handlers_max(&self) -> usize {
+        (self.budget.max() / HANDLER_HELD).max(HANDLERS_MIN)
     }
 
     /// Whether the member `id` is this node. A guest may have the id of one, and is none.

@@ -31,9 +31,32 @@ impl Streak {
         .await;
     }
 
+    /// Counts an operation. Returns `true`, and ends the streak, if the task has to yield before it.
+    #[inline]
+    pub(crate) fn is_due(&self) -> bool {
+        let is_due = self.0.fetch_add(1, Ordering::Relaxed) >= STREAK_MAX;
+        if is_due {
+            self.0.store(0, Ordering::Relaxed);
+        }
+        is_due
+    }
+
     /// Ends the streak, because the task waits.
     pub(crate) fn wait<T>(&self) -> Poll<T> {
         self.0.store(0, Ordering::Relaxed);
         Poll::Pending
     }
+}
+
+/// Lets the runtime poll other tasks once.
+pub(crate) async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

@@ -50,6 +50,13 @@ impl Bell {
         }
     }
 
+    /// Whether the task is going to look again. Ask under a mutex that the task takes, as for
+    /// [`Bell::ring_after_unlock`].
+    #[inline]
+    pub(crate) fn is_ringing(&self) -> bool {
+        self.is_rung.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn ring(&self) {
         if self.is_rung.swap(true, Ordering::SeqCst) {
             return;

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::channel::MailboxId;
 use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
 use crate::call::options::call_options;
@@ -43,6 +44,9 @@ impl<S> Client<S> {
 }
 
 impl<S: Service> Client<S> {
+    const MAILBOX: MailboxId =
+        if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
+
     /// Calls, and waits for the answer. Dropping the future cancels the call, which the handler
     /// feels.
     ///
@@ -123,9 +127,9 @@ impl<S: Service> Client<S> {
         }
     }
 
-    /// Sends a message that is not answered, and waits while its receiver has no room. The
-    /// messages of this node to one member begin in the order in which they were accepted, each at
-    /// most once. [`Client::flush`] says whether they did.
+    /// Sends a message that is not answered, and waits while its receiver has no room. While
+    /// neither node is declared gone, an accepted message begins exactly once or is refused, in order
+    /// within its [mailbox](Service::HAS_OWN_MAILBOX). [`Client::flush`] says whether all began.
     ///
     /// ```
     /// # use chinwag::{Client, Handler, Message, Status};
@@ -142,8 +146,8 @@ impl<S: Service> Client<S> {
     /// ```
     ///
     /// The client's timeout and deadline bound the wait alone: the message has none. The node's
-    /// default timeout counts from when the receiver last began a message. Dropping the future
-    /// takes back a message that still waits.
+    /// default timeout counts from the receiver's last progress. A send that fails or is dropped has
+    /// sent nothing, so it can be a branch of `select!`.
     ///
     /// Two full mailboxes can wait for each other's handlers. So in a handler, once the receiver
     /// has begun nothing for `room_wait_max`, the message is queued as by [`Client::one_way`].
@@ -168,7 +172,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        self.target.send_one_way(self.outbound::<M>(request)?).await
+        self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(request)?).await
     }
 
     /// [`Client::send`] without waiting: the message is queued until its receiver has room. A
@@ -177,24 +181,24 @@ impl<S: Service> Client<S> {
     ///
     /// # Errors
     /// A [`Status`] that says why it was not accepted: `Overloaded` while `request_budget` bytes of
-    /// messages wait for the member.
+    /// messages wait for the mailbox.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
     {
-        self.target.one_way(self.outbound::<M>(message)?)
+        self.target.one_way(Self::MAILBOX, self.outbound::<M>(message)?)
     }
 
     /// Waits until the handlers of all one-way messages have begun that this node has accepted for
-    /// the member, through whichever client. Timeouts are as for [`Client::send`].
+    /// the service's mailbox at the member, through whichever client. Timeouts are as for [`Client::send`].
     ///
     /// # Errors
     /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages
-    /// may not have begun, and why. A loss is reported once to each client that sent before it,
-    /// which includes its clones. A member of a release without mailboxes confirms nothing that
-    /// [`Client::one_way`] sent.
+    /// may not have begun, and why. A loss is reported once to each client that was made or cloned
+    /// before it, and to any client while none has been told. A member of a release without
+    /// mailboxes confirms nothing that [`Client::one_way`] sent.
     pub async fn flush(&self) -> Result<(), Status> {
-        self.target.flush().await
+        self.target.flush(Self::MAILBOX).await
     }
 
     /// Opens a call whose ends send chunks. It is open at once, before the handler has seen it;
@@ -303,7 +307,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     /// # Errors
     /// As [`Client::one_way`].
     pub fn send_one_way(self) -> Result<(), Status> {
-        self.client.target.one_way(self.outbound()?)
+        self.client.target.one_way(Client::<S>::MAILBOX, self.outbound()?)
     }
 
     fn outbound(&self) -> Result<OutboundRequest, Status> {

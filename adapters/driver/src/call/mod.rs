@@ -2,8 +2,10 @@
 
 pub(crate) mod balanced;
 pub(crate) mod client;
+mod courier;
 pub(crate) mod fan_out;
 pub(crate) mod group;
+mod line;
 pub(crate) mod nested;
 mod one_way;
 pub(crate) mod options;

@@ -75,18 +75,30 @@ impl Target {
     /// What a request of the node to itself must be to be taken: as to any other node of the same
     /// configuration.
     pub(super) fn check_local(&self, request: &OutboundRequest) -> Result<(), Status> {
-        let limits = &self.shared.node.rpc;
-        if exceeds(request.len(), limits.message_len_max)
-            || request.attachments.len() > ATTACHMENTS_MAX
-        {
-            let (len, len_max) = (request.len(), limits.message_len_max as usize);
-            return Err(self.refused(None, request, RequestError::TooLarge { len, len_max }));
+        self.check_limits(None, request)
+    }
+
+    /// Checks a request against the limits of the peer of `link`; before its hello, and without a
+    /// link, against this node's own.
+    pub(super) fn check_limits(
+        &self,
+        link: Option<&Link>,
+        request: &OutboundRequest,
+    ) -> Result<(), Status> {
+        let (own, peer) = (&self.shared.node.rpc, link.and_then(Link::peer));
+        let len_max = peer.map_or(own.message_len_max, |peer| peer.message_len_max);
+        if exceeds(request.len(), len_max) || request.attachments.len() > ATTACHMENTS_MAX {
+            let (len, len_max) = (request.len(), len_max as usize);
+            return Err(self.refused(link, request, RequestError::TooLarge { len, len_max }));
         }
-        if exceeds(request.headers.encoded_len(), limits.headers_len_max) {
-            let len = request.headers.encoded_len();
-            let len_max = limits.headers_len_max as usize;
-            let error = RequestError::HeadersTooLarge { len, len_max };
-            return Err(self.refused(None, request, error));
+        let len_max = peer.map_or(own.headers_len_max, |peer| peer.headers_len_max);
+        if exceeds(request.headers.encoded_len(), len_max) {
+            let (len, len_max) = (request.headers.encoded_len(), len_max as usize);
+            return Err(self.refused(
+                link,
+                request,
+                RequestError::HeadersTooLarge { len, len_max },
+            ));
         }
         Ok(())
     }

@@ -15,11 +15,12 @@ use chinwag_core::time::Instant;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
 use crate::call::client::{Reply, receive};
+use crate::call::options::Timeout;
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
 use crate::link::local::{LocalCall, LocalEnd};
 use crate::link::state::ports::Port;
-use crate::link::stream_halves::{Chunk, End, Incoming, Outgoing};
+use crate::link::stream_halves::{Chunk, DeadlineOrigin, End, Incoming, Outgoing};
 use crate::link::streams::RemoteEnd;
 use crate::message::answer::{ReplyParts, Response};
 use crate::message::method::{Method, Received, Streaming};
@@ -149,8 +150,10 @@ impl<M: Streaming> CallReader<M> {
             return Err(status.clone());
         }
         let Self { incoming, mut answer, .. } = self;
+        let deadline = incoming.deadline;
         drop(incoming);
-        let ReplyParts { headers, attachments, body } = answer.end().await.into_parts()?;
+        let parts = answer.end().await.into_parts();
+        let ReplyParts { headers, attachments, body } = parts.map_err(|it| deadline.explain(it))?;
         Ok(Reply { headers, attachments, body: receive::<M>(body)? })
     }
 
@@ -285,9 +288,15 @@ pub(crate) fn open<M: Streaming>(
         has_ended: false,
         _outstanding: outstanding,
     };
-    let incoming = Incoming::new(end.twin(), meter.clone());
+    let mut incoming = Incoming::new(end.twin(), meter.clone());
+    let mut outgoing = Outgoing::new(end, meter, true, M::__check_in());
+    let is_default = matches!(target.options.timeout, Timeout::NodeDefault);
+    if is_default && deadline == Some(begun.mono + shared.call_timeout) {
+        incoming.deadline = DeadlineOrigin::NodeDefault;
+        outgoing.deadline = DeadlineOrigin::NodeDefault;
+    }
     let reader = CallReader { incoming, answer, failover: Mutex::default() };
-    Ok(StreamCall { reader, outgoing: Outgoing::new(end, meter, true, M::__check_in()) })
+    Ok(StreamCall { reader, outgoing })
 }
 
 type Opened = (Peer, End, Option<Outstanding>);

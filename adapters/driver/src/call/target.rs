@@ -31,15 +31,14 @@ use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, depth_here};
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::mailbox::Letter;
-use crate::serve::registry::shaped;
+use crate::serve::one_way::Parcel;
+use crate::serve::registry::{Endpoint, shaped};
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::{CallInfo, Entered};
 use crate::stats::meter::{Measured, Meter};
 
 /// Whom to call, and how.
-#[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) shared: SharedRef,
     pub(crate) peer: NodeId,
@@ -50,7 +49,7 @@ pub(crate) struct Target {
     pub(crate) caller: u64,
     /// Whether its calls can go to other members, and so outlast no failed dial.
     pub(super) is_balanced: bool,
-    /// Since when it has sent one-way messages.
+    /// Since when losses of one-way messages are reported to it.
     pub(super) since: Since,
 }
 
@@ -101,18 +100,32 @@ pub(super) enum Local {
     Waits(Waiting),
 }
 
+/// A clone answers for the losses from now on, whatever its original is told.
+impl Clone for Target {
+    fn clone(&self) -> Self {
+        Self {
+            shared: self.shared.clone(),
+            options: self.options.clone(),
+            since: self.shared.node.losses.since_now(),
+            ..*self
+        }
+    }
+}
+
 impl Target {
     /// For calls of `caller`, a number that the node has given out.
     #[inline]
     pub(crate) fn new(shared: impl Into<SharedRef>, peer: NodeId, caller: u64) -> Self {
+        let shared = shared.into();
+        let since = shared.node.losses.since_now();
         Self {
-            shared: shared.into(),
+            shared,
             peer,
             options: CallOptions::new(),
             depth: 0,
             caller,
             is_balanced: false,
-            since: Since::default(),
+            since,
         }
     }
 
@@ -373,7 +386,7 @@ impl Target {
         deadline: Option<Instant>,
         (shape, end): (Shape, Option<End>),
     ) -> Result<LocalHandler, Status> {
-        let Letter { endpoint, caller, request, body } =
+        let (endpoint, Parcel { caller, request, body }) =
             self.arrive_locally(now, request, deadline, shape)?;
         let (meter, is_long) =
             (endpoint.about().meter.clone(), endpoint.about().is_long(body.len()));
@@ -382,13 +395,13 @@ impl Target {
     }
 
     /// Checks a request to this node, and finds its method.
-    pub(super) fn arrive_locally(
+    fn arrive_locally(
         &self,
         now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
         shape: Shape,
-    ) -> Result<Letter, Status> {
+    ) -> Result<(Arc<dyn Endpoint>, Parcel), Status> {
         let shared = &self.shared;
         if shared.node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, shared.node.life.why_closed()));
@@ -419,6 +432,6 @@ impl Target {
             depth,
             trace: None,
         };
-        Ok(Letter { endpoint, caller, request: inbound, body: request.body.clone() })
+        Ok((endpoint, Parcel { caller, request: inbound, body: request.body.clone() }))
     }
 }

@@ -21,10 +21,9 @@ use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
 use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
-use crate::base::milestone::Milestone;
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{Bell, WaitList, lock};
 use crate::message::answer::Response;
 
 /// Links that have stopped taking calls since the table was last used. A link adds itself, also
@@ -45,10 +44,8 @@ pub(crate) struct Link {
     is_usable: AtomicBool,
     pub(super) state: Guarded,
     pub(crate) gate: Gate,
-    /// How far its one-way messages have got: as in
-    /// [`MailboxProgress`](chinwag_core::rpc::MailboxProgress).
-    pub(crate) sent: Milestone,
-    pub(crate) settled: Milestone,
+    /// The tasks of the outboxes that use it, or wait for it.
+    pub(super) outboxes: WaitList,
 }
 
 impl Link {
@@ -64,7 +61,7 @@ impl Link {
         let (mut machine, receiver) =
             Connection::new(side, node.rpc.clone(), node.hello(), node.clock.clone(), now);
         machine.draw_on(&node.budget);
-        machine.report_room();
+        machine.offer_channels(node.nonce);
         machine.keep_unsent();
         let link = Arc::new(Self {
             key,
@@ -76,8 +73,7 @@ impl Link {
             is_usable: AtomicBool::new(true),
             state: Guarded::new(State::new(machine, target, now)),
             gate: Gate::default(),
-            sent: Milestone::default(),
-            settled: Milestone::default(),
+            outboxes: WaitList::default(),
         });
         (link, receiver)
     }
@@ -331,7 +327,7 @@ impl Link {
     pub(super) fn refuse_calls(&self) -> bool {
         let mut state = self.state.lock();
         state.refuses_calls = true;
-        state.machine.calls_open() > 0 || state.machine.mailbox().accepted > 0
+        state.machine.calls_open() > 0 || state.mail.is_some()
     }
 
     /// Accepts calls again: membership holds the peer's run now.

@@ -1,160 +1,159 @@
-//! One-way messages on their way out: how far those of a [`Link`] have got, and [`MailOrder`],
-//! which keeps their order when one connection replaces another (`docs/protocol.md` §5.6.3).
+//! [`Outboxes`]: the channels of a node; and what a [`Link`] does for one-way messages
+//! (`docs/protocol.md` §5.6).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 
-use chinwag_core::id::NodeId;
-use chinwag_core::rpc::{MailboxProgress, Request, RequestError};
+use arc_swap::ArcSwap;
+use chinwag_core::id::{Epoch, NodeId};
+use chinwag_core::rpc::Loss;
+use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Token};
 use chinwag_core::time::{Instant, Now};
 
 use super::handle::Link;
-use super::state::mail::{Mail, MailNews, Posted};
+use super::outbox::{Address, Outbox};
+use crate::base::state::NodeState;
 use crate::base::sync::lock;
 
-/// The links that carry one-way messages to each member, oldest first. Only the first sends, and
-/// only the last accepts. It is locked before the state of a link.
+/// The outboxes of a node, to be read by every sender without a lock.
 #[derive(Default)]
-pub(crate) struct MailOrder(Mutex<BTreeMap<NodeId, Carriers>>);
-
-#[derive(Clone, Default)]
-struct Carriers {
-    links: VecDeque<Arc<Link>>,
-    /// When one of them was last done.
-    moved_at: Instant,
+pub(crate) struct Outboxes {
+    by_address: ArcSwap<BTreeMap<Address, Arc<Outbox>>>,
+    /// A number above all that removed outboxes have used. It is locked while the table changes.
+    floor: Mutex<u64>,
 }
 
-impl MailOrder {
-    /// Gives `link` a message for `peer`. `is_awaited`: its sender waits until it is sent.
-    pub(crate) fn post(
+impl Outboxes {
+    /// Runs `work` on the outbox for the latest run of `peer`, if there is one.
+    #[inline]
+    pub(crate) fn with_latest<R>(
         &self,
         peer: NodeId,
-        link: &Arc<Link>,
-        now: Now,
-        request: Request<'_>,
-        is_awaited: bool,
-    ) -> Result<Posted, RequestError> {
-        let posted = {
-            let mut state = link.state.lock();
-            if state.mail.is_none() {
-                drop(state);
-                self.enlist(peer, link);
-                state = link.state.lock();
-            }
-            state.post(now, request, is_awaited)?
-        };
-        link.bell.ring_after_unlock();
-        Ok(posted)
+        mailbox: MailboxId,
+        work: impl FnOnce(&Outbox) -> Option<R>,
+    ) -> Option<R> {
+        work(self.by_address.load().range(all_runs(peer, mailbox)).next_back()?.1)
     }
 
-    /// Makes `link` the one that accepts messages for `peer`.
-    fn enlist(&self, peer: NodeId, link: &Arc<Link>) {
-        let replaced = {
-            let mut order = lock(&self.0);
-            {
-                let mut state = link.state.lock();
-                if state.mail.is_some() || state.machine.is_closed() {
-                    return;
-                }
-                let told = MailboxProgress::default();
-                state.mail = Some(Mail { peer, is_replaced: false, is_done: false, told });
-                if order.contains_key(&peer) {
-                    state.machine.pause_one_ways();
-                }
+    /// Returns the outboxes for all runs of `peer`.
+    pub(crate) fn of(&self, peer: NodeId, mailbox: MailboxId) -> Vec<Arc<Outbox>> {
+        self.by_address.load().range(all_runs(peer, mailbox)).map(|(_, it)| it.clone()).collect()
+    }
+
+    /// Returns the outbox for `address`, and whether it is new and needs a task.
+    pub(crate) fn open(&self, node: &Arc<NodeState>, address: Address) -> (Arc<Outbox>, bool) {
+        let floor = lock(&self.floor);
+        let before = self.by_address.load_full();
+        let mut first_number = *floor;
+        if let Some(outbox) = before.get(&address) {
+            match outbox.closed_end() {
+                None => return (outbox.clone(), false),
+                // Its task is about to remove it.
+                Some(end) => first_number = first_number.max(end),
             }
-            let links = &mut order.entry(peer).or_default().links;
-            let replaced = links.back().cloned();
-            links.push_back(link.clone());
-            if let Some(replaced) = &replaced
-                && let Some(mail) = &mut replaced.state.lock().mail
-            {
-                mail.is_replaced = true;
+        }
+        let outbox = Arc::new(Outbox::new(node, address, first_number));
+        let mut after = BTreeMap::clone(&before);
+        after.insert(address, outbox.clone());
+        self.by_address.store(Arc::new(after));
+        // First, because `before` may be the last owner of a link, and so of users' bytes.
+        drop(floor);
+        (outbox, true)
+    }
+
+    /// Closes and removes an outbox, as [`Outbox::close`] does. Returns whether it did.
+    pub(crate) fn close(
+        &self,
+        now: Instant,
+        outbox: &Arc<Outbox>,
+        why: Loss,
+        is_needed: impl FnOnce(&mut Channel, bool) -> bool,
+    ) -> bool {
+        let Some(end) = outbox.close(now, why, is_needed) else { return false };
+        let mut floor = lock(&self.floor);
+        *floor = end.max(*floor);
+        let before = self.by_address.load_full();
+        if before.get(&outbox.address).is_some_and(|known| Arc::ptr_eq(known, outbox)) {
+            let mut after = BTreeMap::clone(&before);
+            after.remove(&outbox.address);
+            self.by_address.store(Arc::new(after));
+        }
+        drop(floor);
+        true
+    }
+}
+
+fn all_runs(peer: NodeId, mailbox: MailboxId) -> RangeInclusive<Address> {
+    Address { peer, mailbox, run: Epoch::new(0) }..=Address { peer, mailbox, run: Epoch::MAX }
+}
+
+/// The place of an outbox's task among those that a link wakes: for a receipt, for room, and when
+/// the link opens, is retired or ends.
+pub(crate) struct Watch {
+    link: Arc<Link>,
+    key: u64,
+}
+
+impl Watch {
+    /// Makes `watch` wake `waker` at the next news of `link`, and no longer of any other link.
+    pub(crate) fn renew(watch: &mut Option<Self>, link: &Arc<Link>, waker: &Waker) {
+        match watch {
+            Some(watch) if watch.link.key == link.key => {
+                link.outboxes.insert(Some(watch.key), waker);
             }
-            replaced
-        };
-        if let Some(replaced) = replaced {
-            replaced.bell.ring();
+            _ => {
+                let key = link.outboxes.insert(None, waker);
+                link.state.lock().mail.get_or_insert_default();
+                *watch = Some(Self { link: link.clone(), key });
+            }
         }
     }
+}
 
-    /// Wakes the senders that `news` of `link` concerns, and lets the next link send if this one is
-    /// done.
-    pub(super) fn publish(&self, link: &Link, now: Now, news: &MailNews) {
-        link.sent.advance(news.sent);
-        link.settled.advance(news.settled);
-        if !news.is_done {
-            return;
-        }
-        let next = {
-            let mut order = lock(&self.0);
-            let Some(Carriers { links, moved_at }) = order.get_mut(&news.peer) else { return };
-            *moved_at = now.mono;
-            links.retain(|other| other.key != link.key);
-            let next = links.front().cloned();
-            if next.is_none() {
-                order.remove(&news.peer);
-            }
-            next
-        };
-        if let Some(next) = next {
-            next.state.lock().machine.resume_one_ways(now);
-            next.bell.ring();
-        }
-    }
-
-    /// The links that may have messages for `peer`, each with the number of its next message.
-    pub(crate) fn pending(&self, peer: NodeId) -> Vec<(Arc<Link>, u64)> {
-        let with_number = |link: Arc<Link>| {
-            let accepted = link.state.lock().machine.mailbox().accepted;
-            (link, accepted)
-        };
-        self.carriers(peer).links.into_iter().map(with_number).collect()
-    }
-
-    /// When the messages for `peer` last moved, over whichever link.
-    pub(crate) fn moved_at(&self, peer: NodeId) -> Instant {
-        let Carriers { links, moved_at } = self.carriers(peer);
-        let of_links = links.iter().filter_map(|link| link.state.lock().machine.mailbox().moved_at);
-        of_links.fold(moved_at, Instant::max)
-    }
-
-    fn carriers(&self, peer: NodeId) -> Carriers {
-        lock(&self.0).get(&peer).cloned().unwrap_or_default()
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.link.outboxes.remove(self.key);
     }
 }
 
 impl Link {
-    /// What has become of the awaited message of this number, once [`Link::sent`] has passed it.
-    pub(crate) fn fate_of(&self, number: u64) -> Result<Posted, String> {
-        let state = self.state.lock();
-        if state.lacks_mailbox {
-            Ok(Posted::NoMailbox)
-        } else if state.machine.mailbox().sent > number {
-            Ok(Posted::Accepted)
-        } else {
-            Err(state.trouble.clone().unwrap_or_else(|| "the connection ended".into()))
-        }
+    /// Whether the connection has ended, so that no further receipt comes.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.state.lock().machine.is_closed()
     }
 
-    /// Takes back an awaited message. Returns `false` if it does not wait any more.
-    pub(crate) fn withdraw_one_way(&self, number: u64) -> bool {
-        let now = self.runtime.now();
-        let is_withdrawn = { self.state.lock().machine.withdraw_one_way(now, number) };
-        self.bell.ring();
-        is_withdrawn
+    /// Why the last dial to the peer has failed, while the link is not open.
+    pub(crate) fn dial_trouble(&self) -> Option<String> {
+        self.trouble().filter(|_| self.peer().is_none())
     }
 
-    /// Lets an awaited message go on without its sender, if the queue has room for that.
-    pub(crate) fn detach_one_way(&self, number: u64) -> bool {
-        self.state.lock().machine.detach_one_way(number)
+    /// Finds the peer's record by `connect`, and tells the peer its token. Returns the record's
+    /// key, and whether the peer numbers its messages.
+    pub(crate) fn name_record(
+        &self,
+        connect: impl FnOnce(Origin) -> Token,
+    ) -> Option<(Origin, bool)> {
+        let origin = self.state.lock().machine.origin()?;
+        let token = connect(origin);
+        let mut state = self.state.lock();
+        state.machine.name_record(token);
+        Some((origin, state.machine.has_channels()))
     }
 
-    /// Whether a message that went on without its sender has not begun yet.
-    pub(crate) fn has_detached_one_way(&self) -> bool {
-        self.state.lock().machine.mailbox().has_detached
+    pub(crate) fn take_labels(&self, labels: &mut VecDeque<Option<Label>>) {
+        self.state.lock().machine.take_labels(labels);
     }
 
-    /// Tells the peer that so many of its one-way messages have begun, or were dropped.
+    /// Tells the peer how far one of its channels has got.
+    pub(crate) fn send_receipt(&self, now: Now, mailbox: MailboxId, receipt: Receipt) {
+        let mut state = self.state.lock();
+        state.machine.send_receipt(now, mailbox, receipt);
+        state.used_at = now.mono;
+    }
+
+    /// Tells a peer without channels that so many of its messages have begun, or were dropped.
     pub(crate) fn settle_one_ways(&self, now: Now, begun: u64, dropped: u64) {
         let mut state = self.state.lock();
         state.machine.settle_one_ways(now, begun, dropped);

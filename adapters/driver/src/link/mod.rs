@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `state` | what the lock of a link guards |
 //! | `gate`, `handle` | the link that callers and its task share |
-//! | `call`, `mail`, `local`, `streams`, `stream_halves` | calls, messages and streams |
+//! | `call`, `outbox`, `mail`, `local`, `streams`, `stream_halves` | calls, messages and streams |
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |
 
@@ -13,6 +13,7 @@ pub(crate) mod gate;
 pub(crate) mod handle;
 pub(crate) mod local;
 pub(crate) mod mail;
+pub(crate) mod outbox;
 pub(crate) mod serve;
 pub(crate) mod state;
 pub(crate) mod stream_halves;

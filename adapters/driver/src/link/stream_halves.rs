@@ -60,6 +60,25 @@ impl End {
     }
 }
 
+/// The origin of a stream's deadline, as far as its caller should be told of it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DeadlineOrigin {
+    /// The node's default timeout, which the caller may not have expected.
+    NodeDefault,
+    Other,
+}
+
+impl DeadlineOrigin {
+    /// Adds the remedy to the failure of a stream that has outlasted the default timeout.
+    pub(crate) fn explain(self, mut status: Status) -> Status {
+        if self == Self::NodeDefault && status.code == Code::DeadlineExceeded {
+            status.message += "; the node's default timeout covers a whole stream, so open a long \
+                               one with `without_timeout`";
+        }
+        status
+    }
+}
+
 /// What the other end sends, in order. Taking a chunk is what lets the other end send more: whoever
 /// does not take slows the sender down, and nobody else.
 ///
@@ -69,6 +88,7 @@ impl End {
 pub struct Incoming<B> {
     end: End,
     meter: Arc<Meter>,
+    pub(crate) deadline: DeadlineOrigin,
     body: PhantomData<fn() -> B>,
 }
 
@@ -84,7 +104,7 @@ pub struct Chunk<B: Body> {
 
 impl<B: Body> Incoming<B> {
     pub(crate) fn new(end: End, meter: Arc<Meter>) -> Self {
-        Self { end, meter, body: PhantomData }
+        Self { end, meter, deadline: DeadlineOrigin::Other, body: PhantomData }
     }
 
     /// The next chunk; `None` when there are no more. Dropping the future loses nothing.
@@ -108,7 +128,9 @@ impl<B: Body> Incoming<B> {
         }
         let arrival = match self.end.incoming().poll_take(cx) {
             Poll::Ready(Some(Ok(arrival))) => arrival,
-            Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
+            Poll::Ready(Some(Err(status))) => {
+                return Poll::Ready(Some(Err(self.deadline.explain(status))));
+            }
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Pending => return Poll::Pending,
         };
@@ -152,11 +174,12 @@ pub struct Outgoing<B> {
     /// Where dropping it unfinished cancels.
     is_callers: bool,
     check: Check<B>,
+    pub(crate) deadline: DeadlineOrigin,
 }
 
 impl<B: Body> Outgoing<B> {
     pub(crate) fn new(end: End, meter: Arc<Meter>, is_callers: bool, check: Check<B>) -> Self {
-        Self { end, meter, is_callers: is_callers && B::IS_CHUNK, check }
+        Self { end, meter, is_callers: is_callers && B::IS_CHUNK, check, deadline: DeadlineOrigin::Other }
     }
 
     /// Sends a chunk, once the other end has room for it. `Ok` says that it was queued. Dropping
@@ -178,7 +201,8 @@ impl<B: Body> Outgoing<B> {
         let not_encoded =
             |error| Status::new(Code::Internal, format!("chunk not encoded: {error}"));
         let body = encode_checked(self.check, chunk).map_err(not_encoded)?;
-        poll_fn(|cx| self.end.poll_send(cx, &body, attachments)).await?;
+        let sent = poll_fn(|cx| self.end.poll_send(cx, &body, attachments)).await;
+        sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());
         Ok(())
     }

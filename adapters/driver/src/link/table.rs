@@ -23,7 +23,7 @@ use crate::base::state::NodeState;
 use crate::base::sync::{WaitList, lock};
 use crate::base::warned::Warned;
 use crate::link::handle::{Link, Retired};
-use crate::link::mail::MailOrder;
+use crate::link::mail::Outboxes;
 use crate::link::serve::Serve;
 use crate::stats::counters::Counters;
 
@@ -32,7 +32,7 @@ pub(crate) struct Links {
     pub(crate) counters: Counters,
     /// Balanced calls that wait for a dial. Woken when a connection is established or ends.
     dials: WaitList,
-    pub(crate) mail: MailOrder,
+    pub(crate) mail: Outboxes,
     /// Peers with another protocol version or archive format, of which the log has warned.
     pub(super) warned: Mutex<Warned>,
     /// Answers the calls of peers. Gone once the node has ended.
@@ -94,7 +94,7 @@ impl Links {
             node,
             counters: Counters::default(),
             dials: WaitList::default(),
-            mail: MailOrder::default(),
+            mail: Outboxes::default(),
             warned: Mutex::default(),
             serve,
             spawn,

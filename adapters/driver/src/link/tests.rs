@@ -7,6 +7,7 @@ mod room;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use chinwag_core::time::Now;
 
 use super::call::Call;
 use super::handle::Link;
+use super::mail::Watch;
 use super::serve::{Inbound, Serve};
 use super::state::ports::{Port, Ports};
 use super::streams::RemoteEnd;
@@ -138,7 +140,7 @@ impl Pair {
             };
             let answerer = Arc::new(Answerer { runtime: runtime.clone(), ..Answerer::default() });
             let serve: Arc<dyn Serve> = answerer.clone();
-            let node = Arc::new(NodeState::new(parts));
+            let node = Arc::new(NodeState::new(parts, id));
             let serve = Arc::downgrade(&serve);
             let links = Arc::new(Links::new(node, serve, LinkTask::spawn, id, CONNECTIONS_MAX));
             Side { links, answerer }
@@ -506,8 +508,9 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
         let to = Destination::new(addr(2), Some(NodeId::new(2)));
         let link = links.find_or_dial(now, to).expect("a link");
+        let mut watch = None;
         let waiting = if is_one_way {
-            one_way(links, &link, now, b"note").expect("it waits");
+            Watch::renew(&mut watch, &link, Waker::noop());
             None
         } else {
             Some(pair.begin(&link, b"echo").expect("it waits"))
@@ -524,14 +527,14 @@ fn what_waits_for_one_run_does_not_go_to_another() {
         drop(waiting);
         // With nothing that waits, the connection is kept, for gossip.
         let pair = Pair::default();
-        let (links, now) = (&pair.sides[0].links, pair.runtime.now());
+        let links = &pair.sides[0].links;
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch + 1), addr(2)));
         let link = pair.connect();
         assert_eq!(links.counters.dials_failed.get(), 0);
         assert!(links.find(NodeId::new(2)).is_none(), "calls are not routed to it");
         // Another thread has found the link before the hello came, and uses it only now.
         assert_eq!(pair.begin(&link, b"echo").err(), Some(RequestError::GoingAway));
-        assert!(one_way(links, &link, now, b"note").is_err());
+        assert!(!link.state.lock().takes_messages());
         hold(links, &Member::new(NodeId::new(2), Epoch::new(epoch), addr(2)));
         assert!(pair.call(&link, b"echo").result.is_ok(), "that run is held now");
     }
@@ -594,12 +597,9 @@ fn the_clock_is_read_again_after_handlers_have_run() {
     assert_eq!(late, ["0ns late"; 2]);
 }
 
-/// Gives `link` a one-way message for node 2.
-fn one_way(
-    links: &Links,
-    link: &Arc<Link>,
-    now: Now,
-    body: &'static [u8],
-) -> Result<(), RequestError> {
-    links.mail.post(NodeId::new(2), link, now, request(body, Shape::UNARY), false).map(drop)
+/// Gives `link` a one-way message that belongs to no channel, and so goes over no other link.
+#[cfg(feature = "secure")]
+pub(crate) fn one_way(link: &Link, now: Now) {
+    link.state.lock().machine.one_way(now, request(b"", Shape::UNARY)).expect("queued");
+    link.bell.ring();
 }

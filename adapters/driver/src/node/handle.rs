@@ -252,7 +252,13 @@ impl Node {
         shared.meters.read(Role::Outbound, &mut methods);
         shared.registry.read(&mut methods);
         let counters = &shared.links.counters;
-        Stats { view, health, ..counters.read(&membership, shared.links.len(), methods, security) }
+        let one_ways_lost = shared.node.losses.total();
+        Stats {
+            view,
+            health,
+            one_ways_lost,
+            ..counters.read(&membership, shared.links.len(), methods, security)
+        }
     }
 
     // ---- the end ----

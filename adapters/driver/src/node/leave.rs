@@ -72,9 +72,8 @@ impl Node {
     /// return, because they are dead, say, are given up after 5 s of silence (`keepalive_calls`).
     /// Who does
     /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
-    /// case. One-way messages to and from peers are waited for until they have begun; calls and
-    /// messages of the node to itself are not. A handler that waits for a leave is itself a call
-    /// that the leave waits for: [spawn](Node::spawn) it there.
+    /// case. One-way messages and their handlers are waited for too; calls of the node to itself
+    /// are not. The leave also waits for a handler that awaits it: [spawn](Node::spawn) it there.
     ///
     /// A second call is the same leave.
     ///

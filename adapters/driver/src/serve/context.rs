@@ -68,6 +68,10 @@ impl Context {
         Self { shared, caller, request, beside: OnceLock::new(), number: OnceLock::new() }
     }
 
+    pub(crate) const fn is_one_way(&self) -> bool {
+        self.request.is_one_way
+    }
+
     /// The answer, with what goes back beside it. What a clone adds after this is lost.
     #[inline]
     pub(crate) fn answer(&self, result: Result<Bytes, Status>) -> Response {

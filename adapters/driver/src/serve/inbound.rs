@@ -18,8 +18,8 @@ use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Shape, Status};
 use chinwag_core::time::Now;
 
-use super::mailbox::{Letter, Mailbox};
-use super::one_way::{self, MailboxTask, Settled};
+use super::arrivals::{Arrivals, Delivery};
+use super::one_way::Parcel;
 use super::tasks::{Begun, HandlerTask, Home, Running};
 use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
@@ -54,10 +54,7 @@ struct InboundCalls {
     handlers_spawned: u64,
     /// Handlers that wait, by the slot of their call.
     running: Vec<Option<(InboundId, Arc<Running>)>>,
-    /// That of the peer, once it has sent a one-way message. It outlives the connection.
-    mailbox: Option<Arc<Mailbox>>,
-    /// One-way messages of this batch that began in place, or were dropped.
-    settled: Settled,
+    arrivals: Arrivals,
 }
 
 /// The answer of a handler that did not wait.
@@ -85,6 +82,7 @@ impl Inbound for InboundCalls {
 
     fn finish(&mut self) {
         self.running.drain(..).flatten().for_each(|(_, running)| running.cancel());
+        self.arrivals.finish();
     }
 }
 
@@ -93,6 +91,7 @@ impl InboundCalls {
         let (known, replies) = (MethodCache::default(), Vec::new());
         Self {
             home: Home::new(shared.clone(), link.clone()),
+            arrivals: Arrivals::new(shared.clone(), link.clone()),
             shared,
             link,
             known,
@@ -103,8 +102,6 @@ impl InboundCalls {
             calls_in: 0,
             handlers_spawned: 0,
             running: Vec::new(),
-            mailbox: None,
-            settled: Settled::default(),
         }
     }
 
@@ -150,6 +147,7 @@ impl InboundCalls {
                 self.deliver(now, method_id, request, body);
             }
             Event::Cancelled(id) => self.cancel(id),
+            Event::Connected(_) if self.link.peer().is_some() => self.arrivals.connect(),
             _ => {}
         }
     }
@@ -172,7 +170,7 @@ impl InboundCalls {
         if self.handlers_spawned > 0 {
             self.shared.links.counters.handlers_spawned.add(take(&mut self.handlers_spawned));
         }
-        self.settled.tell(&self.link, now);
+        self.arrivals.end_batch(now);
         if self.in_place.is_empty() {
             self.respond(now, Duration::ZERO);
             return;
@@ -214,7 +212,7 @@ impl InboundCalls {
     fn refusal(&self, depth: u8) -> Option<Status> {
         let (code, why) = if self.shared.node.life.is_draining() {
             (Code::Unavailable, LEAVING)
-        } else if self.shared.node.are_handlers_full(depth, true) {
+        } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
             (Code::Overloaded, why)
         } else {
@@ -311,40 +309,15 @@ impl InboundCalls {
     /// Begins a one-way message, or puts it into its sender's mailbox.
     fn deliver(&mut self, now: Now, method_id: u16, request: InboundRequest, body: Bytes) {
         let Some(caller) = self.caller() else { return };
-        self.calls_in += 1;
-        let posted = self.endpoint(method_id, Shape::UNARY).and_then(|endpoint| {
-            self.post(now, method_id, Letter { endpoint, caller, request, body })
-        });
-        if let Err(status) = posted {
-            one_way::failed(self.known.meter(method_id), &status);
-            self.settled.add(false);
-        }
-    }
-
-    fn post(&mut self, now: Now, method_id: u16, letter: Letter) -> Result<(), Status> {
-        if self.shared.node.life.is_draining() {
-            return Err(Status::never_ran(Code::Unavailable, LEAVING));
-        }
-        let about = letter.endpoint.about();
-        about.meter.received(letter.len());
-        about.meter.one_way();
-        let is_short = !about.is_serial && self.is_short(now, about, letter.body.len());
-        let (shared, node) = (&self.shared, &self.shared.node);
-        let mailbox = self.mailbox.get_or_insert_with(|| shared.mailboxes.of(letter.caller));
-        if is_short && mailbox.is_idle() && mailbox.handlers.have_room(node, false) {
-            self.settled.add(one_way::start(shared, &mailbox.handlers, letter, None));
+        let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
+        let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
+        let short = endpoint.as_ref().filter(|endpoint| is_short(endpoint.about()));
+        let delivery =
+            self.arrivals.deliver(now, method_id, short, Parcel { caller, request, body });
+        self.calls_in += u64::from(delivery != Delivery::NotTaken);
+        if delivery == Delivery::InPlace {
             self.note_in_place(method_id);
-            return Ok(());
         }
-        let Some(place) = mailbox.push_remote(now.mono, letter, &self.link, node.budget.max())
-        else {
-            let why = "too many one-way messages wait (`MAILBOX_LEN_MAX`, `held_max`)";
-            return Err(Status::never_ran(Code::Overloaded, why));
-        };
-        if place.needs_task {
-            MailboxTask::spawn(shared, mailbox);
-        }
-        Ok(())
     }
 
     /// A method whose number is new, or that was not there the last time.

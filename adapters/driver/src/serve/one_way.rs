@@ -1,346 +1,291 @@
 //! How the handlers of one-way messages begin: in order, and when there is room for them
-//! (`docs/protocol.md` §5.6.4).
+//! (`docs/protocol.md` §5.6.3).
 
-use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use chinwag_core::rpc::{Code, Loss, Status};
-use chinwag_core::time::Now;
+use bytes::Bytes;
+use chinwag_core::rpc::{Code, MethodName, Shape, Status};
+use chinwag_core::time::Instant;
 
 use super::begin::begin;
-use super::mailbox::{Letter, Mailbox, Queued};
-use super::registry::About;
+use super::context::{Caller, InboundRequest};
+use super::handlers::{Handlers, Permit};
+use super::registry::{About, Endpoint, shaped};
 use super::shared::SharedRef;
-use crate::base::limits::{MAILBOX_STALL_MAX, ONE_WAYS_MAX, STREAK_MAX};
-use crate::base::milestone::Milestone;
+use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX};
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
-use crate::base::state::NodeState;
-use crate::base::sync::{Bell, lock};
-use crate::link::handle::Link;
+use crate::base::streak::yield_now;
+use crate::base::sync::lock;
 use crate::stats::meter::Meter;
 
-/// The names of a service and of its method.
-type Names = (&'static str, &'static str);
+/// How often a sender is told that the handlers before its message still make progress.
+const MOVING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The handlers of one mailbox that wait. They outlive their connection, but not the node.
-#[derive(Default)]
-pub(super) struct Handlers {
-    count: AtomicUsize,
-    /// Bytes of their messages.
-    len: AtomicUsize,
-    by_method: Mutex<BTreeMap<Names, usize>>,
-    /// Rings the mailbox's task when one ends.
-    bell: Bell,
+/// How long one service may hold up a shared mailbox before the log suggests one of its own: the
+/// default timeout of the senders behind it.
+const HELD_UP_MAX: Duration = Duration::from_secs(5);
+
+/// A request that has arrived, without its method.
+pub(crate) struct Parcel {
+    pub(crate) caller: Caller,
+    pub(crate) request: InboundRequest,
+    pub(crate) body: Bytes,
 }
 
-/// Lets the serial handlers of one service run one at a time, in the order in which they ask.
-#[derive(Default)]
-pub(super) struct Turnstile {
-    tickets: AtomicU64,
-    served: Milestone,
+/// An occasion to report to the sender while a message cannot begin.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pause {
+    /// The message is about to wait.
+    Begins,
+    /// It waits behind other senders, whose handlers have made progress.
+    Moving,
 }
 
-/// The right to run a serial handler. Its drop lets the next one run.
-pub(super) struct Turn {
-    turnstile: Arc<Turnstile>,
-    ticket: u64,
-}
-
-/// One handler among the [`Handlers`] of its mailbox, and among those of its node.
-struct Waiting {
-    node: Arc<NodeState>,
-    handlers: Arc<Handlers>,
-    names: Names,
-    len: usize,
-    _turn: Option<Turn>,
-}
-
-/// Messages that have begun or were dropped, of which their sender has not been told.
-#[derive(Default)]
-pub(super) struct Settled {
-    begun: u64,
-    dropped: u64,
-}
-
-/// The task of a mailbox. It ends when the mailbox is empty.
-pub(crate) struct MailboxTask {
+/// Begins the messages of one mailbox, one after the other.
+pub(crate) struct Opener {
     shared: SharedRef,
-    mailbox: Arc<Mailbox>,
-    /// The connection of the last letter, and what its peer has yet to be told.
-    link: Weak<Link>,
-    settled: Settled,
-    has_emptied: bool,
+    handlers: Arc<Handlers>,
+    /// Handlers since the last yield. A long one counts as a whole streak.
+    streak: u32,
+    /// The service of the last message, and for how long its messages in a row have waited.
+    service: &'static str,
+    waited: Duration,
 }
 
-impl MailboxTask {
-    pub(crate) fn spawn(shared: &SharedRef, mailbox: &Arc<Mailbox>) {
-        let task = Self {
-            shared: shared.clone(),
-            mailbox: mailbox.clone(),
-            link: Weak::new(),
-            settled: Settled::default(),
-            has_emptied: false,
-        };
-        OwnedTask::spawn(&shared.node, Box::pin(task.run()));
+impl Opener {
+    pub(crate) fn local(shared: &SharedRef) -> Self {
+        Self::new(shared, Handlers::new(&shared.mailboxes.handlers, true))
     }
 
-    async fn run(mut self) {
-        let mut streak = 0;
-        while let Some(Queued { letter, link, .. }) = self.mailbox.pop(self.now().mono) {
-            if let Some(link) = link.as_ref().filter(|link| !link.ptr_eq(&self.link)) {
-                self.tell();
-                self.link = link.clone();
-            }
-            let endpoint = letter.endpoint.clone();
-            let about = endpoint.about();
-            let turn = self.wait_for_room(about, link.is_none()).await;
-            let (began, is_timed) = (self.now().mono, !about.is_long(letter.body.len()));
-            let has_begun = match self.refusal(&letter) {
-                Some(status) => ended(&about.meter, &Err(status)),
-                None => start(&self.shared, &self.mailbox.handlers, letter, turn),
+    pub(super) fn new(shared: &SharedRef, handlers: Arc<Handlers>) -> Self {
+        Self { shared: shared.clone(), handlers, streak: 0, service: "", waited: Duration::ZERO }
+    }
+
+    /// Whether [`Opener::pace`] is going to yield.
+    pub(super) const fn is_tired(&self) -> bool {
+        self.streak >= STREAK_MAX
+    }
+
+    /// Lets other tasks run, if this one has kept its thread for long enough.
+    pub(crate) async fn pace(&mut self) {
+        if self.is_tired() {
+            self.streak = 0;
+            yield_now().await;
+        }
+    }
+
+    /// The mailbox is empty.
+    pub(crate) fn rest(&mut self) {
+        self.waited = Duration::ZERO;
+    }
+
+    /// Waits for room, and makes the first poll of a message's handler. Returns the code with which
+    /// the message was refused, if it was.
+    pub(crate) async fn open(
+        &mut self,
+        name: MethodName<'_>,
+        parcel: Parcel,
+        mut report: impl FnMut(Pause),
+    ) -> Option<Code> {
+        self.streak += 1;
+        let mut permit = None;
+        // The service may be replaced during a wait, so each one is followed by a new look-up.
+        let endpoint = loop {
+            let found = self.shared.registry.find(name).and_then(|it| shaped(it, Shape::UNARY));
+            let endpoint = match found {
+                Ok(endpoint) => endpoint,
+                Err(status) => return Some(failed(None, &status)),
             };
-            if is_timed {
-                about.pace.polled(self.now().mono.since(began));
+            let &About { service, method, is_serial, .. } = endpoint.about();
+            self.note_service(service);
+            if permit.is_none() && !self.handlers.have_room() {
+                drop(endpoint);
+                self.wait_for_room(&mut report).await;
+            } else if is_serial && permit.is_none() {
+                let permit = permit.insert(self.handlers.all.permit(service));
+                if permit.lock.served.has_reached(permit.ticket) {
+                    break endpoint;
+                }
+                drop(endpoint);
+                self.wait_for_turn(permit, (service, method), &mut report).await;
+            } else {
+                break endpoint;
             }
-            if link.is_some() {
-                self.settled.add(has_begun);
-            } else if !has_begun {
-                self.shared.node.losses.add(self.shared.node.id, 1, Loss::Dropped);
-            }
-            streak += 1;
-            if streak >= STREAK_MAX || !is_timed || !about.pace.is_short() {
-                streak = 0;
-                self.tell();
-                yield_now().await;
-            }
+        };
+        let about = endpoint.about();
+        let began = self.now();
+        if parcel.request.deadline.is_some_and(|at| at <= began) {
+            let late =
+                Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox");
+            count(&about.meter, &parcel);
+            return Some(failed(Some(&about.meter), &late));
         }
-        self.has_emptied = true;
-        self.tell();
+        let is_timed = !about.is_long(parcel.body.len());
+        let refusal = start(&self.shared, &self.handlers, &endpoint, parcel, permit);
+        if is_timed {
+            about.pace.polled(self.now().since(began));
+        }
+        if !is_timed || !about.pace.is_short() {
+            self.streak = STREAK_MAX;
+        }
+        refusal
     }
 
-    fn now(&self) -> Now {
-        self.shared.node.runtime.now()
+    fn now(&self) -> Instant {
+        self.shared.node.runtime.now().mono
     }
 
-    /// Tells the sender what has been settled.
-    fn tell(&mut self) {
-        if let Some(link) = self.link.upgrade()
-            && self.settled.tell(&link, self.shared.node.runtime.now())
-        {
-            link.bell.ring();
-        }
-        self.settled = Settled::default();
-    }
-
-    /// Why a letter that has waited does not begin.
-    fn refusal(&self, letter: &Letter) -> Option<Status> {
-        if letter.request.deadline.is_some_and(|at| at <= self.now().mono) {
-            Some(Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox"))
-        } else if !self.shared.registry.has(letter.endpoint.about().service) {
-            Some(Status::never_ran(Code::UnknownService, "the service was removed"))
-        } else {
-            None
-        }
-    }
-
-    /// Waits until a further handler may begin, and until it is the turn of a serial one.
-    async fn wait_for_room(&mut self, about: &About, is_local: bool) -> Option<Turn> {
-        let has_room = self.mailbox.handlers.have_room(&self.shared.node, is_local);
-        if !has_room {
-            self.tell();
-            let (node, handlers) = (&self.shared.node, &self.mailbox.handlers);
-            let mut registration = node.handler_room.registration();
-            let room = poll_fn(|cx| {
-                handlers.bell.begin(cx.waker());
-                registration.register(cx.waker());
-                if handlers.have_room(node, is_local) { Poll::Ready(()) } else { Poll::Pending }
-            });
-            warn_if_stalled(node, room, || handlers.holders()).await;
-        }
-        if !about.is_serial {
-            return None;
-        }
-        let turnstile = self.shared.mailboxes.turnstile(about.service);
-        let turn = Turn { ticket: turnstile.tickets.fetch_add(1, SeqCst), turnstile };
-        if !turn.turnstile.served.has_reached(turn.ticket) {
-            self.tell();
-            let (service, method) = (about.service, about.method);
-            let holder = || format!("the serial handler before {service}.{method} has not ended");
-            let served = turn.turnstile.served.reach(turn.ticket);
-            warn_if_stalled(&self.shared.node, served, holder).await;
-        }
-        Some(turn)
-    }
-}
-
-/// A task that is dropped early ends with its node. Its letters hold services, and go with it.
-impl Drop for MailboxTask {
-    fn drop(&mut self) {
-        if self.has_emptied {
+    /// Warns if the message of `service` has waited long behind those of another one.
+    fn note_service(&mut self, service: &'static str) {
+        if service == self.service {
             return;
         }
-        let node = &self.shared.node;
-        if Arc::ptr_eq(&self.mailbox, &self.shared.mailboxes.local) {
-            node.losses.add(node.id, 1, Loss::Closed);
+        let slow = std::mem::replace(&mut self.service, service);
+        let waited = std::mem::take(&mut self.waited);
+        if waited < HELD_UP_MAX {
+            return;
         }
-        while self.mailbox.pop(self.mailbox.moved_at()).is_some() {}
+        let repeats = lock(&self.shared.mailboxes.warned).admit(self.now(), slow);
+        if let Some(repeats) = repeats {
+            tracing::warn!(
+                target: "chinwag::call",
+                "the one-way messages to the service {slow:?} have held up their mailbox for \
+                 {waited:.0?}, and one to {service:?} with it: {OWN_MAILBOX}{repeats}"
+            );
+        }
+    }
+
+    async fn wait_for_room(&mut self, report: &mut impl FnMut(Pause)) {
+        let handlers = self.handlers.clone();
+        let mut registration = handlers.all.room.registration();
+        let room = poll_fn(|cx| {
+            handlers.bell.begin(cx.waker());
+            registration.register(cx.waker());
+            if handlers.have_room() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        // The ends of other senders' handlers do not help a mailbox that is full by itself.
+        let progress = || handlers.have_own_room().then(|| handlers.all.ended.load(SeqCst));
+        let holder = || match handlers.busiest().filter(|_| !handlers.have_own_room()) {
+            Some(((service, method), count)) => {
+                format!("{count} handlers of {service}.{method} have not ended")
+            }
+            None => "this node runs as many one-way handlers as it may (`held_max`)".into(),
+        };
+        self.wait(room, progress, holder, report).await;
+    }
+
+    async fn wait_for_turn(
+        &mut self,
+        permit: &Permit,
+        (service, method): (&str, &str),
+        report: &mut impl FnMut(Pause),
+    ) {
+        let served = &permit.lock.served;
+        let holder = || format!("the serial handler before {service}.{method} has not ended");
+        self.wait(served.reach(permit.ticket), || Some(served.reached()), holder, report).await;
+    }
+
+    /// Waits for `room`. It reports while `progress` changes, and warns once if that stands still.
+    async fn wait(
+        &mut self,
+        mut room: impl Future<Output = ()> + Unpin,
+        progress: impl Fn() -> Option<u64>,
+        holder: impl Fn() -> String,
+        report: &mut impl FnMut(Pause),
+    ) {
+        report(Pause::Begins);
+        let mut alarm = Alarm::new(&*self.shared.node.runtime);
+        let began = self.now();
+        let mut seen = progress();
+        let mut warn_at = Some(began + MAILBOX_STALL_MAX);
+        while alarm.race(self.now() + MOVING_INTERVAL, &mut room).await.is_none() {
+            let now = self.now();
+            if std::mem::replace(&mut seen, progress()) != seen {
+                warn_at = Some(now + MAILBOX_STALL_MAX);
+                report(Pause::Moving);
+            } else if warn_at.take_if(|at| *at <= now).is_some() {
+                let holder = holder();
+                tracing::warn!(
+                    target: "chinwag::call",
+                    "one-way messages have waited for {MAILBOX_STALL_MAX:?}: {holder}. If other \
+                     services wait behind it, {OWN_MAILBOX}"
+                );
+            }
+        }
+        self.waited += self.now().since(began);
     }
 }
 
-/// Makes the first poll of a letter's handler here, unless it is long and may run beside others.
-/// Returns whether the handler has begun.
+const OWN_MAILBOX: &str = "give the slow service a mailbox of its own, with \
+    `#[service(own_mailbox)]` or `Service::HAS_OWN_MAILBOX`";
+
+/// Makes the first poll of a handler, in which its interceptors and its validation run. One that
+/// waits goes on as a task. Returns the code with which the message was refused, if it was.
+#[inline]
 pub(super) fn start(
     shared: &SharedRef,
     handlers: &Arc<Handlers>,
-    letter: Letter,
-    turn: Option<Turn>,
-) -> bool {
-    let (len, Letter { endpoint, caller, request, body }) = (letter.len(), letter);
+    endpoint: &Arc<dyn Endpoint>,
+    parcel: Parcel,
+    permit: Option<Permit>,
+) -> Option<Code> {
     let about = endpoint.about();
+    let len = count(&about.meter, &parcel);
+    let Parcel { caller, request, body } = parcel;
     let mut future = begin(shared, endpoint.clone(), caller, request, body, None);
     // One that waits is polled again as soon as it is a task, and then with that one's waker.
-    if (!about.pace.is_long || about.is_serial)
-        && let Poll::Ready(response) =
-            Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()))
-    {
+    let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
+    if let Poll::Ready(response) = polled {
         return ended(&about.meter, &response.result);
     }
     shared.links.counters.handlers_spawned.add(1);
-    let waiting = Waiting::new(&shared.node, handlers, (about.service, about.method), len, turn);
+    let work = shared.node.one_ways.begin();
+    let running = handlers.add((about.service, about.method), len, permit, work);
     let meter = about.meter.clone();
     let handled = async move {
-        let _waiting = waiting;
+        let _running = running;
         ended(&meter, &future.await.result);
     };
     OwnedTask::spawn(&shared.node, Box::pin(handled));
-    true
+    None
 }
 
-/// Counts and logs the failure of a one-way message. Returns whether its handler has begun.
-fn ended(meter: &Meter, result: &Result<bytes::Bytes, Status>) -> bool {
-    let Err(status) = result else { return true };
-    failed(Some(meter), status);
-    status.may_have_run()
+/// Counts a message that has reached its method. Returns its bytes.
+#[inline]
+fn count(meter: &Meter, parcel: &Parcel) -> usize {
+    let len = parcel.len();
+    meter.received(len);
+    meter.one_way();
+    len
+}
+
+/// Counts and logs the failure of a handler. Returns its code, unless the handler has begun.
+#[inline]
+fn ended(meter: &Meter, result: &Result<Bytes, Status>) -> Option<Code> {
+    let status = result.as_ref().err()?;
+    let code = failed(Some(meter), status);
+    (!status.may_have_run()).then_some(code)
 }
 
 /// Counts and logs the failure of a one-way message, of which the method may be unknown.
-pub(super) fn failed(meter: Option<&Meter>, status: &Status) {
+fn failed(meter: Option<&Meter>, status: &Status) -> Code {
     if let Some(meter) = meter {
         meter.failed(status.code);
     }
     tracing::debug!(target: "chinwag::call", %status, "a one-way message failed");
+    status.code
 }
 
-/// Waits for `room`, and warns once if that takes long.
-async fn warn_if_stalled(
-    node: &NodeState,
-    mut room: impl Future<Output = ()> + Unpin,
-    holders: impl Fn() -> String,
-) {
-    let mut alarm = Alarm::new(&*node.runtime);
-    let mut warn_at = Some(node.runtime.now().mono + MAILBOX_STALL_MAX);
-    poll_fn(|cx| {
-        let polled = Pin::new(&mut room).poll(cx);
-        if polled.is_pending() && warn_at.is_some() && alarm.poll(cx, warn_at).is_ready() {
-            warn_at = None;
-            let holders = holders();
-            tracing::warn!(
-                target: "chinwag::call",
-                "one-way messages have waited for {MAILBOX_STALL_MAX:?}: {holders}"
-            );
-        }
-        polled
-    })
-    .await;
-}
-
-async fn yield_now() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
-}
-
-impl Handlers {
-    /// Whether a further one may begin. Messages of a peer are charged to the request budget of
-    /// their connection; those of this node have the same share here.
-    pub(super) fn have_room(&self, node: &NodeState, is_local: bool) -> bool {
-        self.count.load(SeqCst) < ONE_WAYS_MAX
-            && !node.are_handlers_full(0, false)
-            && (!is_local || self.len.load(SeqCst) < node.rpc.request_budget as usize / 2)
-    }
-
-    /// Says which method has most of them.
-    fn holders(&self) -> String {
-        match lock(&self.by_method).iter().max_by_key(|&(_, count)| count) {
-            Some(((service, method), count)) => {
-                format!("{count} handlers of {service}.{method} have not ended")
-            }
-            None => "this node runs as many handlers as it may (`held_max`)".into(),
-        }
-    }
-}
-
-impl Waiting {
-    fn new(
-        node: &Arc<NodeState>,
-        handlers: &Arc<Handlers>,
-        names: Names,
-        len: usize,
-        turn: Option<Turn>,
-    ) -> Self {
-        node.begin_handler();
-        handlers.count.fetch_add(1, SeqCst);
-        handlers.len.fetch_add(len, SeqCst);
-        *lock(&handlers.by_method).entry(names).or_default() += 1;
-        Self { node: node.clone(), handlers: handlers.clone(), names, len, _turn: turn }
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        {
-            let mut by_method = lock(&self.handlers.by_method);
-            if let Some(count) = by_method.remove(&self.names).filter(|&count| count > 1) {
-                by_method.insert(self.names, count - 1);
-            }
-        }
-        self.handlers.count.fetch_sub(1, SeqCst);
-        self.handlers.len.fetch_sub(self.len, SeqCst);
-        self.node.end_handler();
-        self.handlers.bell.ring();
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        self.turnstile.served.advance(self.ticket + 1);
-    }
-}
-
-impl Settled {
-    pub(super) fn add(&mut self, has_begun: bool) {
-        *(if has_begun { &mut self.begun } else { &mut self.dropped }) += 1;
-    }
-
-    /// Hands the counts to `link`. Returns whether there were any.
+impl Parcel {
+    /// Bytes of its body and its attachments.
     #[inline]
-    pub(super) fn tell(&mut self, link: &Link, now: Now) -> bool {
-        let Self { begun, dropped } = std::mem::take(self);
-        let has_any = begun + dropped > 0;
-        if has_any {
-            link.settle_one_ways(now, begun, dropped);
-        }
-        has_any
+    pub(super) fn len(&self) -> usize {
+        self.body.len() + self.request.attachments.iter().map(Bytes::len).sum::<usize>()
     }
 }

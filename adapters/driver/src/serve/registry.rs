@@ -17,6 +17,7 @@ use crate::base::limits::VALIDATED_IN_PLACE_MAX;
 use crate::base::resident::Resident;
 use crate::base::runtime::BoxFuture;
 use crate::base::scope::Scope;
+use crate::base::streak::yield_now;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
 use crate::message::answer::Response;
@@ -151,7 +152,15 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
         // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
         let future = Box::write(Box::new_uninit(), async move {
             let result = match M::Request::receive(body) {
-                Ok(request) => handled::<M>(S::handle(&self.service, &cx, request).await),
+                Ok(request) => {
+                    // The mailbox has learnt that the message is not refused. A long handler goes
+                    // on in a task of its own.
+                    let is_apart = <S as Handler<M>>::IS_LONG && !<S as Handler<M>>::IS_SERIAL;
+                    if is_apart && cx.is_one_way() {
+                        yield_now().await;
+                    }
+                    handled::<M>(S::handle(&self.service, &cx, request).await)
+                }
                 Err(malformed) => Err(not_received(&malformed)),
             };
             cx.answer(result)

@@ -44,7 +44,7 @@ impl Access<Seal<Cipher>> for SharedSeal {
 /// One node's common state. The node task and the user's verbs lock `endpoint`; calls and
 /// connection tasks never do, so they do not wait for membership. Each lock in here and below is
 /// held for the length of a few statements, and never across an `await`. They nest only in this
-/// order: the endpoint; the seal, the table of links, or their order for one-way messages; a link's
+/// order: the endpoint; the seal, the table of links, or that of outboxes; an outbox; a link's
 /// state; a pipe of its streams, the node's losses, or the list of retired links.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
@@ -134,7 +134,7 @@ pub(crate) struct Parts {
 impl Shared {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         let Parts { node, membership, view, selector, seed, call_timeout, connections_max } = parts;
-        let node = Arc::new(NodeState::new(node));
+        let node = Arc::new(NodeState::new(node, seed));
         let ids = Arc::new(TraceIds::new(seed));
         let chain = |role| Chain::new(role, ids.clone(), node.runtime.clone());
         let (outbound, inbound) = (chain(Role::Outbound), chain(Role::Inbound));
@@ -153,7 +153,7 @@ impl Shared {
                 board: Board::new(view, seed),
                 selector: ArcSwap::from_pointee(selector),
                 registry,
-                mailboxes: Mailboxes::default(),
+                mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
                 outbound,
                 inbound,
@@ -279,11 +279,11 @@ impl Shared {
         // Connections that were opened since have not gone away. Over them calls of this node's
         // handlers went, and gossip: they go away now that there are none.
         let has_drained = || {
-            let is_quiet = !self.links.is_busy(awaits_peers);
+            let is_quiet = !self.links.is_busy(awaits_peers) && !self.node.one_ways.is_busy();
             if is_quiet {
                 self.links.drain(self.node.runtime.now());
             }
-            is_quiet && !self.links.is_busy(awaits_peers)
+            is_quiet && !self.links.is_busy(awaits_peers) && !self.node.one_ways.is_busy()
         };
         self.node.life.poll_left(cx, registration, || is_time_up || has_drained())
     }

@@ -64,6 +64,8 @@ pub struct Stats {
     pub retries: u64,
     /// Retries that were not made because the budget for them was spent.
     pub retries_unaffordable: u64,
+    /// One-way messages that this node has accepted, and that may not have begun.
+    pub one_ways_lost: u64,
     /// Each method that this node has called, then each it has offered; sorted by service within
     /// each.
     pub methods: Vec<MethodStats>,
@@ -189,6 +191,7 @@ impl Counters {
             certificate_not_after,
             retries: self.retries.get(),
             retries_unaffordable: self.retries_unaffordable.get(),
+            one_ways_lost: 0,
             methods,
         }
     }

@@ -237,6 +237,8 @@ metrics! {
     /// Calls not tried again because too many had been.
     RETRIES_UNAFFORDABLE: Counter "chinwag_retries_unaffordable_total" Count
         = Node(|s| s.retries_unaffordable);
+    /// One-way messages that were accepted here and may not have begun.
+    ONE_WAYS_LOST: Counter "chinwag_one_ways_lost_total" Count = Node(|s| s.one_ways_lost);
     // Encryption.
     /// Handshakes of encrypted connections that failed.
     HANDSHAKES_REFUSED: Counter "chinwag_handshakes_refused_total" Count

@@ -81,7 +81,7 @@ impl Connection {
                 let status = Status::never_ran(code, why);
                 self.outbox.refuse(header.call, self.stamps.next(now), &status)?;
             }
-            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            Kind::OneWay => self.drop_one_way(header),
             _ => {
                 let result = Err(Status::new(code, why));
                 let (held, headers) = (Held::NOTHING, Headers::new());
@@ -94,7 +94,7 @@ impl Connection {
     pub(crate) fn on_request(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let charge = self.charges.take(frame.header);
         let Frame { header, extension, body, since } = frame;
-        let Extension { stamp, timeout, headers, parts, chunk_len_max } = extension;
+        let Extension { stamp, timeout, headers, parts, chunk_len_max, .. } = extension;
         self.stamps.observe(now, stamp);
         if let Some((code, why)) = self.refusal(header.call) {
             return self.reject(now, header, code, why);
@@ -170,11 +170,22 @@ impl Connection {
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
-        if is_late || self.away.refuses() || self.has_events_full() {
-            self.reports.drop_one_way(&mut self.stats);
+        // The driver refuses a late message that has a number, in its order.
+        let label = self.label_of(header, extension.number);
+        let is_kept = !(is_late && label.is_none()
+            || self.away.refuses()
+            || self.has_events_full())
+            && label.is_none_or(|label| self.reports.owed.arrive(label, self.config.methods_max));
+        if !is_kept {
+            self.drop_one_way(header);
             return Ok(());
         }
-        self.reports.deliver();
+        if label.is_none() {
+            self.reports.deliver();
+        }
+        if self.has_channels() {
+            self.reports.owed.labels.push_back(label);
+        }
         let (method_id, Extension { stamp, headers, .. }) = (header.method, extension);
         self.events.push_back(Event::OneWay {
             method_id,
@@ -319,7 +330,7 @@ impl Connection {
                 return Err(CloseReason::Protocol("an answer that has begun is finished"));
             }
             Kind::Data => self.streams.abort_chunk(header.lane()),
-            Kind::OneWay => self.reports.drop_one_way(&mut self.stats),
+            Kind::OneWay => self.drop_one_way(header),
             _ => {}
         }
         Ok(())

@@ -80,9 +80,9 @@ impl Connection {
     fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
         self.flows.open_answers(peer.response_window);
+        self.agree(&peer, offer);
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
-        self.reports.agreed = offer.filter(|_| self.reports.is_offered);
         if self.has_reports() {
             self.charges.trust_shares(&self.config);
         } else {
@@ -212,7 +212,7 @@ impl Connection {
                 self.stats.late_replies += 1;
             }
             Kind::OneWay if is_apart && self.away.refuses() => {
-                self.reports.drop_one_way(&mut self.stats);
+                self.drop_one_way(header);
             }
             // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
             _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
@@ -277,6 +277,7 @@ impl Connection {
                     self.mailbox.settle(now.mono, more).map_err(CloseReason::Protocol)?;
                     self.away.prolong(now.mono);
                 }
+                self.on_receipts(now, more, &body[Report::LEN..]).map_err(CloseReason::Protocol)?;
                 self.begin_waiting(now);
                 Ok(())
             }

@@ -8,6 +8,7 @@ mod fast_path;
 mod go_away;
 mod heartbeat;
 mod moving;
+mod numbered;
 mod one_way;
 mod outbound;
 mod pings;

@@ -3,6 +3,8 @@
 
 use super::Connection;
 use super::outbound::is_expired;
+use crate::rpc::flow::reports::Reports;
+use crate::rpc::send::flows::Owner;
 use crate::rpc::send::mailbox::{Loss, MailboxProgress, part_of_window};
 use crate::rpc::send::waiting_call::WaitingCall;
 use crate::rpc::types::errors::RequestError;
@@ -15,7 +17,8 @@ use crate::time::Now;
 impl Connection {
     /// Sends a message that wants no answer. Messages wait for room at the peer, and arrive in the
     /// order in which they were accepted (`docs/protocol.md` §5.6.1).
-    /// [`mailbox`](Self::mailbox) says what has become of them.
+    /// [`mailbox`](Self::mailbox) says what has become of them. They end with the connection,
+    /// unlike those of a [`Channel`](crate::rpc::channel::Channel).
     ///
     /// # Errors
     /// See [`RequestError`]; nothing changed. `Full`: `request_budget` bytes of such messages
@@ -78,7 +81,9 @@ impl Connection {
 
     /// Whether a one-way message of either side is not settled.
     pub fn has_one_ways(&self) -> bool {
-        !self.mailbox.is_settled() || self.reports.owes() && !self.is_closed()
+        let Reports { owed, heard_of, .. } = &self.reports;
+        let is_unconfirmed = self.reports.owes() || owed.is_busy() || heard_of.is_busy();
+        !self.mailbox.is_settled() || is_unconfirmed && !self.is_closed()
     }
 
     fn post(
@@ -107,7 +112,7 @@ impl Connection {
         } else if let Some(method) = method
             && !self.mailbox.has_waiting()
             && self.mailbox.has_room(self.call_limits(), len, part)
-            && self.flows.takes_one_way(&self.outbox)
+            && self.flows.takes_one_way(Owner::UNNUMBERED, &self.outbox)
         {
             self.mailbox.begin(number, part, self.has_reports());
             self.send_request(now, None, method, request);
@@ -129,7 +134,7 @@ impl Connection {
             let is_unfit = self.peer().is_some_and(|peer| len > peer.message_len_max as usize);
             let is_next = is_unfit
                 || self.mailbox.has_room(self.call_limits(), len, part)
-                    && self.flows.takes_one_way(&self.outbox);
+                    && self.flows.takes_one_way(Owner::UNNUMBERED, &self.outbox);
             if !is_next {
                 break;
             }

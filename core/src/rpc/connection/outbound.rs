@@ -118,7 +118,7 @@ impl Connection {
         let Request { ref headers, body, attachments, shape, depth, deadline, .. } = request;
         let (owner, header) = match call {
             Some((call, number)) => (Owner::Call(call), FrameHeader::new(Kind::Request, number)),
-            None => (Owner::Mailbox, FrameHeader::new(Kind::OneWay, 0)),
+            None => (Owner::UNNUMBERED, FrameHeader::new(Kind::OneWay, 0)),
         };
         let flags = if call.is_some() { shape.flags() } else { 0 };
         let is_next = call.is_some() || !self.flows.has(owner);

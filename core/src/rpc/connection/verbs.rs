@@ -362,15 +362,20 @@ impl Connection {
     ///
     /// It has no effect once a byte has been transmitted or received.
     pub fn report_room(&mut self) {
+        self.offer(self.reports.offered.and_then(|offer| offer.nonce));
+    }
+
+    /// Replaces the hello that has not left yet with one that offers reports.
+    pub(super) fn offer(&mut self, nonce: Option<u64>) {
         if let Phase::Greeting { hello, .. } = &self.phase
             && self.outbox.bytes_left() == 0
         {
-            let offer = Offer { reserve_max: self.config.stream_reserve_max };
+            let offer = Offer { reserve_max: self.config.stream_reserve_max, nonce };
             let trash = core::mem::take(&mut self.outbox.trash);
             self.outbox = Outbox::default();
             self.outbox.trash = trash;
             self.outbox.raw(&hello.encode_with(&self.config, Some(offer)));
-            self.reports.is_offered = true;
+            self.reports.offered = Some(offer);
         }
     }
 

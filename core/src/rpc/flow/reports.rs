@@ -4,6 +4,7 @@
 use core::time::Duration;
 
 use super::budget::Budget;
+use super::receipts::{Heard, Owed};
 use crate::rpc::types::stats::Stats;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::hello::Offer;
@@ -29,8 +30,8 @@ pub(crate) struct Report {
 /// Both directions of the reports.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// Whether this side's hello offers reports.
-    pub(crate) is_offered: bool,
+    /// What this side's hello offers, if it offers reports.
+    pub(crate) offered: Option<Offer>,
     /// The peer's offer, if both have made one. Without it, no report travels.
     pub(crate) agreed: Option<Offer>,
     /// What the large requests and one-way messages of the peer were charged, refused ones too.
@@ -49,6 +50,9 @@ pub(crate) struct Reports {
     heard: Report,
     /// When the peer is next asked for a report.
     pub(crate) ask_at: Option<Instant>,
+    /// The receipts of the peer's channels, and of this side's. They follow the totals of a report.
+    pub(crate) owed: Owed,
+    pub(crate) heard_of: Heard,
 }
 
 impl Report {
@@ -97,6 +101,7 @@ impl Reports {
     #[inline]
     pub(crate) fn is_due(&self, requests: &Budget) -> bool {
         self.next.settled != self.told.settled
+            || self.owed.is_due()
             || self.arrived != self.told.released
                 && self.agreed.is_some()
                 && !self.has_peer_gone
@@ -107,7 +112,9 @@ impl Reports {
     pub(crate) fn send(&mut self, requests: &Budget, outbox: &mut Outbox) {
         if self.is_due(requests) {
             self.told = Report { released: self.released(requests), ..self.next };
-            outbox.plain(FrameHeader::new(Kind::Room, 0), self.told.encode().as_flattened());
+            let mut body = self.told.encode().as_flattened().to_vec();
+            self.owed.encode(&mut body);
+            outbox.plain(FrameHeader::new(Kind::Room, 0), &body);
         }
     }
 

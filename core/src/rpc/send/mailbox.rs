@@ -53,6 +53,12 @@ pub enum Loss {
     Closed,
     /// The peer does not report what becomes of one-way messages.
     Unconfirmed,
+    /// The peer's run was declared dead, has left, or was replaced by another.
+    Gone,
+    /// The peer has forgotten which messages it has taken, so they cannot be repeated.
+    Forgotten,
+    /// The sender has shut down.
+    ShutDown,
 }
 
 #[derive(Debug)]
@@ -115,10 +121,15 @@ impl Mailbox {
     /// `len` bytes and this part of the window. There are no `limits` before the peer's hello.
     pub(crate) fn has_room(&mut self, limits: Option<CallLimits>, len: usize, part: usize) -> bool {
         let Some(limits) = limits else { return false };
-        let has_window = !self.is_paused && self.in_flight_len + part <= MAILBOX_WINDOW;
+        let has_window = self.has_window(part);
         let has_budget = limits.fits_one_way(charge_of_request(len), self.in_flight_len == 0);
         self.lacks_budget = has_window && !has_budget;
         has_window && has_budget
+    }
+
+    /// Whether the window has room for so many bytes.
+    pub(crate) fn has_window(&self, part: usize) -> bool {
+        !self.is_paused && self.in_flight_len + part <= MAILBOX_WINDOW
     }
 
     /// Lets the next message wait. Returns `false`, and discards it, if too many bytes do.
@@ -249,9 +260,12 @@ impl fmt::Display for Loss {
                 "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
             }
             Self::Dropped => {
-                "the receiver dropped it, because its deadline had passed, or the receiver has no \
-                 such method, refuses it, is leaving, or is exhausted (`held_max`)"
+                "the receiver refused it: it was late, its method is missing or has another \
+                 layout, or an interceptor objected"
             }
+            Self::Gone => "the receiver died, left or restarted",
+            Self::Forgotten => "the receiver forgot this sender while they had no connection",
+            Self::ShutDown => "this node shut down: call `flush` or `leave` before that",
             Self::Closed => "the connection ended",
             Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
         })

@@ -229,6 +229,8 @@ pub(crate) struct Extension {
     pub(crate) parts: Vec<u32>,
     /// The largest chunk that a call declares; 0 if it says nothing.
     pub(crate) chunk_len_max: u32,
+    /// The number of a one-way message in its channel; 0 if it says nothing.
+    pub(crate) number: u64,
 }
 
 impl Extension {
@@ -244,7 +246,8 @@ impl Extension {
         };
         let parts = decode_parts(&mut rest)?;
         let chunk_len_max = rest.u32().unwrap_or(0);
-        Some(Self { stamp, timeout, headers, parts, chunk_len_max })
+        let number = rest.u64().unwrap_or(0);
+        Some(Self { stamp, timeout, headers, parts, chunk_len_max, number })
     }
 
     /// The extension of a `Data` (§5.3.6).

@@ -82,12 +82,16 @@ const FIXED_LEN: usize = 80;
 const IS_GUEST: u32 = 1;
 /// The flag of a side that offers reports of its room (§5.12.11).
 const REPORTS_ROOM: u32 = 2;
+/// The flag of a side that offers channels (§5.6). Its nonce follows the cluster's name.
+const HAS_CHANNELS: u32 = 4;
 
 /// What a hello says that offers reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     /// Its `stream_reserve_max`.
     pub(crate) reserve_max: u32,
+    /// The random number of its node, if it also offers channels.
+    pub(crate) nonce: Option<u64>,
 }
 
 /// A hello that was accepted.
@@ -111,11 +115,13 @@ impl Hello {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             IpAddr::V6(ip) => ip,
         };
-        let payload_len =
-            u32::try_from(FIXED_LEN + name.len()).expect("the name was cut to 255 bytes");
+        let nonce = offer.and_then(|offer| offer.nonce).map(u64::to_le_bytes);
+        let nonce = nonce.as_ref().map_or(&[][..], |nonce| nonce);
+        let len = FIXED_LEN + name.len() + nonce.len();
+        let payload_len = u32::try_from(len).expect("the name was cut to 255 bytes");
         let name_len = u8::try_from(name.len()).expect("the name was cut to 255 bytes");
 
-        let mut out = Vec::with_capacity(PREFIX_LEN + padded(FIXED_LEN + name.len()));
+        let mut out = Vec::with_capacity(PREFIX_LEN + padded(len));
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&payload_len.to_le_bytes());
         out.extend_from_slice(&[0; 4]);
@@ -133,6 +139,7 @@ impl Hello {
         out.extend_from_slice(&ip.octets());
         let limits = [config.in_flight_max, config.message_len_max, config.headers_len_max];
         let flags = if self.is_guest { IS_GUEST } else { 0 };
+        let flags = if nonce.is_empty() { flags } else { flags | HAS_CHANNELS };
         let (flags, reserve_max) =
             offer.map_or((flags, 0), |it| (flags | REPORTS_ROOM, it.reserve_max));
         let windows = [config.response_window, config.request_budget, flags, 0, reserve_max];
@@ -141,6 +148,7 @@ impl Hello {
         }
         debug_assert_eq!(out.len(), PREFIX_LEN + FIXED_LEN, "the fixed part is as specified");
         out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(nonce);
         out.resize(padded(out.len()), 0);
         out
     }
@@ -242,8 +250,10 @@ impl Payload {
         };
         // Release f4f2c7d has a window in bytes 72 to 75. All later ones must leave them zero.
         let is_too_old = r.u32()? != 0;
-        let offer = Some(Offer { reserve_max: r.u32()? }).filter(|_| flags & REPORTS_ROOM != 0);
+        let reserve_max = r.u32()?;
         let cluster = String::from_utf8_lossy(r.take(usize::from(name_len))?).into_owned();
+        let nonce = r.u64().filter(|_| flags & HAS_CHANNELS != 0);
+        let offer = (flags & REPORTS_ROOM != 0).then_some(Offer { reserve_max, nonce });
         let versions = (version_min, version_max);
         Some(Self { versions, format, fence, epoch, cluster, is_too_old, offer, peer })
     }

@@ -17,6 +17,8 @@ pub(crate) struct Message {
     pub(crate) content: Content,
     /// Of a request whose call streams: its largest chunk, 0 if it says nothing.
     pub(crate) chunk_len_max: u32,
+    /// Of a one-way message whose header says so: its number in its channel.
+    pub(crate) number: u64,
 }
 
 impl Message {

@@ -112,6 +112,12 @@ impl Methods {
         Ok(id)
     }
 
+    /// Whether [`Methods::id_of`] would succeed.
+    #[inline]
+    pub(crate) fn can_name(&mut self, name: &MethodName<'_>, max: u16) -> bool {
+        self.ours.len() < usize::from(max) || self.known_id(name).is_some()
+    }
+
     /// The id of a method that this side has named.
     #[inline(always)]
     pub(crate) fn known_id(&mut self, name: &MethodName<'_>) -> Option<u16> {

@@ -7,5 +7,6 @@ pub(super) mod hello;
 pub(super) mod limits;
 pub(super) mod message;
 pub(super) mod methods;
+pub(super) mod numbered;
 pub(super) mod outbox;
 pub(super) mod transmit;

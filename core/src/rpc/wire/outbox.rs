@@ -8,6 +8,7 @@ use super::frame::{
     EXTENSION_FIXED_LEN, Extension, FrameHeader, Kind, NO_TIMEOUT, failed, lane_flags, micros,
 };
 use super::message::Message;
+use super::numbered::FLAG_NUMBERED;
 use super::transmit::Transmit;
 use crate::clock::Timestamp;
 use crate::rpc::types::body::Body;
@@ -132,6 +133,25 @@ impl Outbox {
         self.is_resting = false;
     }
 
+    /// A small one-way message of a channel, without headers.
+    pub(crate) fn numbered(
+        &mut self,
+        mut header: FrameHeader,
+        stamp: Timestamp,
+        timeout: u64,
+        number: u64,
+        body: &[u8],
+    ) {
+        header.body_len = u32::try_from(body.len()).expect("the body is small");
+        // No headers (2 bytes), no attachments (1) and no chunks (4) come before the number.
+        header.extension_len = u16::try_from(EXTENSION_FIXED_LEN + 7 + 8).expect("it is short");
+        let [front, back] = header.words();
+        let head = [front, back, stamp.get(), timeout, number << 56, number >> 8];
+        let len = self.queue.frame(head, body);
+        self.count(len);
+        self.is_resting = false;
+    }
+
     /// A message, whole, whose content is taken. Headers and content have been checked against
     /// their limits.
     pub(crate) fn whole(&mut self, now: Instant, message: &mut Message) {
@@ -144,7 +164,7 @@ impl Outbox {
     /// The first frame of a message that comes in fragments, or a frame whose body is yet to be
     /// added.
     pub(crate) fn head(&mut self, now: Instant, message: &Message) {
-        let Message { header, stamp, deadline, headers, content, chunk_len_max } = message;
+        let Message { header, stamp, deadline, headers, content, chunk_len_max, number } = message;
         let mut table = [0; TABLE_LEN_MAX];
         let table = content.encode_table(&mut table);
         let timeout = deadline.map_or(NO_TIMEOUT, |at| micros(at.since(now))).to_le_bytes();
@@ -152,11 +172,16 @@ impl Outbox {
         let headers_len =
             u16::try_from(headers_len).expect("header blocks have at most 32 KiB").to_le_bytes();
         let chunk_len = chunk_len_max.to_le_bytes();
+        let mut numbered = [0; 4 + 8];
+        numbered[4..].copy_from_slice(&number.to_le_bytes());
+        let counted_table = if table.is_empty() { &[0][..] } else { table };
         let parts: [&[u8]; 6] = match header.kind {
+            Kind::OneWay if header.flags & FLAG_NUMBERED != 0 => {
+                [&stamp, &timeout, &headers_len, headers.as_bytes(), counted_table, &numbered]
+            }
             Kind::Data => [table, &[], &[], &[], &[], &[]],
             _ if *chunk_len_max > 0 => {
-                let table = if table.is_empty() { &[0][..] } else { table };
-                [&stamp, &timeout, &headers_len, headers.as_bytes(), table, &chunk_len]
+                [&stamp, &timeout, &headers_len, headers.as_bytes(), counted_table, &chunk_len]
             }
             _ if headers.is_empty() && table.is_empty() => [&stamp, &timeout, &[], &[], &[], &[]],
             _ => [&stamp, &timeout, &headers_len, headers.as_bytes(), table, &[]],

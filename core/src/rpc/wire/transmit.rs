@@ -139,7 +139,7 @@ impl Transmit {
     /// Adds a frame, whose head is these words, and zeros up to a multiple of 16. Returns its
     /// length.
     #[inline(always)]
-    pub(crate) fn frame(&mut self, head: [u64; 4], body: &[u8]) -> usize {
+    pub(crate) fn frame<const N: usize>(&mut self, head: [u64; N], body: &[u8]) -> usize {
         let len = size_of_val(&head) + crate::rpc::types::sizes::padded(body.len());
         let end = self.encoded.len() + len;
         self.encoded.extend_from_slice(head.map(u64::to_le_bytes).as_flattened());

@@ -52,10 +52,8 @@ pub(super) struct State {
     pub(super) has_unwritten: bool,
     /// Gossip was queued after everything queued had last been written.
     pub(super) is_gossip_unflushed: bool,
-    /// `None` until it is given a one-way message.
+    /// `None` until an outbox watches the link.
     pub(super) mail: Option<Mail>,
-    /// The peer's hello has come, and offers no flow control for one-way messages.
-    pub(super) lacks_mailbox: bool,
     /// The peer is another run than the one that was dialled for, so only gossip goes to it.
     pub(super) refuses_calls: bool,
 }
@@ -76,7 +74,6 @@ impl State {
             has_unwritten: false,
             is_gossip_unflushed: false,
             mail: None,
-            lacks_mailbox: false,
             refuses_calls: false,
         }
     }
@@ -215,7 +212,6 @@ impl State {
     /// The peer's hello has come, and the machine has queued what waited for it.
     fn connected(&mut self, now: Now) {
         self.trouble = None;
-        self.lacks_mailbox = !self.machine.has_reports();
         if self.is_to_go_away {
             self.machine.go_away(now);
         }

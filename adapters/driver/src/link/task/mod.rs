@@ -229,7 +229,7 @@ impl LinkTask {
             return false;
         }
         let is_moving;
-        let (news, has_any) = {
+        let (has_mail, has_any) = {
             let mut state = self.link.state.lock();
             if received > 0 {
                 state.machine.handle_received(now, &mut self.receiver, received);
@@ -242,11 +242,8 @@ impl LinkTask {
             self.link.gate.set(state.machine.are_answers_behind());
             // The calls of a failed dial move in the end, when its backoff is known.
             is_moving = state.machine.has_unsent() && state.machine.was_established();
-            (state.mail_news(now, &self.node.losses), is_used || received > 0)
+            (state.poll_mail(now, self.link.is_usable()), is_used || received > 0)
         };
-        if let Some(news) = news {
-            self.links.mail.publish(&self.link, now, &news);
-        }
         self.link.gate.admit(&self.link.bell);
         self.wake_group();
         let mut events = take(&mut self.events);
@@ -257,6 +254,9 @@ impl LinkTask {
         if is_moving {
             self.move_unsent(now);
             self.fail_unsent(now);
+        }
+        if has_mail {
+            self.link.outboxes.wake_all();
         }
         self.inbound.handle(now, &mut events);
         events.clear();
@@ -424,7 +424,7 @@ impl LinkTask {
         }
         let now = self.node.runtime.now();
         self.link.stop_calls();
-        let (is_gossip_lost, news) = {
+        let is_gossip_lost = {
             let mut state = self.link.state.lock();
             state.machine.handle_closed(now);
             self.events.clear();
@@ -433,12 +433,10 @@ impl LinkTask {
                 self.ended = Some(reason);
             }
             state.has_unwritten = false;
-            (state.is_gossip_unflushed, state.mail_news(now, &self.node.losses))
+            state.is_gossip_unflushed
         };
         self.links.remove(&self.link, now);
-        if let Some(news) = news {
-            self.links.mail.publish(&self.link, now, &news);
-        }
+        self.link.outboxes.wake_all();
         if self.node.life.is_closed() {
             // The node task waits for the last one.
             self.node.inbox.bell.ring();

@@ -108,8 +108,9 @@ impl LinkTask {
             state.has_unwritten = true;
             // What leaves the machine makes room. Senders are notified also if the stream takes
             // nothing.
-            self.is_due |=
-                state.machine.has_events() || state.mail.is_some() || self.link.gate.is_closed();
+            self.is_due |= state.machine.has_events()
+                || state.machine.has_blocked_channels()
+                || self.link.gate.is_closed();
         }
         Fill::Some
     }

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
 use super::*;
-use crate::link::mail::MailOrder;
 
 #[derive(Default)]
 struct Woken(AtomicBool);
@@ -70,12 +69,8 @@ fn a_large_answer_that_is_taken_leaves_nothing_behind() {
 #[test]
 fn whatever_queues_bytes_wakes_the_task_of_the_link() {
     type Verb = fn(&Arc<Link>, &RemoteEnd, Now);
-    let verbs: [(&str, Verb); 6] = [
+    let verbs: [(&str, Verb); 5] = [
         ("call", |link, _, now| _ = link.begin(now, request(b"", Shape::UNARY), None, None)),
-        ("one way", |link, _, now| {
-            let message = request(b"", Shape::UNARY);
-            _ = MailOrder::default().post(NodeId::new(2), link, now, message, false);
-        }),
         ("gossip", |link, _, now| _ = link.gossip(now, b"news")),
         ("finish", |_, end, _| end.finish()),
         ("go away", |link, _, now| link.go_away(now)),

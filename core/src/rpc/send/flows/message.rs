@@ -5,6 +5,7 @@ use alloc::collections::VecDeque;
 use crate::rpc::types::ids::{CallId, StreamRef};
 use crate::rpc::wire::frame::Kind;
 use crate::rpc::wire::message::Message;
+use crate::rpc::wire::numbered::MailboxId;
 
 /// Whose messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,8 +14,13 @@ pub(crate) enum Owner {
     Call(CallId),
     /// A call of the peer.
     Inbound(u32),
-    /// The one-way messages, which keep their order among themselves.
-    Mailbox,
+    /// The one-way messages to one mailbox, which keep their order among themselves.
+    Mailbox(MailboxId),
+}
+
+impl Owner {
+    /// The owner of the one-way messages that belong to no channel.
+    pub(crate) const UNNUMBERED: Self = Self::Mailbox(MailboxId::SHARED);
 }
 
 impl From<StreamRef> for Owner {
@@ -93,6 +99,6 @@ pub(crate) fn hash(owner: Owner) -> u64 {
     crate::rng::mix(match owner {
         Owner::Call(call) => u64::from(call.serial) | 2 << 32,
         Owner::Inbound(call) => u64::from(call) | 1 << 32,
-        Owner::Mailbox => u64::MAX,
+        Owner::Mailbox(mailbox) => u64::from(mailbox.0) | 3 << 32,
     })
 }

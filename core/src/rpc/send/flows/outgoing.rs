@@ -45,8 +45,8 @@ impl Flows {
 
     /// Whether another one-way message may wait for the socket. One may unless small messages fill
     /// the outbox, so that answers do not keep all of them out.
-    pub(crate) fn takes_one_way(&self, outbox: &Outbox) -> bool {
-        outbox.len() < self.outbound_len_max && self.takes_chunk(Owner::Mailbox, outbox)
+    pub(crate) fn takes_one_way(&self, owner: Owner, outbox: &Outbox) -> bool {
+        outbox.len() < self.outbound_len_max && self.takes_chunk(owner, outbox)
     }
 
     /// Puts a message into the outbox if it is small and `is_next`: nothing of its call is to go
@@ -87,10 +87,25 @@ impl Flows {
     ) -> Option<u64> {
         let Outgoing { owner, header, stamp, timeout, headers, body, attachments, chunk_len_max } =
             outgoing;
-        let (position, headers) = (outbox.position(), headers.clone());
+        let headers = headers.clone();
         let deadline = timeout.map(|micros| now + Duration::from_micros(micros));
         let content = Content::new(body, attachments, &mut outbox.trash);
-        let mut message = Message { header, stamp, deadline, headers, content, chunk_len_max };
+        let message =
+            Message { header, stamp, deadline, headers, content, chunk_len_max, number: 0 };
+        self.send_message(now, outbox, owner, message, is_next)
+    }
+
+    /// The same for a message that owns its parts.
+    #[inline]
+    pub(crate) fn send_message(
+        &mut self,
+        now: Instant,
+        outbox: &mut Outbox,
+        owner: Owner,
+        mut message: Message,
+        is_next: bool,
+    ) -> Option<u64> {
+        let position = outbox.position();
         if is_next && message.content.len() <= COPY_LEN_MAX {
             outbox.whole(now, &mut message);
             return Some(position);

@@ -7,8 +7,7 @@ use super::*;
 use crate::base::logged::logged;
 use crate::base::secure::Secret;
 use crate::base::secure::tests::certificates::Authority;
-use crate::link::mail::MailOrder;
-use crate::link::tests::request;
+use crate::link::tests::{one_way, request};
 use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
 use crate::{NodeId, SecurityMode};
 
@@ -106,8 +105,7 @@ impl Change {
             Self::RequireEncryption => security.require_anyway(),
             Self::RequireCertificates => security.require_certificates_anyway(),
         }
-        let (message, to) = (request(b"", rpc::Shape::UNARY), far.id());
-        MailOrder::default().post(to, &link, runtime.now(), message, false).expect("queued");
+        one_way(&link, runtime.now());
         runtime.run();
         assert_eq!(far.shared().links.len(), usize::from(id != 1), "{self:?}, node {id}");
         far.stats().calls_in > 0

@@ -1,0 +1,207 @@
+//! [`Arrivals`]: the one-way messages that one link brings, on their way into the mailboxes of its
+//! peer (`docs/protocol.md` §5.6.3).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use chinwag_core::rpc::Code;
+use chinwag_core::rpc::channel::{Arrival, Label, MailboxId, Origin, Receipt};
+use chinwag_core::time::Now;
+
+use super::mailbox::{Confirm, Mailbox, Outcome};
+use super::mailbox_task::{Counts, MailboxTask};
+use super::one_way::{Parcel, start};
+use super::registry::Endpoint;
+use super::shared::SharedRef;
+use crate::link::handle::Link;
+use crate::link::handle::PeerMethod;
+
+pub(super) struct Arrivals {
+    shared: SharedRef,
+    link: Arc<Link>,
+    /// The key of the peer's record, from its hello until the end of the link.
+    origin: Option<Origin>,
+    has_labels: bool,
+    labels: VecDeque<Option<Label>>,
+    /// The mailboxes whose receipts go to this link.
+    mailboxes: BTreeMap<MailboxId, Arc<Mailbox>>,
+    /// The names of methods, by the peer's numbers.
+    methods: Vec<Option<Arc<PeerMethod>>>,
+    visit: Option<Visit>,
+    /// The messages of this batch that have no number, and are settled.
+    counts: Counts,
+}
+
+/// The messages of one batch to one mailbox that follow each other. They share one receipt.
+struct Visit {
+    id: MailboxId,
+    mailbox: Arc<Mailbox>,
+    has_claim: bool,
+    has_dropped: bool,
+    /// The message that began last. It is settled when the mailbox is next locked.
+    last: Option<Outcome>,
+}
+
+/// The fate of a message that has arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Delivery {
+    /// Its handler was polled in the task of the link.
+    InPlace,
+    Queued,
+    /// It is a copy, or was dropped.
+    NotTaken,
+}
+
+impl Arrivals {
+    pub(super) fn new(shared: SharedRef, link: Arc<Link>) -> Self {
+        Self {
+            shared,
+            link,
+            origin: None,
+            has_labels: false,
+            labels: VecDeque::new(),
+            mailboxes: BTreeMap::new(),
+            methods: Vec::new(),
+            visit: None,
+            counts: Counts::default(),
+        }
+    }
+
+    /// The peer's hello is accepted.
+    #[cold]
+    pub(super) fn connect(&mut self) {
+        let named = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
+        self.origin = named.map(|(origin, _)| origin);
+        self.has_labels = named.is_some_and(|(_, has_labels)| has_labels);
+    }
+
+    /// Begins a message, or puts it into its mailbox. `short` is its method, if that may run in the
+    /// task of the link.
+    pub(super) fn deliver(
+        &mut self,
+        now: Now,
+        method_id: u16,
+        short: Option<&Arc<dyn Endpoint>>,
+        parcel: Parcel,
+    ) -> Delivery {
+        if self.has_labels && self.labels.is_empty() {
+            self.link.take_labels(&mut self.labels);
+        }
+        let label = self.labels.pop_front().flatten();
+        let id = label.map_or(MailboxId::SHARED, |label| label.mailbox);
+        if self.visit.as_ref().is_none_or(|visit| visit.id != id) {
+            self.end_visit(now);
+            self.visit = self.begin_visit(id);
+        }
+        let method = method_of(&mut self.methods, &self.link, method_id);
+        let (Some(visit), Some(method)) = (&mut self.visit, method) else {
+            match label {
+                Some(_) => self.link.send_receipt(now, id, Receipt::default().dropped()),
+                None => self.counts.add(Some(Code::Overloaded)),
+            }
+            return Delivery::NotTaken;
+        };
+        let mut queue = visit.mailbox.lock(visit.last.take());
+        let arrival = label.map_or(Arrival::Next, |label| queue.intake.judge(label));
+        if arrival != Arrival::Next {
+            visit.has_dropped |= arrival == Arrival::Early;
+            return Delivery::NotTaken;
+        }
+        visit.has_claim |= !std::mem::replace(&mut queue.is_claimed, true);
+        let handlers = &visit.mailbox.handlers;
+        let is_late = parcel.request.deadline.is_some_and(|at| at <= now.mono);
+        let may_begin = visit.has_claim && queue.is_empty() && !is_late && handlers.have_room();
+        if let Some(endpoint) = short.filter(|_| may_begin) {
+            label.into_iter().for_each(|label| queue.intake.take(label));
+            drop(queue);
+            let refusal = start(&self.shared, handlers, endpoint, parcel, None);
+            match label {
+                Some(label) => visit.last = Some((label.number, refusal)),
+                None => self.counts.add(refusal),
+            }
+            return Delivery::InPlace;
+        }
+        let confirm = match label {
+            Some(label) => Confirm::Number(label.number),
+            None => Confirm::Count(Arc::downgrade(&self.link)),
+        };
+        if self.shared.mailboxes.push(&mut queue, method, parcel, confirm) {
+            label.into_iter().for_each(|label| queue.intake.take(label));
+            return Delivery::Queued;
+        }
+        match label {
+            Some(_) => visit.has_dropped = true,
+            None => self.counts.add(Some(Code::Overloaded)),
+        }
+        Delivery::NotTaken
+    }
+
+    /// Returns `None` if the peer has too many mailboxes.
+    fn begin_visit(&mut self, id: MailboxId) -> Option<Visit> {
+        let mailbox = match self.mailboxes.get(&id) {
+            Some(mailbox) => mailbox.clone(),
+            None => {
+                let mailbox = self.shared.mailboxes.of(self.origin?, id)?;
+                if self.has_labels {
+                    mailbox.attach(&self.link);
+                }
+                self.mailboxes.insert(id, mailbox.clone());
+                mailbox
+            }
+        };
+        Some(Visit { id, mailbox, has_claim: false, has_dropped: false, last: None })
+    }
+
+    /// Frees the claim or hands it to a task, and sends the receipt.
+    fn end_visit(&mut self, now: Now) {
+        let Some(Visit { mailbox, has_claim, has_dropped, last, .. }) = self.visit.take() else {
+            return;
+        };
+        let needs_task = {
+            let mut queue = mailbox.lock(last);
+            queue.is_claimed &= !(has_claim && queue.is_empty());
+            has_claim && !queue.is_empty()
+        };
+        if needs_task {
+            MailboxTask::spawn(&self.shared, mailbox.clone());
+        }
+        mailbox.report(now, Some(&self.link), |receipt, is_here| {
+            if is_here && has_dropped { receipt.dropped() } else { receipt }
+        });
+    }
+
+    /// Confirms the messages of a batch. The link's task writes next.
+    #[inline]
+    pub(super) fn end_batch(&mut self, now: Now) {
+        if self.visit.is_some() {
+            self.end_visit(now);
+        }
+        self.counts.report(&self.link, now);
+    }
+
+    /// The link brings no more messages.
+    pub(super) fn finish(&mut self) {
+        self.end_visit(self.shared.node.runtime.now());
+        std::mem::take(&mut self.mailboxes).into_values().for_each(|it| it.detach(&self.link));
+        if let Some(origin) = self.origin.take() {
+            self.shared.mailboxes.disconnect(origin);
+        }
+    }
+}
+
+/// Returns the names of the method that the peer calls by `id`.
+#[inline]
+fn method_of<'a>(
+    methods: &'a mut Vec<Option<Arc<PeerMethod>>>,
+    link: &Link,
+    id: u16,
+) -> Option<&'a Arc<PeerMethod>> {
+    let place = usize::from(id);
+    if methods.len() <= place {
+        methods.resize(place + 1, None);
+    }
+    if methods[place].is_none() {
+        methods[place] = link.method(id).map(Arc::new);
+    }
+    methods[place].as_ref()
+}

@@ -1,0 +1,110 @@
+//! [`MailboxTask`]: begins the waiting messages of a mailbox, and confirms them to their sender.
+
+use std::sync::{Arc, Weak};
+
+use chinwag_core::rpc::Code;
+use chinwag_core::time::Now;
+
+use super::mailbox::{Confirm, Mailbox, Queued};
+use super::one_way::{Opener, Pause};
+use super::shared::SharedRef;
+use crate::base::owned_task::OwnedTask;
+use crate::base::unfinished::Work;
+use crate::link::handle::Link;
+
+/// The holder of a mailbox's claim until the mailbox is empty.
+pub(super) struct MailboxTask {
+    shared: SharedRef,
+    mailbox: Arc<Mailbox>,
+    /// The link of the last message without a number, and the counts that its peer lacks.
+    link: Weak<Link>,
+    counts: Counts,
+    has_emptied: bool,
+    _work: Work,
+}
+
+/// Messages without a number that have begun or were dropped, of which their sender was not told.
+#[derive(Default)]
+pub(super) struct Counts {
+    begun: u64,
+    dropped: u64,
+}
+
+impl MailboxTask {
+    /// Takes over the claim of the caller.
+    pub(super) fn spawn(shared: &SharedRef, mailbox: Arc<Mailbox>) {
+        let task = Self {
+            shared: shared.clone(),
+            mailbox,
+            link: Weak::new(),
+            counts: Counts::default(),
+            has_emptied: false,
+            _work: shared.node.one_ways.begin(),
+        };
+        OwnedTask::spawn(&shared.node, Box::pin(task.run()));
+    }
+
+    async fn run(mut self) {
+        let mut opener = Opener::new(&self.shared, self.mailbox.handlers.clone());
+        let mut last = None;
+        while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
+            let Queued { method, parcel, confirm, .. } = queued;
+            if opener.is_tired() {
+                self.report(Pause::Begins);
+                opener.pace().await;
+            }
+            let refusal = opener.open(method.name(), parcel, |pause| self.report(pause)).await;
+            match confirm {
+                Confirm::Number(number) => last = Some((number, refusal)),
+                Confirm::Count(link) => self.count(link, refusal),
+            }
+        }
+        self.has_emptied = true;
+        self.report(Pause::Begins);
+    }
+
+    fn count(&mut self, link: Weak<Link>, refusal: Option<Code>) {
+        if !link.ptr_eq(&self.link) {
+            self.report(Pause::Begins);
+            self.link = link;
+        }
+        self.counts.add(refusal);
+    }
+
+    /// Tells the sender what has been settled.
+    fn report(&mut self, pause: Pause) {
+        let now = self.shared.node.runtime.now();
+        let is_moving = pause == Pause::Moving;
+        self.mailbox.report(now, None, |it, _| if is_moving { it.moving() } else { it });
+        let mut counts = std::mem::take(&mut self.counts);
+        if let Some(link) = self.link.upgrade()
+            && counts.report(&link, now)
+        {
+            link.bell.ring();
+        }
+    }
+}
+
+/// A task that is dropped early ends with its node. Its messages go with it.
+impl Drop for MailboxTask {
+    fn drop(&mut self) {
+        while !self.has_emptied && self.shared.mailboxes.pop(&self.mailbox, None).is_some() {}
+    }
+}
+
+impl Counts {
+    pub(super) fn add(&mut self, refusal: Option<Code>) {
+        *(if refusal.is_none() { &mut self.begun } else { &mut self.dropped }) += 1;
+    }
+
+    /// Hands the counts to `link`. Returns whether there were any.
+    #[inline]
+    pub(super) fn report(&mut self, link: &Link, now: Now) -> bool {
+        let Self { begun, dropped } = std::mem::take(self);
+        let has_any = begun + dropped > 0;
+        if has_any {
+            link.settle_one_ways(now, begun, dropped);
+        }
+        has_any
+    }
+}

@@ -1,0 +1,115 @@
+//! [`Message`]: a one-way message as its sender keeps it; and [`Load`], its size in a window.
+
+use alloc::vec::Vec;
+use core::ops::{Add, AddAssign, Sub, SubAssign};
+
+use bytes::Bytes;
+
+use crate::rpc::flow::receipts::Need;
+use crate::rpc::send::mailbox::part_of_window;
+use crate::rpc::types::body::Body;
+use crate::rpc::types::config::{COPY_LEN_MAX, MAILBOX_WINDOW};
+use crate::rpc::types::headers::Headers;
+use crate::rpc::types::request::Request;
+use crate::rpc::wire::content::content_len;
+use crate::rpc::wire::methods::MethodName;
+use crate::time::Instant;
+
+/// Bytes of bodies over 8 KiB that a channel may have unsettled, unless it is one message. So 64
+/// senders fit into the share that a node's default `held_max` has for messages.
+const LARGE_WINDOW: u64 = 8 * 1024 * 1024;
+
+/// Bytes that a waiting message counts beside its load: about the rest of its entry.
+const ENTRY_LEN: u64 = 128;
+
+/// A one-way message that owns its contents.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The method that handles it. Its fingerprint carries the layouts.
+    pub name: MethodName<'static>,
+    /// The headers of the message.
+    pub headers: Headers,
+    /// The body of the message.
+    pub body: Bytes,
+    /// The byte strings attached to the body.
+    pub attachments: Vec<Bytes>,
+    /// The time from which it is refused.
+    pub deadline: Option<Instant>,
+}
+
+impl Message {
+    pub(super) fn request(&self, now: Instant) -> Request<'_> {
+        let MethodName { service, method, fingerprint } = self.name;
+        let body = match self.body.len() {
+            0..=COPY_LEN_MAX => Body::Borrowed(&self.body),
+            _ => Body::Owned(self.body.clone()),
+        };
+        Request {
+            headers: self.headers.clone(),
+            deadline: self.deadline.map(|at| at.since(now)),
+            attachments: &self.attachments,
+            ..Request::new(service, method, fingerprint, body)
+        }
+    }
+
+    pub(super) fn load(&self) -> Load {
+        let len = content_len(self.body.len(), &self.attachments);
+        let large = if len > COPY_LEN_MAX { len as u64 } else { 0 };
+        Load { window: part_of_window(len, &self.headers) as u64, large }
+    }
+}
+
+/// The bytes that messages take of a channel's two windows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Load {
+    window: u64,
+    large: u64,
+}
+
+impl Load {
+    /// Whether the windows have room for one message of load `next` beside this.
+    pub(super) fn has_room_for(self, next: Self) -> bool {
+        let fits_large = self.large == 0 || self.large + next.large <= LARGE_WINDOW;
+        self.window + next.window <= MAILBOX_WINDOW as u64 && (next.large == 0 || fits_large)
+    }
+
+    /// Bytes of memory that one message of this load counts while it waits.
+    pub(super) fn held_len(self) -> u64 {
+        self.window + self.large + ENTRY_LEN
+    }
+
+    pub(super) fn need(self) -> Need {
+        let len = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+        Need { large: len(self.large), window: len(self.window) }
+    }
+}
+
+impl Add for Load {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { window: self.window + other.window, large: self.large + other.large }
+    }
+}
+
+/// Stops at zero.
+impl Sub for Load {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        let window = self.window.saturating_sub(other.window);
+        Self { window, large: self.large.saturating_sub(other.large) }
+    }
+}
+
+impl AddAssign for Load {
+    fn add_assign(&mut self, other: Self) {
+        *self = *self + other;
+    }
+}
+
+impl SubAssign for Load {
+    fn sub_assign(&mut self, other: Self) {
+        *self = *self - other;
+    }
+}

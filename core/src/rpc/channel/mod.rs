@@ -1,0 +1,32 @@
+//! One-way messages that outlive connections (`docs/protocol.md` §5.6).
+//!
+//! ```text
+//!  sender                                              receiver
+//!  Channel --numbered messages--> Connection ... Connection --labels--> Intake --> handlers
+//!     ^------------------------------- receipts --------------------------/
+//! ```
+//!
+//! A [`Channel`] holds one node's messages to one mailbox of one run of a peer. It keeps each
+//! message until the receiver has begun or refused it, and sends it again over the next
+//! connection. An [`Intake`] takes each number once and in order. A receiver keeps the intakes of
+//! each sender in its [`Records`].
+//!
+//! Not here: dialling, deciding that a run is gone, and running handlers. Those are the driver's.
+
+mod intake;
+mod kept;
+mod line;
+mod message;
+mod records;
+mod sender;
+
+pub use intake::{Arrival, Intake};
+pub use line::{Standing, Ticket};
+pub use message::Message;
+pub use records::Records;
+pub use sender::{Carrier, Channel, Lost};
+
+pub use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! [`Records`]: a receiver's memory of its senders (`docs/protocol.md` §5.6.4).
+
+use alloc::collections::BTreeMap;
+
+use crate::rng::mix;
+use crate::rpc::types::config::Config;
+use crate::rpc::wire::numbered::{MailboxId, Origin, Token};
+
+/// Bytes of records without a connection that are kept: those of about 13,000 senders.
+const IDLE_LEN_MAX: usize = 16 * 1024 * 1024;
+/// Bytes that a record counts, and that each of its channels adds.
+const RECORD_LEN: usize = 256;
+const CHANNEL_LEN: usize = 1_024;
+
+/// One record for each sender, with a `T` for each of its channels. A `T` holds the channel's
+/// [`Intake`](super::Intake) and its waiting messages.
+#[derive(Debug)]
+pub struct Records<T> {
+    records: BTreeMap<Origin, Record<T>>,
+    /// The records without a connection, oldest first, and their bytes.
+    idle: BTreeMap<u64, Origin>,
+    idle_len: usize,
+    /// Rises with each record that is made or becomes idle.
+    serial: u64,
+    seed: u64,
+    channels_max: usize,
+}
+
+#[derive(Debug)]
+struct Record<T> {
+    token: Token,
+    connections: usize,
+    /// Its key in `idle`, while it has no connection.
+    idle_since: u64,
+    channels: BTreeMap<MailboxId, T>,
+}
+
+impl<T> Records<T> {
+    /// Returns no records. Tokens are derived from `seed`, which must differ after a restart.
+    pub fn new(config: &Config, seed: u64) -> Self {
+        Self {
+            records: BTreeMap::new(),
+            idle: BTreeMap::new(),
+            idle_len: 0,
+            serial: 0,
+            seed,
+            channels_max: config.methods_max.into(),
+        }
+    }
+
+    /// A connection of this sender has opened. Returns the token of its record.
+    pub fn connect(&mut self, origin: Origin) -> Token {
+        self.serial += 1;
+        let record = self.records.entry(origin).or_insert_with(|| Record {
+            token: Token(mix(self.seed.wrapping_add(self.serial))),
+            connections: 0,
+            idle_since: 0,
+            channels: BTreeMap::new(),
+        });
+        if self.idle.remove(&record.idle_since).is_some() {
+            self.idle_len -= record.len();
+        }
+        record.connections += 1;
+        record.token
+    }
+
+    /// Returns a channel of a sender that is connected; `None` if it has `methods_max` others.
+    pub fn channel(
+        &mut self,
+        origin: Origin,
+        mailbox: MailboxId,
+        make: impl FnOnce() -> T,
+    ) -> Option<&mut T> {
+        let record = self.records.get_mut(&origin).filter(|record| record.connections > 0)?;
+        if record.channels.len() < self.channels_max {
+            Some(record.channels.entry(mailbox).or_insert_with(make))
+        } else {
+            record.channels.get_mut(&mailbox)
+        }
+    }
+
+    /// A connection of this sender has ended. If records without one take too much memory, the
+    /// oldest are forgotten, except those with a channel that `has_waiting` messages.
+    pub fn disconnect(&mut self, origin: Origin, has_waiting: impl Fn(&T) -> bool) {
+        let Some(record) = self.records.get_mut(&origin).filter(|it| it.connections > 0) else {
+            return;
+        };
+        record.connections -= 1;
+        if record.connections == 0 {
+            self.serial += 1;
+            record.idle_since = self.serial;
+            self.idle.insert(self.serial, origin);
+            self.idle_len += record.len();
+        }
+        let mut from = 0;
+        while self.idle_len > IDLE_LEN_MAX
+            && let Some((&since, &origin)) = self.idle.range(from..).next()
+        {
+            from = since + 1;
+            if !self.records[&origin].channels.values().any(&has_waiting) {
+                self.idle.remove(&since);
+                self.idle_len -= self.records.remove(&origin).map_or(0, |record| record.len());
+            }
+        }
+    }
+}
+
+impl<T> Record<T> {
+    fn len(&self) -> usize {
+        RECORD_LEN + self.channels.len() * CHANNEL_LEN
+    }
+}

@@ -1,0 +1,293 @@
+//! How a connection carries the messages of [channels](crate::rpc::channel), and their receipts
+//! (`docs/protocol.md` §5.6).
+
+use alloc::collections::VecDeque;
+
+use super::{Connection, Phase};
+use crate::rpc::flow::charges::charge_of_request;
+use crate::rpc::flow::receipts::Need;
+use crate::rpc::flow::reports::Report;
+use crate::rpc::send::flows::Owner;
+use crate::rpc::send::mailbox::part_of_window;
+use crate::rpc::types::config::COPY_LEN_MAX;
+use crate::rpc::types::errors::RequestError;
+use crate::rpc::types::request::Request;
+use crate::rpc::wire::content::{Content, content_len};
+use crate::rpc::wire::frame::{FrameHeader, Kind, NO_TIMEOUT, micros};
+use crate::rpc::wire::hello::{Offer, PeerHello};
+use crate::rpc::wire::limits::Limits;
+use crate::rpc::wire::message::Message;
+use crate::rpc::wire::numbered::{
+    FLAG_NUMBERED, FLAG_OLDEST, Label, MailboxId, Origin, Receipt, Record, Token,
+};
+use crate::time::Now;
+
+impl Connection {
+    /// Offers the peer [channels](crate::rpc::channel), and [reports](Self::report_room). `nonce`
+    /// is a random number that all connections of this node share.
+    ///
+    /// After [`Event::Connected`](crate::rpc::Event::Connected) the driver must
+    /// [name the record](Self::name_record) of the peer. This has no effect once a byte has been
+    /// transmitted or received.
+    pub fn offer_channels(&mut self, nonce: u64) {
+        self.offer(Some(nonce));
+    }
+
+    /// Whether both sides have offered channels. `false` before the peer's hello.
+    pub fn has_channels(&self) -> bool {
+        self.reports.agreed.is_some_and(|offer| offer.nonce.is_some())
+    }
+
+    /// Keeps what both hellos have offered.
+    pub(super) fn agree(&mut self, peer: &PeerHello, theirs: Option<Offer>) {
+        let Phase::Greeting { hello, .. } = &self.phase else { return };
+        let both = self.reports.offered.zip(theirs);
+        let nonce = both.and_then(|(ours, theirs)| ours.nonce.and(theirs.nonce));
+        self.reports.agreed = both.map(|(_, theirs)| Offer { nonce, ..theirs });
+        self.reports.heard_of.record = nonce.is_none().then_some(Record::Absent);
+        let nonce = nonce.unwrap_or(peer.epoch.get());
+        self.reports.owed.origin = Some(Origin { id: peer.id, nonce, to: hello.epoch });
+    }
+
+    // ---- as the receiver ----
+
+    /// Returns the key of the peer's record; `None` before its hello.
+    pub fn origin(&self) -> Option<Origin> {
+        self.reports.owed.origin
+    }
+
+    /// Tells the peer which record has its numbers. It sends no numbered message before that.
+    pub fn name_record(&mut self, token: Token) {
+        if self.has_channels() && !self.away.has_peer {
+            self.reports.owed.name_record(token);
+        }
+    }
+
+    /// Moves the labels of the [`Event::OneWay`](crate::rpc::Event::OneWay)s so far to the end of
+    /// `labels`. If the connection [has channels](Self::has_channels), there is one for each event,
+    /// in the same order. A message without a label has to be
+    /// [settled by count](Self::settle_one_ways). One with a label may be late, or a copy.
+    pub fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
+        labels.append(&mut self.reports.owed.labels);
+    }
+
+    /// Reports how far a channel of the peer has got. Give the receipt to every connection that has
+    /// brought a message of the channel: each stays open until its messages are confirmed.
+    pub fn send_receipt(&mut self, now: Now, mailbox: MailboxId, receipt: Receipt) {
+        let owed = &mut self.reports.owed;
+        // A peer that has gone away and waits for nothing may be about to close.
+        let is_wanted = !self.away.has_peer || owed.is_awaited(mailbox);
+        if is_wanted && owed.add(mailbox, receipt, self.config.methods_max) {
+            self.away.prolong(now.mono);
+        }
+    }
+
+    /// A one-way message is not handed to the driver. The sender repeats one that has a number.
+    pub(super) fn drop_one_way(&mut self, header: FrameHeader) {
+        if self.is_numbered(header) {
+            let dropped = Receipt::default().dropped();
+            self.reports.owed.add(MailboxId(header.call), dropped, self.config.methods_max);
+            self.stats.one_way_dropped += 1;
+        } else {
+            self.reports.drop_one_way(&mut self.stats);
+        }
+    }
+
+    /// Returns the label of a `OneWay` that has arrived with this number, if it has one.
+    pub(super) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
+        let is_oldest = header.flags & FLAG_OLDEST != 0;
+        let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
+        self.is_numbered(header).then_some(label)
+    }
+
+    fn is_numbered(&self, header: FrameHeader) -> bool {
+        header.flags & FLAG_NUMBERED != 0 && self.has_channels()
+    }
+
+    // ---- as the sender ----
+
+    /// Returns whether the channels that use this connection have something new to look at: the
+    /// peer's token, a receipt, or the room for which one of them has waited. Ask in each turn.
+    #[inline]
+    pub fn poll_channels(&mut self, now: Now) -> bool {
+        if !self.reports.heard_of.needs.is_empty() {
+            self.check_needs(now);
+        }
+        core::mem::take(&mut self.reports.heard_of.has_news)
+    }
+
+    /// Whether a channel waits for room on this connection, so that a write may bring it news.
+    pub fn has_blocked_channels(&self) -> bool {
+        !self.reports.heard_of.needs.is_empty()
+    }
+
+    /// Whether a channel can send here: the peer has named its record or keeps none, and neither
+    /// side goes away.
+    pub fn takes_channels(&self) -> bool {
+        self.reports.heard_of.record.is_some() && !self.is_going_away() && !self.is_closed()
+    }
+
+    /// Reads what a `Room` frame says of this side's channels. `more` is what its totals add.
+    pub(super) fn on_receipts(
+        &mut self,
+        now: Now,
+        more: Report,
+        receipts: &[u8],
+    ) -> Result<(), &'static str> {
+        if !self.has_channels() {
+            if more.settled > 0 {
+                self.reports.heard_of.settle_counted(self.mailbox.progress().settled, more.dropped);
+            }
+        } else if self.reports.heard_of.hear(receipts)? {
+            self.away.prolong(now.mono);
+        }
+        Ok(())
+    }
+
+    fn check_needs(&mut self, now: Now) {
+        let mut needs = core::mem::take(&mut self.reports.heard_of.needs);
+        let count = needs.len();
+        needs.retain(|&mailbox, &mut need| self.takes_channels() && !self.fits(mailbox, need));
+        if needs.values().any(|need| need.large > 0) {
+            self.reports.want(now.mono, true);
+        }
+        self.reports.heard_of.has_news |= needs.len() < count;
+        self.reports.heard_of.needs = needs;
+    }
+
+    /// Returns whether a channel may send so much now. If not, it gets news when it may.
+    pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
+        let fits = self.fits(mailbox, need);
+        if !fits {
+            self.reports.heard_of.needs.insert(mailbox, need);
+        }
+        fits
+    }
+
+    fn fits(&self, mailbox: MailboxId, need: Need) -> bool {
+        self.flows.takes_one_way(self.owner_of(mailbox), &self.outbox)
+            && self.fits_peer(mailbox, need)
+    }
+
+    fn fits_peer(&self, mailbox: MailboxId, need: Need) -> bool {
+        let has_window = self.has_channels() || self.mailbox.has_window(need.window);
+        let has_budget = || {
+            let is_first = !self.reports.heard_of.is_unsettled(mailbox);
+            let charge = charge_of_request(need.large);
+            self.call_limits().is_some_and(|limits| limits.fits_one_way(charge, is_first))
+        };
+        has_window && (need.large == 0 || has_budget())
+    }
+
+    /// A peer without channels counts messages in the order in which they were sent.
+    fn owner_of(&self, mailbox: MailboxId) -> Owner {
+        if self.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
+    }
+
+    /// Sends a message of a channel, also one that is late: only its receiver may refuse it.
+    /// `is_promised`: the channel has [asked for room](Self::ask_room) before it accepted the
+    /// message, which therefore does not wait for the socket.
+    ///
+    /// # Errors
+    /// `Full` if there is no room now. The channel gets news when there is.
+    pub(crate) fn send_numbered(
+        &mut self,
+        now: Now,
+        label: Label,
+        request: Request<'_>,
+        is_promised: bool,
+    ) -> Result<(), RequestError> {
+        let len = content_len(request.body.len(), request.attachments);
+        let large = if len > COPY_LEN_MAX { len } else { 0 };
+        let need = Need { large, window: part_of_window(len, &request.headers) };
+        let method = match self.admit_numbered(label.mailbox, &request, need, is_promised) {
+            Ok(method) => method,
+            Err(error) => {
+                self.outbox.trash.put_body(request.body);
+                return Err(error);
+            }
+        };
+        self.reports.heard_of.sent(label);
+        if self.reports.heard_of.record == Some(Record::Absent) {
+            self.send_counted(now, label, method, request, need.window);
+        } else {
+            self.reports.sent += u64::from(charge_of_request(len));
+            self.encode_numbered(now, label, method, request, len);
+        }
+        Ok(())
+    }
+
+    /// Returns the id of the message's method.
+    fn admit_numbered(
+        &mut self,
+        mailbox: MailboxId,
+        request: &Request<'_>,
+        need: Need,
+        is_promised: bool,
+    ) -> Result<u16, RequestError> {
+        let (Phase::Open(peer), true) = (&self.phase, self.takes_channels()) else {
+            return Err(RequestError::GoingAway);
+        };
+        Limits::of(peer).check(request)?;
+        let methods_max = peer.methods_max;
+        if !(is_promised && self.fits_peer(mailbox, need) || self.ask_room(mailbox, need)) {
+            return Err(RequestError::Full);
+        }
+        self.methods.id_of(request, methods_max, &mut self.outbox)
+    }
+
+    fn send_counted(
+        &mut self,
+        now: Now,
+        label: Label,
+        method: u16,
+        request: Request<'_>,
+        part: usize,
+    ) {
+        let number = self.mailbox.accepted;
+        self.mailbox.accepted += 1;
+        self.mailbox.begin(number, part, self.has_reports());
+        self.send_request(now, None, method, request);
+        self.reports.heard_of.count(number, label);
+        if !self.has_reports() {
+            self.reports.heard_of.settle_counted(number + 1, 1);
+        }
+    }
+
+    fn encode_numbered(
+        &mut self,
+        now: Now,
+        label: Label,
+        method: u16,
+        request: Request<'_>,
+        len: usize,
+    ) {
+        let Request { headers, body, attachments, deadline, .. } = request;
+        let flags = FLAG_NUMBERED | if label.is_oldest { FLAG_OLDEST } else { 0 };
+        let header =
+            FrameHeader { flags, method, ..FrameHeader::new(Kind::OneWay, label.mailbox.0) };
+        let owner = Owner::Mailbox(label.mailbox);
+        let stamp = self.stamps.next(now);
+        let is_next = len <= COPY_LEN_MAX
+            && !self.flows.has(owner)
+            && self.outbox.len() < self.config.outbound_len_max;
+        if is_next && let Some(body) = body.plain(&headers, attachments) {
+            let timeout = deadline.map_or(NO_TIMEOUT, micros);
+            self.outbox.numbered(header, stamp, timeout, label.number, body);
+        } else {
+            let message = Message {
+                header,
+                stamp,
+                deadline: deadline.map(|timeout| now.mono + timeout),
+                headers,
+                content: Content::new(body, attachments, &mut self.outbox.trash),
+                chunk_len_max: 0,
+                number: label.number,
+            };
+            self.flows.send_message(now.mono, &mut self.outbox, owner, message, is_next);
+        }
+        if is_next {
+            self.share(now);
+        }
+    }
+}
