@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::channel::{
-    Arrival, Carrier, Channel, Intake, Label, MailboxId, Message, Records, Standing, Ticket,
+    Arrival, Carrier, Channel, Group, Intake, Label, MailboxId, Message, Records, Standing, Ticket,
 };
 use chinwag_core::rpc::{
     Code, Config, Connection, Event, Fingerprint, Headers, Hello, Loss, MethodName, Receiver, Side,
@@ -167,7 +167,9 @@ impl World {
     fn join(&mut self, which: usize, len: usize) {
         let Outbox { channel, waiting, .. } = &mut self.outboxes[which];
         waiting.extend(
-            channel.join(self.now.mono, &message(which, 0, len)).map(|ticket| (ticket, len)),
+            channel
+                .join(self.now.mono, Group(len as u64), &message(which, 0, len))
+                .map(|ticket| (ticket, len)),
         );
     }
 
@@ -296,7 +298,7 @@ impl World {
             let machine = &mut self.wires[at].receiver.machine;
             match (event, machine.origin()) {
                 (Event::Connected(_), Some(origin)) => {
-                    machine.name_record(self.records.connect(origin))
+                    machine.name_record(self.records.connect(origin));
                 }
                 (Event::OneWay { method_id, body, .. }, _) if !self.has_channels => {
                     let name = machine.method(method_id).expect("it was named");

@@ -105,6 +105,12 @@ impl WaitList {
         key
     }
 
+    /// Wakes the future in the place `key`, if there is one.
+    pub(crate) fn wake(&self, key: u64) {
+        let waker = { lock(&self.waiting).wakers.remove(&key) };
+        waker.into_iter().for_each(Waker::wake);
+    }
+
     /// Gives the place `key` up.
     pub(crate) fn remove(&self, key: u64) {
         let _removed = { lock(&self.waiting).wakers.remove(&key) };

@@ -112,7 +112,9 @@ impl Target {
         let must_yield = self.shared.node.quick_calls.is_due();
         let outboxes = &self.shared.links.mail;
         if !must_yield
-            && outboxes.with_latest(self.peer, mailbox, |it| post.pass(now, it)).is_some()
+            && outboxes
+                .with_latest(self.peer, mailbox, |it| post.pass(now, it, self.group()))
+                .is_some()
         {
             return Ok(());
         }

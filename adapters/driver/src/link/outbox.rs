@@ -14,7 +14,7 @@ use chinwag_core::time::{Instant, Now};
 use super::handle::Link;
 use crate::base::milestone::Milestone;
 use crate::base::state::NodeState;
-use crate::base::sync::{Bell, lock};
+use crate::base::sync::{Bell, WaitList, lock};
 use crate::base::unfinished::Work;
 
 /// One mailbox of one run of a peer.
@@ -32,6 +32,8 @@ pub(crate) struct Outbox {
     /// As [`Channel::settled`] and [`Channel::called`].
     pub(crate) settled: Milestone,
     pub(crate) called: Milestone,
+    /// The senders that are [parked](Channel::park), by the numbers of their tickets.
+    pub(crate) parked: WaitList,
     /// Rings the outbox's task.
     pub(crate) bell: Bell,
 }
@@ -67,6 +69,7 @@ impl Outbox {
             state: Mutex::new(state),
             settled: Milestone::default(),
             called: Milestone::default(),
+            parked: WaitList::default(),
             bell: Bell::default(),
         }
     }
@@ -134,7 +137,8 @@ impl Outbox {
         if work.is_none() && channel.settled() < channel.end() {
             *work = Some(self.node.one_ways.begin());
         }
-        let has_news = (channel.settled(), channel.called()) != (*settled, *called);
+        let has_news =
+            (channel.settled(), channel.called()) != (*settled, *called) || channel.has_promoted();
         if has_news {
             self.publish_news(now, state);
         }
@@ -152,7 +156,9 @@ impl Outbox {
         state.settled = settled;
         state.called = called;
         let _finished = (state.channel.take_finished(), state.work.take_if(|_| is_empty));
+        let promoted = state.channel.take_promoted();
         drop(state);
+        promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.due_at()));
         self.settled.advance(settled);
         self.called.advance(called);
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, lost));

@@ -179,7 +179,13 @@ pub struct Outgoing<B> {
 
 impl<B: Body> Outgoing<B> {
     pub(crate) fn new(end: End, meter: Arc<Meter>, is_callers: bool, check: Check<B>) -> Self {
-        Self { end, meter, is_callers: is_callers && B::IS_CHUNK, check, deadline: DeadlineOrigin::Other }
+        Self {
+            end,
+            meter,
+            is_callers: is_callers && B::IS_CHUNK,
+            check,
+            deadline: DeadlineOrigin::Other,
+        }
     }
 
     /// Sends a chunk, once the other end has room for it. `Ok` says that it was queued. Dropping

@@ -1,9 +1,11 @@
 //! [`Line`]: the senders that wait for room in a channel (`docs/protocol.md` §5.6.1).
 //!
 //! A waiting sender keeps its message, so a wait that ends has sent nothing. Senders are called in
-//! order, and the room of one that is called is held for it until it comes.
+//! order, and the room of one that is called is held for it until it comes. They may come in any
+//! order, except within a [`Group`].
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::message::Load;
@@ -12,13 +14,17 @@ use crate::time::Instant;
 /// How long room is held for a sender that was called. Its future may never be polled again.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
+/// Senders whose messages are accepted in the order in which they came, such as those of one client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group(pub u64);
+
 /// The place of a sender in the line of its channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket(u64);
 
 impl Ticket {
     /// Returns the value of [`Channel::called`](super::Channel::called) from which on the sender
-    /// has to look at its [`Standing`].
+    /// has to look at its [`Standing`]. No other ticket of the channel has the same.
     pub const fn due_at(self) -> u64 {
         self.0 + 1
     }
@@ -29,9 +35,9 @@ impl Ticket {
 pub enum Standing {
     /// There is no room for the sender yet.
     Waiting,
-    /// Room is held for the sender, and for none before it.
+    /// Room is held for the sender, and it is the first of its group.
     First,
-    /// Room is held for the sender, and also for an earlier one that has not come yet.
+    /// Room is held for the sender, but an earlier one of its group has not come yet.
     Behind,
     /// The ticket is void: it was not used in time, or the line was dismissed.
     Void,
@@ -43,11 +49,19 @@ struct Waiter {
     /// The channel's mark when the sender came.
     mark: Load,
     called_at: Instant,
+    group: Group,
+    /// Whether it wants to know when it may go on.
+    is_parked: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Line {
     waiters: BTreeMap<u64, Waiter>,
+    by_group: BTreeSet<(Group, u64)>,
+    /// Parked senders that have to look again.
+    pub(super) promoted: Vec<Ticket>,
+    /// Whether there is no carrier, so that called senders cannot use their room.
+    is_suspended: bool,
     next: u64,
     /// Tickets below this have been called.
     called: u64,
@@ -70,8 +84,43 @@ impl Line {
         self.called
     }
 
-    pub(super) fn join(&mut self, load: Load, mark: Load) -> Ticket {
-        self.waiters.insert(self.next, Waiter { load, mark, called_at: Instant::FAR_FUTURE });
+    /// Returns the room that is held for others, if a sender of `group` may pass all in the line.
+    #[inline]
+    pub(super) fn held_if_passable(&self, group: Group) -> Option<Load> {
+        let is_all_called = || self.waiters.range(self.called..).next().is_none();
+        (self.is_empty() || is_all_called() && self.first_of(group).is_none()).then_some(self.held)
+    }
+
+    fn first_of(&self, group: Group) -> Option<u64> {
+        self.by_group.range((group, 0)..=(group, u64::MAX)).next().map(|&(_, ticket)| ticket)
+    }
+
+    /// Whether the sender is in the line, behind another of its group.
+    pub(super) fn is_behind(&self, ticket: Ticket) -> bool {
+        self.waiters.get(&ticket.0).is_some_and(|it| self.first_of(it.group) != Some(ticket.0))
+    }
+
+    pub(super) fn park(&mut self, ticket: Ticket) {
+        self.waiters.entry(ticket.0).and_modify(|waiter| waiter.is_parked = true);
+    }
+
+    /// Notes whether there is a carrier. The senders that were called keep their places until
+    /// there is one again.
+    #[inline]
+    pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
+        if core::mem::replace(&mut self.is_suspended, is_suspended) && !is_suspended {
+            for (&ticket, waiter) in self.waiters.range_mut(..self.called) {
+                waiter.called_at = now;
+                self.promoted
+                    .extend(core::mem::take(&mut waiter.is_parked).then_some(Ticket(ticket)));
+            }
+        }
+    }
+
+    pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> Ticket {
+        let waiter = Waiter { load, mark, called_at: Instant::FAR_FUTURE, group, is_parked: false };
+        self.waiters.insert(self.next, waiter);
+        self.by_group.insert((group, self.next));
         self.len += load.held_len();
         self.next += 1;
         Ticket(self.next - 1)
@@ -83,6 +132,13 @@ impl Line {
         if ticket.0 < self.called {
             self.held -= waiter.load;
         }
+        self.by_group.remove(&(waiter.group, ticket.0));
+        self.promoted.extend(waiter.is_parked.then_some(ticket));
+        if let Some(first) = self.first_of(waiter.group)
+            && self.waiters.get_mut(&first).is_some_and(|it| core::mem::take(&mut it.is_parked))
+        {
+            self.promoted.push(Ticket(first));
+        }
     }
 
     pub(super) fn standing(&self, ticket: Ticket) -> Standing {
@@ -90,10 +146,10 @@ impl Line {
             Standing::Void
         } else if ticket.0 >= self.called {
             Standing::Waiting
-        } else if self.waiters.range(..ticket.0).next().is_none() {
-            Standing::First
-        } else {
+        } else if self.is_behind(ticket) {
             Standing::Behind
+        } else {
+            Standing::First
         }
     }
 
@@ -113,7 +169,7 @@ impl Line {
     /// When the room of the first sender is held no longer.
     pub(super) fn lapses_at(&self) -> Option<Instant> {
         let (_, first) = self.waiters.range(..self.called).next()?;
-        Some(first.called_at + HOLD_MAX)
+        (!self.is_suspended).then(|| first.called_at + HOLD_MAX)
     }
 
     /// Voids the tickets of called senders that have not come. Returns whether there were any.
@@ -129,6 +185,9 @@ impl Line {
 
     /// Voids all tickets.
     pub(super) fn dismiss(&mut self) {
-        *self = Self { next: self.next, called: self.next, ..Self::default() };
+        let mut promoted = core::mem::take(&mut self.promoted);
+        let parked = self.waiters.iter().filter(|(_, waiter)| waiter.is_parked);
+        promoted.extend(parked.map(|(&ticket, _)| Ticket(ticket)));
+        *self = Self { next: self.next, called: self.next, promoted, ..Self::default() };
     }
 }

@@ -21,7 +21,7 @@ mod records;
 mod sender;
 
 pub use intake::{Arrival, Intake};
-pub use line::{Standing, Ticket};
+pub use line::{Group, Standing, Ticket};
 pub use message::Message;
 pub use records::Records;
 pub use sender::{Carrier, Channel, Lost};

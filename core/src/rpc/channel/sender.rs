@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::kept::{Entry, Kept};
-use super::line::{Line, Standing, Ticket};
+use super::line::{Group, Line, Standing, Ticket};
 use super::message::{Load, Message};
 use crate::rpc::connection::Connection;
 use crate::rpc::send::mailbox::Loss;
@@ -78,6 +78,8 @@ pub struct Channel {
     backoff: Duration,
     /// The number after that of the last message that a stalled handler has queued.
     stalled_end: u64,
+    stalled_until: Instant,
+    stall_len: Duration,
     moved_at: Instant,
     losses: VecDeque<Lost>,
 }
@@ -97,6 +99,8 @@ impl Channel {
             resend_at: None,
             backoff: BACKOFF_MIN,
             stalled_end: 0,
+            stalled_until: Instant::ZERO,
+            stall_len: config.room_wait_max,
             moved_at: Instant::ZERO,
             losses: VecDeque::new(),
         }
@@ -104,27 +108,39 @@ impl Channel {
 
     // ---- senders ----
 
-    /// Returns whether `message` can be accepted and sent at once, with no sender before it.
-    pub fn has_room(&self, message: &Message, carrier: &mut Carrier<'_>) -> bool {
+    /// Returns whether `message` can be accepted and sent at once. It passes no sender that waits
+    /// for room, and none of its group.
+    pub fn has_room(&self, group: Group, message: &Message, carrier: &mut Carrier<'_>) -> bool {
+        let Some(held) = self.line.held_if_passable(group) else { return false };
         let load = message.load();
-        self.line.is_empty()
-            && self.resend_at.is_none()
-            && self.kept.load_before(self.kept.mark()).has_room_for(load)
-            && carrier.ask_room(self.mailbox, load)
+        self.resend_at.is_none()
+            && (self.kept.load_before(self.kept.mark()) + held).has_room_for(load)
+            && carrier.ask_room(self.mailbox, held + load)
     }
 
     /// Puts the sender of `message` at the end of the line; `None` beyond `waiting_len_max`.
-    pub fn join(&mut self, now: Instant, message: &Message) -> Option<Ticket> {
+    pub fn join(&mut self, now: Instant, group: Group, message: &Message) -> Option<Ticket> {
         let load = message.load();
         self.may_wait(load).then(|| {
             self.wake(now);
-            self.line.join(load, self.kept.mark())
+            self.line.join(group, load, self.kept.mark())
         })
     }
 
     /// Returns whether room is held for the sender.
     pub fn standing(&self, ticket: Ticket) -> Standing {
         self.line.standing(ticket)
+    }
+
+    /// Returns whether an earlier sender of the same group is in the line.
+    pub fn is_behind(&self, ticket: Ticket) -> bool {
+        self.line.is_behind(ticket)
+    }
+
+    /// Has the ticket [promoted](Self::take_promoted) when it is no longer
+    /// [behind](Self::is_behind), when a carrier is back, or when it is void.
+    pub fn park(&mut self, ticket: Ticket) {
+        self.line.park(ticket);
     }
 
     /// Takes a sender out of the line, and frees the room that is held for it.
@@ -151,10 +167,11 @@ impl Channel {
     }
 
     /// [Queues](Self::queue) the message of a handler that waits no longer. The channel
-    /// [is stalled](Self::is_stalled) until that message is settled.
+    /// [is stalled](Self::is_stalled) until that message is settled, and for `room_wait_max`.
     pub fn queue_stalled(&mut self, now: Instant, message: Message) {
         self.queue(now, message);
         self.stalled_end = self.kept.end();
+        self.stalled_until = now + self.stall_len;
     }
 
     /// A message that waits alone is never shed, whatever its size.
@@ -241,6 +258,7 @@ impl Channel {
     /// Sends the messages that have room, and calls the senders that have.
     pub fn pump(&mut self, now: Now, carrier: &mut Carrier<'_>) {
         self.expire(now.mono);
+        self.line.set_suspended(now.mono, matches!(carrier, Carrier::None));
         if self.resend_at.is_some() {
             return;
         }
@@ -349,6 +367,11 @@ impl Channel {
         core::mem::take(&mut self.kept.finished)
     }
 
+    /// Takes out the [parked](Self::park) tickets whose senders have to look again.
+    pub fn take_promoted(&mut self) -> Vec<Ticket> {
+        core::mem::take(&mut self.line.promoted)
+    }
+
     // ---- getters ----
 
     /// Returns the number below which all messages have begun or are lost.
@@ -389,9 +412,14 @@ impl Channel {
         self.kept.len() == 0 && self.line.is_empty()
     }
 
-    /// Whether a message of a [stalled](Self::queue_stalled) handler is not settled yet.
-    pub const fn is_stalled(&self) -> bool {
-        self.kept.first() < self.stalled_end
+    /// Whether handlers should [queue](Self::queue_stalled) their messages without waiting.
+    pub fn is_stalled(&self, now: Instant) -> bool {
+        self.kept.first() < self.stalled_end || now < self.stalled_until
+    }
+
+    /// Whether [`take_promoted`](Self::take_promoted) has anything.
+    pub fn has_promoted(&self) -> bool {
+        !self.line.promoted.is_empty()
     }
 }
 

@@ -7,6 +7,7 @@ use crate::rpc::{Code, Config, Fingerprint, Headers, Loss, MethodName};
 use crate::time::{Instant, Now, WallTime};
 
 const MIB: usize = 1 << 20;
+const GROUP: Group = Group(1);
 
 fn at(millis: u64) -> Now {
     Now { mono: Instant::ZERO + Duration::from_millis(millis), wall: WallTime::from_nanos(1 << 60) }
@@ -35,7 +36,7 @@ impl Local {
     }
 
     fn join(&mut self, len: usize) -> Ticket {
-        let ticket = self.channel.join(at(0).mono, &message(len)).expect("nothing is shed");
+        let ticket = self.channel.join(at(0).mono, GROUP, &message(len)).expect("nothing is shed");
         self.channel.pump(at(0), &mut Carrier::Local);
         ticket
     }
@@ -69,13 +70,13 @@ fn s5_6_1_the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones(
     for (len, count) in [(0, MIB / 128), (8_064, 128), (MIB, 8), (16 * MIB, 1)] {
         let (mut channel, message) = (Local::new().channel, message(len));
         let mut accepted = 0;
-        while channel.has_room(&message, &mut Carrier::Local) {
+        while channel.has_room(GROUP, &message, &mut Carrier::Local) {
             channel.accept(at(0).mono, message.clone());
             accepted += 1;
         }
         assert_eq!(accepted, count, "of {len} bytes");
     }
-    assert!(!Local::new().channel.has_room(&message(0), &mut Carrier::None));
+    assert!(!Local::new().channel.has_room(GROUP, &message(0), &mut Carrier::None));
 }
 
 #[test]
@@ -85,13 +86,33 @@ fn s5_6_1_senders_are_called_in_order_and_room_is_held_for_a_second() {
     let standings = |channel: &Channel| tickets.map(|ticket| channel.standing(ticket));
     use Standing::{Behind, First, Void, Waiting};
     assert_eq!(standings(&local.channel), [First, Behind, Waiting, Waiting]);
-    assert!(!local.channel.has_room(&message(0), &mut Carrier::Local), "nobody overtakes");
+    assert!(!local.channel.has_room(GROUP, &message(0), &mut Carrier::Local), "nobody overtakes");
     assert_eq!(local.channel.poll_timeout(), Some(at(1_000).mono));
     local.channel.handle_timeout(at(1_000).mono);
     local.channel.pump(at(1_000), &mut Carrier::Local);
     assert_eq!(standings(&local.channel), [Void, Void, First, Behind]);
     tickets.into_iter().for_each(|ticket| local.channel.leave(ticket));
     assert!(local.channel.is_idle() && local.channel.end() == 7, "nothing was accepted");
+}
+
+#[test]
+fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
+    let mut local = Local::new();
+    let [first, second] = [0, 0].map(|len| local.join(len));
+    let passes = |group| local.channel.has_room(group, &message(0), &mut Carrier::Local);
+    assert_eq!([GROUP, Group(2)].map(passes), [false, true]);
+    assert_eq!([first, second].map(|ticket| local.channel.is_behind(ticket)), [false, true]);
+    local.channel.park(second);
+    local.channel.leave(first);
+    assert_eq!(local.channel.take_promoted(), [second]);
+
+    // Without a carrier it keeps its place for as long as it takes.
+    local.channel.park(second);
+    local.channel.pump(at(0), &mut Carrier::None);
+    local.channel.handle_timeout(at(9_000).mono);
+    local.channel.pump(at(9_000), &mut Carrier::Local);
+    assert_eq!(local.channel.take_promoted(), [second]);
+    assert_eq!(local.channel.standing(second), Standing::First);
 }
 
 #[test]

@@ -226,6 +226,7 @@ fn s5_3_1_fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
     all.extend_from_slice(&u16::try_from(headers.encoded_len()).expect("small").to_le_bytes());
     all.extend_from_slice(headers.as_bytes());
     let full = Extension {
+        number: 0,
         stamp: Timestamp::from_raw(5),
         timeout: Some(6),
         headers,
