@@ -253,3 +253,33 @@ fn s5_9_5_a_sender_that_leaves_delivers_its_queue_first() {
         worker.assert_begun(0, 400);
     });
 }
+
+/// More than pass without a yield, and more than the window holds.
+#[test]
+fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {
+    here_and_there(
+        |it| it,
+        async |_, _, client, worker| {
+            let step = |number| Step(Plan { payload: padding(4 * KIB), ..numbered(number, 1) });
+            let steps: Vec<Step> = (0..400).map(step).collect();
+            assert_all_ok(join_all(steps.iter().map(|step| client.send(step))).await);
+            client.flush().await.expect("all have begun");
+            worker.assert_begun(0, 400);
+        },
+    );
+}
+
+#[test]
+fn a_stream_that_ends_at_the_default_timeout_names_the_remedy() {
+    here_and_there(
+        |it| it,
+        async |_, _, client, _| {
+            for (client, is_named) in [(client.clone(), true), (client.timeout(secs(5)), false)] {
+                let mut call = client.open(&Download(numbered(0, 60_000))).await.expect("opened");
+                let status = call.next().await.expect("it fails").expect_err("it is late");
+                assert_eq!(status.code, Code::DeadlineExceeded);
+                assert_eq!(status.message.contains("`without_timeout`"), is_named, "{status}");
+            }
+        },
+    );
+}
