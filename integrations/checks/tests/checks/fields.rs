@@ -265,5 +265,6 @@ fn the_options_of_rkyv_still_apply() {
 
 #[test]
 fn comparisons_of_ids_still_infer_their_types() {
-    assert!(NodeId::new(1) == 1.into() && Vec::<Stamp>::new() == []);
+    assert_eq!(NodeId::new(1), 1.into());
+    assert_eq!(Vec::<Stamp>::new(), []);
 }
