@@ -184,7 +184,7 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
 }
 
 #[test]
-fn s4_9_12_a_node_that_is_revoked_and_then_evicted_is_cut_off_and_not_ready() {
+fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
     check(0..1, |world| async move {
         let authority = Authority::new(3);
         // Beside the world's own nodes, whose oracles know of no eviction.
@@ -203,16 +203,25 @@ fn s4_9_12_a_node_that_is_revoked_and_then_evicted_is_cut_off_and_not_ready() {
         reload(&nodes[..2]);
         world.run_for(secs(5)).await;
         assert_eq!(nodes[0].members().live(), 3, "revocation alone ends no membership");
-        assert_eq!(nodes[2].health(), Health::Ready, "it has not read the list");
+        assert_eq!(nodes[2].health(), Health::CertificateRevoked, "its peers say so");
         nodes[0].evict(nodes[2].id()).expect("a member");
         for time in [16, 60] {
             world.run_for(secs(time)).await;
             let health = [0, 1, 2].map(|at| nodes[at].health());
-            assert_eq!(health, [Health::Ready, Health::Ready, Health::CutOff]);
+            assert_eq!(health, [Health::Ready, Health::Ready, Health::CertificateRevoked]);
         }
         let events: Vec<_> = std::iter::from_fn(|| watch.try_next()).collect();
         assert!(events.contains(&Event::CutOff) && !events.contains(&Event::Reconnected));
         assert_eq!(nodes[0].members().live(), 2);
+        // A member that restarts is given the eviction, and does not answer the evicted run.
+        nodes[1].shutdown().await;
+        let again = Node::builder(2, nodes[1].local_addr()).cluster("demo").secret(secret(NEW));
+        let again = again.seeds([nodes[0].local_addr().to_string()]);
+        let again = again.certificates(authority.certificates(2)).start_on(world.runtime(1));
+        nodes[1] = again.await.expect("it starts");
+        world.run_for(secs(30)).await;
+        assert_eq!(nodes[2].health(), Health::CertificateRevoked);
+        assert!(std::iter::from_fn(|| watch.try_next()).all(|event| event != Event::Reconnected));
         for node in nodes {
             node.shutdown().await;
         }

@@ -134,6 +134,10 @@ pub(crate) struct SeedList {
     seeds: Vec<(String, Source)>,
     /// The addresses that the last good look-up of each seed gave.
     addrs: BTreeMap<String, Vec<SocketAddr>>,
+    /// The name of the member file. It lists members of the past, who need not run any more.
+    pub(crate) member_file: Option<String>,
+    /// Whether the node has seen another member since a seed was last added.
+    pub(crate) has_joined: bool,
 }
 
 impl SeedList {
@@ -142,6 +146,7 @@ impl SeedList {
         match self.seeds.iter_mut().find(|(known, _)| *known == name) {
             Some((_, known)) => Some(std::mem::replace(known, source)),
             None => {
+                self.has_joined = false;
                 self.seeds.push((name, source));
                 None
             }

@@ -1,5 +1,6 @@
 //! How a node finds its [`Health`].
 
+use chinwag_core::membership::Snapshot;
 use chinwag_core::rpc::Distrust;
 
 use crate::base::sync::lock;
@@ -28,7 +29,7 @@ impl Node {
             Health::Ended
         } else if self.is_leaving() {
             Health::Leaving
-        } else if distrust == Some(Distrust::Revoked) {
+        } else if distrust == Some(Distrust::Revoked) || self.is_refused_as_revoked(&view) {
             Health::CertificateRevoked
         } else if distrust == Some(Distrust::Expired) {
             Health::CertificateExpired
@@ -36,7 +37,7 @@ impl Node {
             Health::CutOff
         } else if !view.local().state.is_live() {
             Health::Quarantined
-        } else if view.members().is_empty() && self.has_other_seeds() {
+        } else if view.members().is_empty() && self.awaits_seeds() {
             Health::Joining
         } else {
             Health::Ready
@@ -49,11 +50,23 @@ impl Node {
         self.shared().membership(|it| it.is_evicted()) == Some(true)
     }
 
-    /// Whether some seed may be another node. One that has no address yet may be.
-    fn has_other_seeds(&self) -> bool {
+    /// Whether peers refuse this node's certificate as revoked, although its own lists do not name
+    /// it. While some member is connected, only the lists of some others may be wrong.
+    fn is_refused_as_revoked(&self, view: &Snapshot) -> bool {
+        let shared = self.shared();
+        shared.node.security.as_ref().is_some_and(|security| security.is_refused_as_revoked())
+            && !view.members().iter().any(|member| shared.links.is_connected(member.id))
+    }
+
+    /// Whether the node has yet to find anybody through a seed that may be another node. One that
+    /// has no address yet may be.
+    fn awaits_seeds(&self) -> bool {
         let own = [self.advertised_addr(), self.local_addr()];
         let seeds = lock(&self.shared().node.seeds);
-        let mut addrs = seeds.iter().map(|(name, _)| seeds.addrs(name));
-        addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
+        let names = seeds.iter().map(|(name, _)| name);
+        let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
+        let mut addrs = given.map(|name| seeds.addrs(name));
+        !seeds.has_joined
+            && addrs.any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
     }
 }

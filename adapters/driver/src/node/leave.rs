@@ -86,13 +86,16 @@ impl Node {
         poll_fn(|cx| shared.node.life.poll_draining(cx, &mut registration)).await;
         let runtime = &*shared.node.runtime;
         let began = runtime.now().mono;
+        // No peer's go-away reaches a node that is cut off (docs/protocol.md §4.11.7).
+        let has_peers = shared.membership(|it| it.is_cut_off()) != Some(true);
         let (mut alarm, mut peers_alarm) = (Alarm::new(runtime), Alarm::new(runtime));
         poll_fn(|cx| {
             // A closed node polls no timer: its runtime may have ended.
             let is_time_up = shared.node.life.is_closed() || alarm.poll(cx, Some(until)).is_ready();
             let heard_at = shared.links.awaited_peers_heard_at().map_or(began, |at| at.max(began));
             let peers_until = (heard_at + shared.node.rpc.keepalive_calls).min(until);
-            let awaits_peers = !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
+            let awaits_peers =
+                has_peers && !is_time_up && peers_alarm.poll(cx, Some(peers_until)).is_pending();
             shared.poll_left(cx, &mut registration, is_time_up, awaits_peers)
         })
         .await

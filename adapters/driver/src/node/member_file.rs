@@ -11,6 +11,7 @@ use blocking::unblock;
 use chinwag_core::membership::SEEDS_MAX;
 
 use crate::base::seeds::Source;
+use crate::base::sync::lock;
 use crate::base::text;
 use crate::base::warned::Warned;
 use crate::node::handle::Node;
@@ -46,6 +47,7 @@ impl MemberFile {
     /// Writes the members that `node` knows whenever they change, until it ends. A node that is
     /// alone changes nothing: those that it knew are what it needs then.
     pub(super) fn keep(self, node: &Node) {
+        lock(&node.shared().node.seeds).member_file = Some(self.name());
         let (mut watch, weak) = (node.watch(), node.downgrade());
         node.spawn(async move {
             let (mut written, mut warned) = (Vec::new(), Warned::default());

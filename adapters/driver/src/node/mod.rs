@@ -23,6 +23,7 @@ mod report;
 #[cfg(feature = "secure")]
 pub(crate) mod security;
 mod seeds;
+mod stall;
 mod start;
 pub(crate) mod start_error;
 pub(crate) mod task;

@@ -39,6 +39,15 @@ pub(super) fn report(local: NodeId, cluster: &str, event: &Event) {
         Event::Reconnected => {
             tracing::info!(target: "chinwag::node", %local, "members answer this node again");
         }
+        Event::DatagramsBlocked => tracing::warn!(
+            target: "chinwag::node",
+            %local,
+            "UDP is blocked: members answer this node only over TCP, so it sends everything that \
+             way; let UDP through to the port of every node, or set `Planes::StreamOnly`"
+        ),
+        Event::DatagramsRestored => {
+            tracing::info!(target: "chinwag::node", %local, "UDP works again");
+        }
         Event::Quarantined { cause } => tracing::error!(
             target: "chinwag::node",
             %local,

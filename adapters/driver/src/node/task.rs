@@ -26,6 +26,7 @@ use crate::base::sync::lock;
 use crate::base::warned::Warned;
 use crate::node::report::report;
 use crate::node::seeds::{self, Seeds};
+use crate::node::stall::{CatchUp, Stall};
 use crate::node::{dial, leave};
 use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
 
@@ -48,6 +49,7 @@ pub(crate) struct NodeTask {
     transmit: Vec<u8>,
     unsent: Option<SocketAddr>,
     alarm: Alarm,
+    stall: Stall,
     /// When to accept again, after a failure.
     accept_at: Option<Instant>,
     warned: Warned,
@@ -71,6 +73,7 @@ impl NodeTask {
             transmit: Vec::new(),
             unsent: None,
             alarm: Alarm::new(&*shared.node.runtime),
+            stall: Stall::new(&*shared.node.runtime),
             accept_at: None,
             warned: Warned::default(),
             review_at: review(shared, shared.node.runtime.now()),
@@ -197,7 +200,13 @@ impl NodeTask {
         // A timer may round up to the next millisecond, and what is due is to be done at once.
         let is_due = deadline.is_some_and(|at| at <= now.mono);
         if self.alarm.poll_at(cx, now.mono, deadline).is_pending() && !is_due {
+            self.stall.end();
             return false;
+        }
+        match self.stall.poll_caught_up(cx, now.mono, machine_at) {
+            Poll::Pending => return false,
+            Poll::Ready(CatchUp::ReadAgain) => return true,
+            Poll::Ready(CatchUp::Done) => {}
         }
         if self.review_at.is_some_and(|at| at <= now.mono) {
             self.review_at = review(&self.shared, now);
@@ -277,6 +286,9 @@ impl NodeTask {
         if let Some(snapshot) = &snapshot {
             self.published = snapshot.version();
             self.shared.node.set_epoch(snapshot.local().epoch);
+        }
+        if self.events.iter().any(|event| event.member().is_some()) {
+            lock(&self.shared.node.seeds).has_joined = true;
         }
         self.shared.publish(snapshot, &self.events);
         for event in std::mem::take(&mut self.events) {

@@ -8,10 +8,11 @@ use std::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Health {
-    /// The node is a member among others, or has no seed but itself.
+    /// The node is a member among others, has no seed but itself, or is the last one after all
+    /// others have left. A member file does not count as a seed.
     #[default]
     Ready,
-    /// The node has seeds, and no other member is in its view.
+    /// The node has seeds, and has not found another member yet.
     Joining,
     /// No member answers the node: see [`Event::CutOff`](crate::Event::CutOff). The last node of a
     /// cluster whose other hosts fell silent is in this state too, until a member answers.
@@ -20,7 +21,8 @@ pub enum Health {
     Quarantined,
     /// The node's certificate has expired, so peers refuse its connections.
     CertificateExpired,
-    /// A revocation list of the node names its own certificate.
+    /// A revocation list of the node names its own certificate, or its peers refuse that as
+    /// revoked and no member is connected.
     CertificateRevoked,
     /// The node leaves, or has left. Calls in flight may still be finishing.
     Leaving,

@@ -31,3 +31,17 @@ async fn a_node_finds_its_cluster_through_the_members_that_it_knew() {
     let again = builder(2).member_file(&path).start().await.expect("started");
     again.wait_for(|view| view.members().len() == 1, PATIENCE).await.expect("joined");
 }
+
+#[tokio::test]
+async fn a_lone_node_is_ready_whatever_its_member_file_holds() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("members");
+    let first = builder(1).member_file(&path).start().await.expect("started");
+    assert!(first.health().is_ready(), "there is no file yet");
+    // Its port stays bound, and nobody answers there.
+    let former = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
+    std::fs::write(&path, format!("{}\n", former.local_addr().expect("bound"))).expect("written");
+    first.shutdown().await;
+    let again = builder(1).member_file(&path).start().await.expect("started");
+    assert!(again.health().is_ready(), "the members of the past are gone");
+}

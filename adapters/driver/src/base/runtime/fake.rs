@@ -51,6 +51,8 @@ impl Wake for Progress {
 /// The datagrams of the one UDP socket.
 #[derive(Default)]
 pub(crate) struct Datagrams {
+    /// Whether the next read finds nothing, as before a runtime has polled the system.
+    pub(crate) seems_empty: Mutex<bool>,
     pub(crate) to_node: Mutex<VecDeque<(Vec<u8>, SocketAddr)>>,
     pub(crate) from_node: Mutex<Vec<(Vec<u8>, SocketAddr)>>,
 }
@@ -200,6 +202,9 @@ impl UdpSocket for FakeUdp {
         _: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        if std::mem::take(&mut *lock(&self.datagrams.seems_empty)) {
+            return Poll::Pending;
+        }
         let Some((bytes, from)) = lock(&self.datagrams.to_node).pop_front() else {
             return Poll::Pending;
         };

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag_core::id::NodeId;
+use chinwag_core::time::Instant;
 use rustls::{AlertDescription as Alert, CertificateError, Error, OtherError, PeerIncompatible};
 
 use crate::base::runtime::Runtime;
@@ -152,11 +154,23 @@ pub(crate) struct Refusals {
     runtime: Arc<dyn Runtime>,
     by_reason: Mutex<BTreeMap<RefusalReason, u64>>,
     warned: Mutex<Warned>,
+    /// When a peer last refused this node's certificate as revoked.
+    revoked_at: Mutex<Option<Instant>>,
 }
+
+/// For how long such a refusal counts. A node without connections dials more often than that.
+const REVOKED_FOR: Duration = Duration::from_secs(300);
 
 impl Refusals {
     pub(super) fn new(local: NodeId, runtime: Arc<dyn Runtime>) -> Self {
-        Self { local, runtime, by_reason: Mutex::default(), warned: Mutex::default() }
+        let (by_reason, warned, revoked_at) = Default::default();
+        Self { local, runtime, by_reason, warned, revoked_at }
+    }
+
+    /// Whether a peer has lately refused this node's certificate as revoked.
+    pub(super) fn is_revoked(&self) -> bool {
+        let revoked_at = *lock(&self.revoked_at);
+        revoked_at.is_some_and(|at| self.runtime.now().mono.since(at) < REVOKED_FOR)
     }
 
     pub(super) fn by_reason(&self) -> BTreeMap<RefusalReason, u64> {
@@ -167,6 +181,9 @@ impl Refusals {
     pub(super) fn note(&self, from: Option<SocketAddr>, reason: RefusalReason, why: &str) {
         *lock(&self.by_reason).entry(reason).or_default() += 1;
         let now = self.runtime.now().mono;
+        if reason == RefusalReason::OwnRevoked {
+            *lock(&self.revoked_at) = Some(now);
+        }
         let repeats = lock(&self.warned).admit(now, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;

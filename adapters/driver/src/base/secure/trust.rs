@@ -123,6 +123,11 @@ impl Security {
         (checks.now().as_secs() > checks.own.not_after).then_some(Distrust::Expired)
     }
 
+    /// Whether a peer has lately refused this node's certificate as revoked.
+    pub(crate) fn is_refused_as_revoked(&self) -> bool {
+        self.refusals.is_revoked()
+    }
+
     fn trust(&self) -> Option<Arc<Trust>> {
         self.set_up.load().trust.clone()
     }

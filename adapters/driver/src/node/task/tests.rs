@@ -168,6 +168,24 @@ fn datagrams_that_wait_are_read_before_timeouts_are_handled() {
     assert_eq!(pair.state(), Some(State::Alive));
 }
 
+/// After a stall a runtime may not know yet that the answer waits in the socket.
+#[test]
+fn after_a_stall_the_socket_is_read_again_before_timeouts_are_handled() {
+    let steps = steps_to_a_suspicion();
+    let mut pair = Pair::new();
+    pair.run_to_a_ping();
+    for _ in 1..steps {
+        pair.runtime.advance(STEP);
+        pair.runtime.run();
+    }
+    assert!(pair.hear_node(), "the ping, which is answered now");
+    pair.answer_on(&[Plane::Datagram]);
+    *lock(&pair.runtime.udp.seems_empty) = true;
+    pair.runtime.advance(5 * STEP);
+    pair.runtime.run();
+    assert_eq!(pair.node.stats().membership.probes_failed, 0);
+}
+
 /// The system picks a TCP port without asking whether the UDP port is free or reserved. Only that
 /// is tried again, and only where the port is the system's choice.
 #[test]
