@@ -61,7 +61,7 @@ pub use {
 #[cfg(feature = "lab")]
 #[doc(hidden)]
 pub use {
-    lab::{detection, exhaustive, lifeguard, quarantine},
+    lab::{detection, exhaustive, lifeguard, quarantine, split},
     protocol as world,
     search::{args, case, explore, run},
 };

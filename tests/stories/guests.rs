@@ -102,7 +102,7 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
         world.calm().converges_within(secs(90)).await;
         // A fault may have left a guest's connection half open, which only its keepalive finds.
         let rpc = chinwag::protocol::rpc::Config::default();
-        world.run_for(rpc.keepalive_calls + rpc.keepalive_timeout).await;
+        world.run_for(rpc.keepalive_idle + rpc.keepalive_timeout).await;
         for (host, guest) in &guests {
             // A crash of the host is the guest's end.
             let node = world.node(*host).filter(|node| node.epoch() == epochs[*host as usize]);

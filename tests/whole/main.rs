@@ -1,6 +1,7 @@
 //! The tests that are too slow for the quick suite, and more seeds of some that are in it.
 
 mod endings;
+mod fleet;
 #[path = "../promises/log.rs"]
 mod log;
 mod mutants;

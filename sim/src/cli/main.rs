@@ -8,6 +8,7 @@ mod exhaustive;
 mod families;
 mod lifeguard;
 mod quarantine;
+mod split;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -53,6 +54,8 @@ enum Command {
     /// How long each preset takes to know that a host has vanished, how long a pause it forgives,
     /// and what it sends at rest, as the table of `docs/benchmarks.md`
     Detection(detection::DetectionArgs),
+    /// How long the sides of a split take to see only themselves, and how many datagrams that costs
+    Split(split::SplitArgs),
     /// How soon members with bad links are out, whether they come back before the links are good,
     /// and how long after that, as the table of `benches/RESULTS.md`
     Quarantine(quarantine::QuarantineArgs),
@@ -224,6 +227,7 @@ fn main() -> ExitCode {
         Command::Exhaustive(args) => Ok(exhaustive::command(&args)),
         Command::Lifeguard(args) => Ok(lifeguard::command(&args)),
         Command::Detection(args) => detection::command(&args),
+        Command::Split(args) => split::command(&args),
         Command::Quarantine(args) => Ok(quarantine::command(&args)),
         Command::Families(args) => Ok(families::command(&args)),
     };

@@ -4,3 +4,4 @@ pub mod detection;
 pub mod exhaustive;
 pub mod lifeguard;
 pub mod quarantine;
+pub mod split;

@@ -18,8 +18,12 @@ impl World {
 
     /// How many others every node sees, all added up: n (n - 1) where n nodes see each other.
     pub fn sights(&self) -> u64 {
-        let machines = self.hosts.iter().filter_map(|host| host.machine.as_ref());
-        machines.map(|machine| machine.live_count() as u64).sum()
+        self.machines().map(|machine| machine.live_count() as u64).sum()
+    }
+
+    /// Returns the machines that run, in the order of their nodes.
+    pub(crate) fn machines(&self) -> impl Iterator<Item = &Membership> {
+        self.hosts.iter().filter_map(|host| host.machine.as_ref())
     }
 
     /// How many of the first `observers` nodes have `subject` in their view.

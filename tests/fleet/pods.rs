@@ -1,0 +1,266 @@
+//! [`Fleet`]: the changes that an orchestrator makes, and the oracles that watch them.
+//!
+//! | oracle | what it holds to |
+//! |---|---|
+//! | `leave_is_no_death` | nobody reports a member dead that has left on a working network |
+//! | `stays_gone` | a member that has left joins no view again |
+//! | `view_is_right` | after twice `pause_forgiven`, each node sees exactly its own side, and is ready |
+//! | `cut_off` | by then a node that is alone on its side reports `CutOff` |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::{Builder, Config, Event, Health, Member, Node, OnRuntime, Watch};
+use chinwag_sim::fault::{Fault, Quality};
+use chinwag_sim::{World, millis, secs};
+
+/// How long after its leave a member may still reach a joiner, from a seed that has not heard yet.
+const NEWS_TAKES: Duration = secs(2);
+
+/// The oracle that has failed, and what it found.
+#[derive(Debug)]
+pub(crate) struct Violation(pub(crate) &'static str, pub(crate) String);
+
+pub(crate) type Verdict = Result<(), Violation>;
+
+/// Panics if an oracle has failed.
+#[track_caller]
+pub(crate) fn hold(verdict: Verdict) {
+    if let Err(Violation(oracle, detail)) = verdict {
+        panic!("{oracle}: {detail}");
+    }
+}
+
+struct Pod {
+    node: Node,
+    watch: Watch,
+    /// The events that are no change of the view.
+    notices: Vec<Event>,
+}
+
+/// A cluster whose pods come and go. Each new one has a new id and address.
+pub(crate) struct Fleet {
+    pub(crate) world: World,
+    pub(crate) config: Config,
+    /// The pods that run and stay, by their hosts.
+    pods: BTreeMap<u32, Pod>,
+    /// The addresses that the name of the service has.
+    service: Arc<Mutex<Vec<SocketAddr>>>,
+    unused: std::ops::Range<u32>,
+    /// When each member left, of those that did so on a working network.
+    pub(crate) left: BTreeMap<u32, Duration>,
+    /// The hosts on the far side of a split.
+    pub(crate) apart: BTreeSet<u32>,
+    suspended: BTreeSet<u32>,
+    /// What was done so far, for the message of a failure.
+    history: Vec<String>,
+}
+
+fn host_of(member: &Member) -> u32 {
+    u32::try_from(member.id.get() - 1).expect("the simulator numbers its nodes from 1")
+}
+
+impl Fleet {
+    /// Starts `count` pods, with hosts for `spare` more.
+    pub(crate) async fn start(world: &World, config: Config, count: u32, spare: u32) -> Self {
+        world.spare_hosts(spare as usize);
+        let service = Arc::<Mutex<Vec<SocketAddr>>>::default();
+        let listed = service.clone();
+        let configure = move |builder: Builder<OnRuntime>, _| {
+            let listed = listed.clone();
+            builder.seed_provider("service", move || {
+                std::future::ready(Ok(listed.lock().expect("no panic").clone()))
+            })
+        };
+        let boot = |_: &Node| Ok::<_, std::fmt::Error>(());
+        let nodes = world.cluster_with(count as usize, config.clone(), configure, boot).await;
+        let mut fleet = Self {
+            world: world.clone(),
+            config,
+            pods: BTreeMap::new(),
+            service,
+            unused: count..count + spare,
+            left: BTreeMap::new(),
+            apart: BTreeSet::new(),
+            suspended: BTreeSet::new(),
+            history: Vec::new(),
+        };
+        (0..).zip(nodes).for_each(|(host, node)| fleet.adopt(host, node));
+        // Until the rumours of the start are spent.
+        world.run_for(secs(5) + millis(world.choose(1_000).into())).await;
+        fleet
+    }
+
+    /// Watches `node` from now on, and lists it under the name of the service.
+    pub(crate) fn adopt(&mut self, host: u32, node: Node) {
+        self.pods.insert(host, Pod { watch: node.watch(), node, notices: Vec::new() });
+        self.list();
+    }
+
+    /// Stops watching the node on `host`, which goes on running.
+    pub(crate) fn ignore(&mut self, host: u32) {
+        self.pods.remove(&host);
+    }
+
+    fn list(&self) {
+        let addrs = self.pods.values().map(|pod| pod.node.advertised_addr());
+        *self.service.lock().expect("no panic") = addrs.collect();
+    }
+
+    fn note(&mut self, what: &str, hosts: &[u32]) {
+        let line = format!("{what} {hosts:?}");
+        self.world.note(&line);
+        self.history.push(format!("{:.1?}: {line}", self.world.now()));
+    }
+
+    pub(crate) fn node(&self, host: u32) -> &Node {
+        &self.pods[&host].node
+    }
+
+    /// Returns the events of `host` that are no change of the view, and forgets them.
+    pub(crate) fn take_notices(&mut self, host: u32) -> Vec<Event> {
+        std::mem::take(&mut self.pods.get_mut(&host).expect("it runs").notices)
+    }
+
+    /// Returns the hosts that run and are not suspended.
+    pub(crate) fn awake(&self) -> Vec<u32> {
+        self.pods.keys().copied().filter(|host| !self.suspended.contains(host)).collect()
+    }
+
+    /// Returns the number of pods that can still be started.
+    pub(crate) fn spare(&self) -> usize {
+        self.unused.len()
+    }
+
+    /// Starts `count` new pods at once.
+    pub(crate) async fn scale_out(&mut self, count: usize) {
+        let hosts: Vec<u32> = self.unused.by_ref().take(count).collect();
+        self.note("start", &hosts);
+        for host in hosts {
+            let node = self.world.start(host).await;
+            self.adopt(host, node);
+        }
+    }
+
+    /// Has these pods leave, each at a moment within `spread`.
+    pub(crate) fn scale_in(&mut self, hosts: &[u32], spread: Duration) {
+        self.note(&format!("leave within {spread:?}"), hosts);
+        for &host in hosts {
+            let at = self.world.now() + spread * self.world.choose(100) / 100;
+            self.world.at(at).leave(host);
+            self.pods.remove(&host);
+            self.left.insert(host, at);
+        }
+        self.list();
+    }
+
+    /// These hosts lose their power, so nobody refuses connections there.
+    pub(crate) fn vanish(&mut self, hosts: &[u32]) {
+        self.note("vanish", hosts);
+        for &host in hosts {
+            self.world.now_goes_wrong().power_off(host);
+            self.pods.remove(&host);
+        }
+        self.list();
+    }
+
+    /// Cuts these hosts off from all others, until [`Fleet::mend`].
+    pub(crate) fn split(&mut self, hosts: &[u32]) {
+        self.note("split off", hosts);
+        let others = (0..self.unused.end).filter(|host| !hosts.contains(host));
+        self.world.now_goes_wrong().partition(hosts.iter().copied(), others);
+        self.apart.extend(hosts);
+    }
+
+    /// Suspends these hosts, until [`Fleet::mend`].
+    pub(crate) fn suspend(&mut self, hosts: &[u32]) {
+        self.note("suspend", hosts);
+        for &node in hosts {
+            self.world.now_goes_wrong().fault(Fault::Suspend { node, wall_stops: false });
+            self.suspended.insert(node);
+        }
+    }
+
+    /// Blocks UDP to and from these hosts, or everywhere if there are none, until [`Fleet::mend`].
+    pub(crate) fn block_udp(&mut self, hosts: &[u32]) {
+        self.note("block UDP", hosts);
+        let quality = Quality { no_datagrams: true, ..Quality::default() };
+        for (from, to) in [(hosts.to_vec(), Vec::new()), (Vec::new(), hosts.to_vec())] {
+            self.world.now_goes_wrong().fault(Fault::Link { from, to, quality });
+        }
+    }
+
+    /// Ends all splits, suspensions and blocks.
+    pub(crate) async fn mend(&mut self) {
+        self.note("mend", &[]);
+        self.world.calm().lasts(millis(1)).await;
+        self.apart.clear();
+        self.suspended.clear();
+    }
+
+    /// Lets time pass, and shows the oracles every event.
+    pub(crate) async fn run_for(&mut self, time: Duration) -> Verdict {
+        let until = self.world.now() + time;
+        while let Some(left) = until.checked_sub(self.world.now()).filter(|it| !it.is_zero()) {
+            self.world.run_for(left.min(millis(250))).await;
+            self.read_events().map_err(|violation| self.with_history(violation))?;
+        }
+        Ok(())
+    }
+
+    /// Waits for twice `pause_forgiven`, and checks every view.
+    pub(crate) async fn settle(&mut self) -> Verdict {
+        self.run_for(2 * self.config.pause_forgiven).await?;
+        self.check_views()
+    }
+
+    fn read_events(&mut self) -> Verdict {
+        let now = self.world.now();
+        for (host, pod) in &mut self.pods {
+            while let Some(event) = pod.watch.try_next() {
+                let Some(subject) = event.member().map(host_of) else {
+                    pod.notices.push(event);
+                    continue;
+                };
+                let oracle = match (&event, self.left.get(&subject)) {
+                    (Event::Died(_), Some(_)) => "leave_is_no_death",
+                    (Event::Joined(_), Some(&at)) if now > at + NEWS_TAKES => "stays_gone",
+                    _ => continue,
+                };
+                return Err(Violation(oracle, format!("host {host} reports {event:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each node sees exactly those that it can reach.
+    pub(crate) fn check_views(&self) -> Verdict {
+        let awake = self.awake();
+        for &host in &awake {
+            let is_near = |other: &&u32| self.apart.contains(other) == self.apart.contains(&host);
+            let near: BTreeSet<u32> =
+                awake.iter().filter(is_near).copied().filter(|&other| other != host).collect();
+            let (view, health) = (self.node(host).view(), self.node(host).health());
+            let seen: BTreeSet<u32> = view.members().iter().map(host_of).collect();
+            let is_alone = near.is_empty() && self.pods.len() > 1;
+            let (oracle, holds) = if is_alone {
+                ("cut_off", health == Health::CutOff)
+            } else {
+                ("view_is_right", seen == near && health == Health::Ready)
+            };
+            if !holds {
+                let (extra, missing) = (&seen - &near, &near - &seen);
+                let detail =
+                    format!("host {host} is {health:?}, sees {extra:?}, misses {missing:?}");
+                return Err(self.with_history(Violation(oracle, detail)));
+            }
+        }
+        Ok(())
+    }
+
+    fn with_history(&self, Violation(oracle, detail): Violation) -> Violation {
+        Violation(oracle, format!("{detail}, after\n  {}", self.history.join("\n  ")))
+    }
+}

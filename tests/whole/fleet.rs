@@ -1,0 +1,20 @@
+//! More seeds of the operator, and splits of large clusters.
+
+#[path = "../fleet/operator.rs"]
+mod operator;
+#[path = "../fleet/pods.rs"]
+#[expect(dead_code, reason = "some changes are only made by the quick tests")]
+mod pods;
+
+use chinwag::Config;
+use chinwag_sim::split::measure;
+
+#[test]
+fn s4_18_both_sides_of_a_split_of_hundreds_are_right_within_twice_the_forgiven_pause() {
+    let config = Config::lan();
+    for (members, few) in [(120, 3), (300, 2), (300, 30), (200, 100)] {
+        let split = measure(&config, members, few, 1);
+        assert!(split.right_after.is_some_and(|it| it <= 2 * config.pause_forgiven), "{split:?}");
+        assert!(split.datagrams_max <= 12 * members as u64 + 1_000, "{split:?}");
+    }
+}
