@@ -136,7 +136,7 @@ impl Worker {
 /// A service that takes one message at a time.
 struct Actor(Journal);
 
-#[service(name = "actor")]
+#[service(name = "actor", own_mailbox)]
 impl Actor {
     #[method(name = "job", one_way, serial)]
     async fn job(&self, cx: &Context, work: View<Work>) {

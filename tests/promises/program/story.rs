@@ -151,13 +151,14 @@ impl<S: Stage> Story<'_, S> {
         self.record.history().remains.extend(remains);
     }
 
-    /// Starts a task of the first host's process, if that runs and does not leave.
+    /// Starts a task of the first host's process, if that runs, knows the second and does not leave.
     fn spawn<F: Future<Output = ()> + Send + 'static>(
         &self,
         (from, to): (Host, Host),
         task: impl FnOnce(Load) -> F,
     ) -> Option<JoinHandle<()>> {
         let party = self.stage.party(from).filter(|party| !party.is_leaving())?;
+        party.members().get(id_of(to).into())?;
         let (runtime, run) = (party.runtime(), self.record.run_on(from));
         Some(runtime.spawn(task(Load { party, record: self.record.clone(), run, to })))
     }
