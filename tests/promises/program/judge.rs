@@ -40,13 +40,9 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn is_kept(&self) -> bool {
-        self.broken.is_empty()
-    }
-
     #[track_caller]
     pub(super) fn assert_kept(&self) {
-        assert!(self.is_kept(), "{self}");
+        assert!(self.broken.is_empty(), "{self}");
     }
 }
 

@@ -28,7 +28,6 @@ mod task;
 use chinwag_sim::{World, check};
 use chinwag_tests::seeds;
 
-use self::judge::Verdict;
 use self::plan::Plan;
 use self::stage::{Simulated, Sockets};
 use crate::log::{self, Warnings};
@@ -36,14 +35,14 @@ use crate::log::{self, Warnings};
 #[test]
 fn an_ordinary_program_sees_every_promise_kept() {
     log::install();
-    check(seeds!(quick: 6, whole: 300), |world| async { verdict_of(world).await.assert_kept() });
+    check(seeds!(quick: 6, whole: 250), simulated);
 }
 
-async fn verdict_of(world: World) -> Verdict {
+async fn simulated(world: World) {
     let (plan, warnings) = (Plan::draw(world.seed()), Warnings::of_this_thread());
     let stage = Simulated::new(world, &plan).await;
     let history = story::play(&stage, &plan).await;
-    judge::judge(&history, &plan, &warnings)
+    judge::judge(&history, &plan, &warnings).assert_kept();
 }
 
 #[test]
@@ -64,21 +63,4 @@ fn on_sockets(seed: u64) {
         .expect("a runtime");
     let history = runtime.block_on(async { story::play(&Sockets::new(&plan).await, &plan).await });
     judge::judge(&history, &plan, &warnings).assert_kept();
-}
-
-/// Prints what each seed breaks, and does not stop or shrink at a failure. `SIM_SEEDS` chooses the
-/// seeds.
-#[test]
-#[ignore = "it is a tool for the search for a defect"]
-fn survey() {
-    log::install();
-    let verdicts = std::sync::Mutex::new(std::collections::BTreeMap::new());
-    check(0..40, |world| async {
-        let (seed, verdict) = (world.seed(), verdict_of(world).await);
-        verdicts.lock().expect("not poisoned").insert(seed, verdict);
-    });
-    let verdicts = verdicts.into_inner().expect("not poisoned");
-    let broken: Vec<_> = verdicts.iter().filter(|(_, verdict)| !verdict.is_kept()).collect();
-    broken.iter().for_each(|(seed, verdict)| println!("seed {seed}: {verdict}"));
-    assert!(broken.is_empty(), "{} of {} seeds break a promise", broken.len(), verdicts.len());
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chinwag::Code;
-use chinwag::protocol::rpc::config::MAILBOX_WINDOW;
+use chinwag::protocol::rpc::config::{COPY_LEN_MAX, MAILBOX_WINDOW};
 use chinwag_sim::secs;
 
 use super::excuses::life_of;
@@ -101,9 +101,16 @@ impl Court<'_> {
         // The message of a handler inherits the deadline of the handler's own.
         let inherits = op.via.parent.is_some() && matches!(op.via.timeout, Timeout::Short(_));
         let may_lack_room = (is_queued || op.via.parent.is_some()) && self.meets_a_leave(op, time);
-        may_expire || inherits || may_lack_room || self.may_be_refused(op, time) || {
-            self.was_gone(op, time)
-        }
+        let is_refused = may_expire || inherits || self.may_be_refused(op, time);
+        is_refused || may_lack_room || self.meets_a_full_leaver(op, time) || self.was_gone(op, time)
+    }
+
+    /// Whether the receiver has left while it may have lacked memory for this message or an earlier
+    /// one. The message is not sent again then, which `docs/rpc.md` lists as a limit.
+    fn meets_a_full_leaver(&self, op: &Op, time: &Range<Duration>) -> bool {
+        self.plan.held_max.is_some()
+            && self.has_peer_left(op, time)
+            && self.backlog(op, op.started.time) > COPY_LEN_MAX
     }
 
     /// Whether a message that was accepted without room may not have got any before its receiver
