@@ -31,7 +31,7 @@ impl Streak {
         .await;
     }
 
-    /// Counts an operation. Returns `true`, and ends the streak, if the task has to yield before it.
+    /// Counts an operation. Returns `true`, and ends the streak, if the task has to yield first.
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         let is_due = self.0.fetch_add(1, Ordering::Relaxed) >= STREAK_MAX;

@@ -128,8 +128,9 @@ impl<S: Service> Client<S> {
     }
 
     /// Sends a message that is not answered, and waits while its receiver has no room. While
-    /// neither node is declared gone, an accepted message begins exactly once or is refused, in order
-    /// within its [mailbox](Service::HAS_OWN_MAILBOX). [`Client::flush`] says whether all began.
+    /// neither node is declared gone, an accepted message begins exactly once or is refused, in
+    /// order within its [mailbox](Service::HAS_OWN_MAILBOX). [`Client::flush`] says whether all
+    /// began.
     ///
     /// ```
     /// # use chinwag::{Client, Handler, Message, Status};
@@ -146,8 +147,8 @@ impl<S: Service> Client<S> {
     /// ```
     ///
     /// The client's timeout and deadline bound the wait alone: the message has none. The node's
-    /// default timeout counts from the receiver's last progress. A send that fails or is dropped has
-    /// sent nothing, so it can be a branch of `select!`.
+    /// default timeout counts from the receiver's last progress. A send that fails or is dropped
+    /// has sent nothing, so it can be a branch of `select!`.
     ///
     /// Two full mailboxes can wait for each other's handlers. So in a handler, once the receiver
     /// has begun nothing for `room_wait_max`, the message is queued as by [`Client::one_way`].
@@ -190,7 +191,8 @@ impl<S: Service> Client<S> {
     }
 
     /// Waits until the handlers of all one-way messages have begun that this node has accepted for
-    /// the service's mailbox at the member, through whichever client. Timeouts are as for [`Client::send`].
+    /// the service's mailbox at the member, through whichever client. Timeouts are as for
+    /// [`Client::send`].
     ///
     /// # Errors
     /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages

@@ -293,7 +293,7 @@ impl Place<'_> {
         claimed
     }
 
-    /// Queues the message beyond the window, after those of earlier handlers, if the queue has room.
+    /// Queues the message beyond the window, after those of earlier handlers, if it may be queued.
     /// The wait is paid once for a stall, and not again by each handler that it holds up. Returns
     /// whether the message is queued.
     fn queue_stalled(&mut self, post: &mut Post, has_waited: bool) -> bool {

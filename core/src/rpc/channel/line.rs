@@ -14,7 +14,7 @@ use crate::time::Instant;
 /// How long room is held for a sender that was called. Its future may never be polled again.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Senders whose messages are accepted in the order in which they came, such as those of one client.
+/// Senders whose messages are accepted in the order of their arrival, as those of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(pub u64);
 
