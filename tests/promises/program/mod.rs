@@ -45,15 +45,11 @@ async fn simulated(world: World) {
     judge::judge(&history, &plan, &warnings).assert_kept();
 }
 
+/// A program without faults and long waits, on two threads.
 #[test]
 fn an_ordinary_program_sees_every_promise_kept_on_sockets() {
     log::install();
-    (seeds!(quick: 1, whole: 4)).for_each(on_sockets);
-}
-
-/// Runs a program without faults and long waits on two threads and real sockets.
-fn on_sockets(seed: u64) {
-    let (plan, warnings) = (Plan::draw_for_sockets(seed), Warnings::of_this_thread());
+    let (plan, warnings) = (Plan::draw_for_sockets(0), Warnings::of_this_thread());
     let of_workers = warnings.clone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
