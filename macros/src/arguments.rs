@@ -59,3 +59,8 @@ pub(crate) fn mentions(tokens: &impl ToTokens, word: &str) -> bool {
     }
     search(tokens.to_token_stream(), word)
 }
+
+pub(crate) fn is_deprecated(attributes: &[Attribute]) -> bool {
+    named(attributes, "deprecated").next().is_some()
+        || named(attributes, "cfg_attr").any(|it| mentions(it, "deprecated"))
+}

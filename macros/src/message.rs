@@ -5,7 +5,7 @@ use quote::quote;
 use syn::parse::Parser;
 use syn::{Attribute, Data, DeriveInput, Error, LitStr, Path, Result, parse_quote};
 
-use crate::arguments::{key, mentions, named, set, set_name};
+use crate::arguments::{is_deprecated, key, mentions, named, set, set_name};
 use crate::wire::Wire;
 
 mod archive;
@@ -74,8 +74,10 @@ impl Arguments {
         }
         let (parameters, arguments, bounds) = generics.split_for_impl();
         let ident = &input.ident;
+        let deprecated = is_deprecated(&input.attrs).then(|| quote!(#[allow(deprecated)]));
         let implement = |of: TokenStream, items: TokenStream| {
             quote! {
+                #deprecated
                 impl #parameters #root::#of for #ident #arguments #bounds { #items }
             }
         };

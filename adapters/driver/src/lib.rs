@@ -133,7 +133,7 @@ pub mod __private {
     pub use chinwag_macros::{Archives, discard};
 
     pub use crate::message::archive::explain_payload;
-    pub use crate::message::cause::in_field;
+    pub use crate::message::cause::in_wrapped_field;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
     pub use crate::message::width::plan::Of;
     pub use crate::message::width::{Check, TooWide, Widths, check_field, check_named};

@@ -53,7 +53,13 @@ fn copy(shape: &Shape, tags: &Tags, options: &Options, more: &TokenStream) -> To
     let Shape { root, vis, ident, generics, .. } = shape;
     let (rkyv, bounds) = (shape.rkyv(), &generics.where_clause);
     let mut bodies = shape.variants.iter().map(|variant| {
-        body(variant, |field @ Field { options, .. }| (quote!(#options), shape.checked_type(field)))
+        body(variant, |field @ Field { options, .. }| {
+            // Without a wrapper, rkyv names each field in an `offset_of!`, where it would warn.
+            let warns = shape.has_deprecated_field && generics.params.is_empty();
+            let wrapper = (warns && field.with().is_none())
+                .then(|| quote!(#[rkyv(with = #rkyv::with::Identity)]));
+            (quote!(#options #wrapper), shape.checked_type(field))
+        })
     });
     let item = match &shape.variants[..] {
         [Variant { ident: None, style, .. }] => match (style, bodies.next()) {

@@ -68,7 +68,7 @@ fn arm(shape: &Shape, variant: &Variant) -> TokenStream {
         let serialized = match field.with() {
             Some(_) => quote! {
                 <#ty as #serialize>::serialize_with(#value, __serializer)
-                    .inspect_err(|_| #root::__private::in_field(#path))
+                    .inspect_err(|_| #root::__private::in_wrapped_field::<#ty>(#path))
             },
             None => quote!(<#ty as #serialize>::serialize(#value, __serializer)),
         };

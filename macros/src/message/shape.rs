@@ -10,7 +10,7 @@ use syn::{
 };
 
 use super::options::Options;
-use crate::arguments::{key, mentions, named};
+use crate::arguments::{is_deprecated, key, mentions, named};
 use crate::types::{is_generic, is_plain, placed, replace};
 
 /// The standard derives, which bound type parameters and not their archived types.
@@ -35,6 +35,8 @@ pub(super) struct Shape {
     pub(super) options: Options,
     /// The integer type of the discriminants.
     pub(super) repr: Ident,
+    /// Whether the type is a struct with a deprecated field.
+    pub(super) has_deprecated_field: bool,
     /// A struct has one, without a name.
     pub(super) variants: Vec<Variant>,
 }
@@ -89,6 +91,8 @@ impl Shape {
             generics,
             options: options_with_layout(&attrs)?,
             repr: repr(&attrs),
+            has_deprecated_field: matches!(&data, Data::Struct(it)
+                if is_deprecated(&attrs) || it.fields.iter().any(|it| is_deprecated(&it.attrs))),
             variants: Vec::new(),
         };
         match data {
@@ -201,6 +205,11 @@ impl Shape {
     fn derive_for_archive(&mut self, derives: &[Path]) {
         let present = self.options.list("derive");
         for (path, name) in derives.iter().zip(self.derives.clone()) {
+            // Most archived types cannot be cloned, and none is made out of nothing or by serde.
+            let is_clone = name == "Clone" && !self.derives("Copy");
+            if is_clone || ["Default", "Serialize", "Deserialize"].iter().any(|it| name == it) {
+                continue;
+            }
             if !mentions(&present, &name.to_string()) {
                 self.options.append("derive", quote!(#path));
             }

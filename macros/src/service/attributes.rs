@@ -5,8 +5,6 @@ use proc_macro2::{TokenStream, TokenTree};
 use quote::quote;
 use syn::{Attribute, Meta, parse_quote};
 
-use crate::arguments::{mentions, named};
-
 /// The `#[method(..)]` attributes that a function has under some conditions.
 pub(super) struct Case {
     /// `#[cfg]` attributes, for all that is generated from the function.
@@ -42,11 +40,6 @@ pub(super) fn take_cases(attributes: &mut Vec<Attribute>) -> Vec<Case> {
 pub(super) fn conditions(attributes: &[Attribute]) -> TokenStream {
     let conditions = attributes.iter().filter(|it| split(it).1.path().is_ident("cfg"));
     quote!(#(#conditions)*)
-}
-
-pub(super) fn is_deprecated(attributes: &[Attribute]) -> bool {
-    named(attributes, "deprecated").next().is_some()
-        || named(attributes, "cfg_attr").any(|it| mentions(it, "deprecated"))
 }
 
 /// Turns a `cfg_attr` into one for each attribute in it, at any depth.

@@ -9,11 +9,11 @@ use syn::{
     Signature, Type, Visibility, parse_quote,
 };
 
-use super::attributes::{Case, is_deprecated};
+use super::attributes::Case;
 use super::reply::{self, Reply};
 use super::request::Request;
 use super::{Block, Service};
-use crate::arguments::{key, named, set};
+use crate::arguments::{is_deprecated, key, named, set};
 use crate::types::{arguments, bare, is_plain, name, placed};
 use crate::wire::Wire;
 

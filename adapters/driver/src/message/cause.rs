@@ -32,8 +32,26 @@ pub(super) fn explain(error: &rancor::Error, again: &dyn Fn()) -> String {
 
 /// Notes that the operation failed in `field`, unless it failed in a field inside that one.
 #[cold]
-pub fn in_field(field: &'static str) {
+pub(super) fn in_field(field: &'static str) {
     with_note(|note| _ = note.field.get_or_insert(field));
+}
+
+/// The same for a field with the wrapper `W`. rkyv's own wrappers leave no note, but these two fail
+/// for one reason each.
+#[cold]
+pub fn in_wrapped_field<W: ?Sized>(field: &'static str) {
+    let reasons = [
+        ("rkyv::with::AsString", "a path or a name is not UTF-8"),
+        ("rkyv::with::AsUnixTime", "a time lies before 1970"),
+    ];
+    let known = reasons.iter().filter(|(wrapper, _)| std::any::type_name::<W>().contains(wrapper));
+    let known: Vec<_> = known.map(|&(_, why)| why).collect();
+    with_note(|note| {
+        if note.field.is_none() && note.why.is_none() && !known.is_empty() {
+            note.why = Some(known.join(", or "));
+        }
+    });
+    in_field(field);
 }
 
 /// Notes `why`, and returns it as rkyv's error.

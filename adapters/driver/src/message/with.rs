@@ -9,6 +9,7 @@
 //! | a serde or prost type | [`AsEncoded`] | bytes |
 //! | an `Option`, a `Vec` or an array of those | [`Map`], as in `Map<AsText>` | the container |
 //! | a map of those | [`MapKV`], as in `MapKV<Identity, AsText>` | the map |
+//! | a set or a map whose archive lacks a derived trait | [`AsVec`] | a list |
 //! | a field that stays at home | [`Skip`] | nothing |
 
 use std::fmt::Display;
@@ -23,7 +24,7 @@ use rkyv::ser::{Allocator, Writer};
 use rkyv::string::{ArchivedString, StringResolver};
 use rkyv::vec::{ArchivedVec, VecResolver};
 use rkyv::with::{ArchiveWith, DeserializeWith, SerializeWith};
-pub use rkyv::with::{AsString, AsUnixTime, Identity, Map, MapKV, Skip};
+pub use rkyv::with::{AsString, AsUnixTime, AsVec, Identity, Map, MapKV, Skip};
 
 use crate::message::cause;
 use crate::message::codec::Codec;

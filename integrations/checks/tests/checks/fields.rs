@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use chinwag_tokio::codec::CborCodec;
-use chinwag_tokio::with::{AsEncoded, AsString, AsText, AsUnixTime, Map};
+use chinwag_tokio::with::{AsEncoded, AsString, AsText, AsUnixTime, AsVec, Map};
 use chinwag_tokio::{
     Body, Bytes, Cbor, Epoch, Incarnation, Json, NodeId, Payload, Stamp, Timestamp, TypeLayout,
     View, message, rkyv,
@@ -91,7 +91,8 @@ fn a_foreign_type_takes_one_attribute_or_feature() {
     assert_eq!(view.into_owned().expect("read"), foreign);
 
     let early = Foreign { times: vec![SystemTime::UNIX_EPOCH - Duration::new(1, 0)], ..foreign };
-    assert!(early.encode().expect_err("before 1970").to_string().starts_with("in `Foreign.times`"));
+    let why = early.encode().expect_err("too early").to_string();
+    assert_eq!(why, "in `Foreign.times`, a time lies before 1970");
 }
 
 #[message]
@@ -267,4 +268,46 @@ fn the_options_of_rkyv_still_apply() {
 fn comparisons_of_ids_still_infer_their_types() {
     assert_eq!(NodeId::new(1), 1.into());
     assert_eq!(Vec::<Stamp>::new(), []);
+}
+
+#[message(derive(Clone, Default, Debug, PartialEq, Eq, Hash))]
+struct Tags(#[rkyv(with = AsVec)] BTreeSet<String>);
+
+#[test]
+fn a_derive_that_no_archive_can_have_reaches_the_owned_type() {
+    let tags = Tags(["a".into()].into());
+    assert!(received(&tags.clone()) == received(&tags) && received(&Tags::default()).0.is_empty());
+}
+
+#[message(name = "retired")]
+#[deprecated]
+struct Retired {
+    value: usize,
+}
+
+#[message]
+struct Aging(#[deprecated] u8);
+
+#[message]
+enum Changed {
+    #[deprecated]
+    Old { value: u8 },
+    Kept {
+        #[deprecated]
+        value: u8,
+    },
+}
+
+#[message]
+struct Partly {
+    #[deprecated]
+    value: u8,
+}
+
+#[test]
+#[expect(deprecated, reason = "only a use warns, and not the definition")]
+fn a_deprecated_message_is_still_sent() {
+    assert_eq!(received(&Retired { value: 1 }).value, 1);
+    assert_eq!((received(&Aging(2)).0, received(&Partly { value: 3 }).value), (2, 3));
+    assert!(matches!(*received(&Changed::Old { value: 4 }), ArchivedChanged::Old { value: 4 }));
 }
