@@ -190,6 +190,36 @@ fn a_type_that_would_take_the_value_for_another_variant_is_refused() {
     assert_eq!((as_json(&by_number), as_cbor(&by_number)), (Outcome::Refused, Outcome::Plain));
     let wide = Either::Wide(7);
     assert_eq!((as_json(&wide), as_cbor(&wide)), (Outcome::Refused, Outcome::Refused));
+
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Content {
+        Text(String),
+        Bytes(Bytes),
+    }
+    assert_eq!(as_cbor(&Content::Bytes(b"abc"[..].into())), Outcome::Refused);
+    assert_eq!(as_cbor(&Content::Bytes(b"\xff"[..].into())), Outcome::Plain);
+}
+
+/// serde turns every error inside a flattened `Option` into `None`.
+#[test]
+fn a_flattened_option_does_not_become_none() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Inner {
+        shape: Shape,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Outer {
+        #[serde(flatten)]
+        inner: Option<Inner>,
+    }
+    let outer = |shape| Outer { inner: Some(Inner { shape }) };
+    let by_number = outer(Shape::ByNumber([(1, Shape::Bare)].into()));
+    assert_eq!((as_json(&by_number), as_cbor(&by_number)), (Outcome::Refused, Outcome::Plain));
+    for value in (0..3_000).map(shape).map(outer) {
+        as_json(&value);
+        as_cbor(&value);
+    }
 }
 
 #[test]

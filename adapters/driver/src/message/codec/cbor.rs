@@ -49,9 +49,9 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for CborCodec {
 
 /// Returns whether plain CBOR may change the value.
 fn is_fragile(survey: &Survey) -> bool {
-    let Survey { units, some_nones, wide_integers, odd_keys, two_forms, is_deep, .. } = survey;
-    *is_deep
-        || [units, some_nones, wide_integers, odd_keys, two_forms].iter().any(|it| !it.is_empty())
+    let Survey { units, some_nones, wide_integers, bytes, odd_keys, two_forms, .. } = survey;
+    let parts = [units, some_nones, wide_integers, bytes, odd_keys, two_forms];
+    survey.is_deep || parts.iter().any(|parts| !parts.is_empty())
 }
 
 /// Returns the bytes of the first form in which `value` arrives unchanged.
@@ -76,6 +76,9 @@ fn choose_form<T: Serialize + DeserializeOwned>(
     } else if !sent.wide_integers.is_empty() && best.wide_integers != sent.wide_integers {
         let location = sent.wide_integers.location();
         Err(format!("serde cannot read the 128-bit integer{location} back").into())
+    } else if !sent.bytes.is_empty() && best.bytes != sent.bytes {
+        let location = sent.bytes.location();
+        Err(format!("the byte string{location} would arrive as another value").into())
     } else if plain_arrival == Some(best) {
         // The type changes the value in every form, for example by skipping a field.
         Ok(plain)
@@ -84,9 +87,9 @@ fn choose_form<T: Serialize + DeserializeOwned>(
     }
 }
 
-/// Surveys `value` without the number of its keys, which CBOR never changes.
+/// Surveys `value` without the numbers of its maps and keys, which CBOR never changes.
 fn survey<T: Serialize>(value: &T) -> Result<Survey, CodecError> {
-    Ok(Survey { keys: 0, ..Survey::of(value)? })
+    Ok(Survey { keys: 0, maps: 0, ..Survey::of(value)? })
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

@@ -55,8 +55,9 @@ fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
 
 /// Fails if JSON has changed a part of the value.
 fn compare(sent: &Survey, mut copy: Survey) -> Result<(), CodecError> {
-    // JSON drops no entry of a map. If entries are missing, the type has dropped them itself.
-    if copy.keys != sent.keys {
+    // JSON never thins out a map, so the type has done that itself. A map that is missing whole is
+    // no such case: a flattened `Option` becomes `None` if its keys cannot be read.
+    if sent.has_only_lost_entries(&copy) {
         copy.odd_keys = sent.odd_keys;
     }
     let mut pairs = fragile_parts(sent).into_iter().zip(fragile_parts(&copy));

@@ -43,6 +43,8 @@ pub(super) struct Survey {
     pub(super) odd_keys: Tally,
     /// The number of all map keys.
     pub(super) keys: u64,
+    /// The number of maps.
+    pub(super) maps: u64,
     /// The content of values that have both a readable and a compact form, such as addresses.
     pub(super) two_forms: Tally,
     /// Whether the value is nested deeper than [`DEPTH_SAFE`].
@@ -67,6 +69,13 @@ impl Survey {
         let mut survey = Self::default();
         value.serialize(Surveyor::new(&mut survey, Place::default()))?;
         Ok(survey)
+    }
+
+    /// Returns whether `copy` has the same maps with fewer entries, and no key has become a text.
+    #[cfg(feature = "json")]
+    pub(super) fn has_only_lost_entries(&self, copy: &Self) -> bool {
+        let text_keys = |survey: &Self| survey.keys.saturating_sub(survey.odd_keys.count);
+        copy.maps == self.maps && copy.keys < self.keys && text_keys(copy) <= text_keys(self)
     }
 }
 
@@ -302,6 +311,7 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Elements<'a>, Error> {
+        self.survey.maps += 1;
         self.elements(1)
     }
 
