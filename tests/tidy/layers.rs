@@ -15,6 +15,20 @@ const SIM: &[&str] = &[
     "base", "fault", "network", "checker", "protocol", "node", "disk", "history", "check",
     "search", "lab", "cli",
 ];
+const LINK: &[&str] = &[
+    "state",
+    "gate",
+    "handle",
+    "call",
+    "outbox",
+    "mail",
+    "local",
+    "streams",
+    "stream_halves",
+    "serve",
+    "table",
+    "task",
+];
 const RPC: &[&str] = &["types", "wire", "flow", "send", "recv", "stream", "connection", "channel"];
 
 /// The sources of a crate, the module of it that has layers (`None` for the whole crate), and those
@@ -22,6 +36,7 @@ const RPC: &[&str] = &["types", "wire", "flow", "send", "recv", "stream", "conne
 pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
     ("core/src", Some("rpc"), RPC),
     ("adapters/driver/src", None, DRIVER),
+    ("adapters/driver/src", Some("link"), LINK),
     ("extensions/store/src", None, STORE),
     ("sim/src", None, SIM),
 ];
