@@ -296,7 +296,8 @@ impl Connection {
             receiver.rest();
         } else if self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config)
             && self.outbox.len() == 0
-            && self.peer().is_some()
+            // An older peer may have dropped its socket already, and any byte would reset it.
+            && self.has_channels()
         {
             self.outbox.plain(FrameHeader::new(Kind::Pong, 0), &[]);
         }

@@ -186,16 +186,25 @@ fn s5_9_4_a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
 }
 
 #[test]
-fn s5_8_1_a_side_that_only_receives_is_not_silent() {
-    let mut pair = Pair::connected();
-    let (_, id) = pair.call(b"");
-    pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");
-    // Ten kilobytes a second, and the server's pings wait behind them.
-    for bytes in drain(&mut pair.b, pair.now).chunks(10_000) {
-        pair.pass(SECOND);
-        deliver(&mut pair.a, pair.now, bytes, usize::MAX);
-        pair.a_to_b();
-        assert!(pair.now.mono.since(pair.b.last_received()) < 3 * SECOND);
+fn s5_8_1_a_side_that_only_receives_is_not_silent_unless_its_peer_is_old() {
+    for is_old in [false, true] {
+        let mut pair = Pair::new();
+        pair.a.offer_channels(1);
+        if !is_old {
+            pair.b.offer_channels(2);
+        }
+        pair.pump();
+        let (_, id) = pair.call(b"");
+        pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");
+        let mut silence = Duration::ZERO;
+        // Ten kilobytes a second, and the server's pings wait behind them.
+        for bytes in drain(&mut pair.b, pair.now).chunks(10_000) {
+            pair.now = later(pair.now, SECOND);
+            deliver(&mut pair.a, pair.now, bytes, usize::MAX);
+            pair.a_to_b();
+            silence = silence.max(pair.now.mono.since(pair.b.last_received()));
+        }
+        assert_eq!(silence > 2 * SECOND, is_old, "{silence:?}");
+        assert!(response(&mut pair.a).1.is_ok());
     }
-    assert!(response(&mut pair.a).1.is_ok());
 }
