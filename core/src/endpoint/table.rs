@@ -36,6 +36,8 @@ pub struct Table {
     routes: BTreeMap<NodeId, ConnectionId>,
     /// The run of each member that membership holds, and where it is.
     held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
+    /// The addresses of members whose runs a guest has forgotten.
+    forgotten: BTreeMap<NodeId, SocketAddr>,
     /// Connections to replaced runs, and runs that are gone, until the view is published.
     replaced: Vec<ConnectionId>,
     gone: Vec<Gone>,
@@ -68,6 +70,7 @@ impl Table {
             by_addr: BTreeMap::new(),
             routes: BTreeMap::new(),
             held: BTreeMap::new(),
+            forgotten: BTreeMap::new(),
             replaced: Vec::new(),
             gone: Vec::new(),
             lifelines: BTreeSet::new(),
@@ -322,6 +325,7 @@ impl Table {
         let open = replaced.filter(|id| self.entries.contains_key(id));
         self.actions.extend(open.map(|id| Action::Close(id, Close::Gone)));
         for Gone { id, epoch, close, is_back } in take(&mut self.gone) {
+            self.forgotten.remove(&id);
             if !is_back && self.held.get(&id).is_some_and(|held| held.0 == epoch) {
                 self.held.remove(&id);
             }
@@ -333,7 +337,7 @@ impl Table {
 
     /// Lets any run of a member answer: a guest that has lost its source knows none.
     pub fn forget_runs(&mut self) {
-        self.held.clear();
+        self.forgotten.extend(take(&mut self.held).into_iter().map(|(id, (_, addr))| (id, addr)));
     }
 
     /// Takes no more connections.
@@ -346,9 +350,10 @@ impl Table {
         self.routes.get(&peer).copied()
     }
 
-    /// Returns where to dial `peer`, while membership holds a run of it.
+    /// Returns where to dial `peer`, while it is a member.
     pub fn destination(&self, peer: NodeId) -> Option<Destination> {
-        self.held.get(&peer).map(|&(_, addr)| Destination::new(addr, Some(peer)))
+        let addr = self.held.get(&peer).map(|(_, addr)| addr).or(self.forgotten.get(&peer))?;
+        Some(Destination::new(*addr, Some(peer)))
     }
 
     /// Returns whether a call to `to` would have to wait for a dial, and what to expect of it.

@@ -56,6 +56,8 @@ fn both_ends_of_a_moved_stream_follow_it() {
     let begun = link.begin(pair.runtime.now(), request, Some(&port), None).expect("taken");
     let call = Call::new(link.clone(), begun);
     let ours = RemoteEnd::of_call(&call, port);
+    // A guest does this when it loses the member that it follows.
+    pair.sides[0].links.table(chinwag_core::endpoint::Table::forget_runs);
     link.give_way(pair.runtime.now());
     answer_dial(&pair, true);
     let theirs = lock(&pair.sides[1].answerer.ends).pop().expect("it is open");
