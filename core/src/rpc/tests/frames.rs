@@ -238,9 +238,12 @@ fn s5_3_1_fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
     all.push(0);
     assert_eq!(Extension::decode(&all), Some(full.clone()));
     all.extend_from_slice(&7u32.to_le_bytes());
-    all.extend_from_slice(&[0xee; 40]);
     let with_chunks = Extension { chunk_len_max: 7, ..full.clone() };
-    assert_eq!(Extension::decode(&all), Some(with_chunks), "later fields are skipped");
+    assert_eq!(Extension::decode(&all), Some(with_chunks.clone()));
+    all.extend_from_slice(&9u64.to_le_bytes());
+    all.extend_from_slice(&[0xee; 40]);
+    let numbered = Extension { number: 9, ..with_chunks };
+    assert_eq!(Extension::decode(&all), Some(numbered), "later fields are skipped");
     let no_headers = Extension { headers: Headers::new(), ..full };
     assert_eq!(Extension::decode(&all[..16]), Some(no_headers.clone()));
     assert_eq!(Extension::decode(&all[..8]), Some(Extension { timeout: None, ..no_headers }));
