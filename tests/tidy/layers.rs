@@ -154,6 +154,11 @@ fn scan(tokens: TokenStream, own: &[String], found: &mut Vec<Vec<String>>) {
                 at += 3;
                 continue;
             }
+            // A visibility such as `pub(in crate::rpc)` imports nothing.
+            (Some("pub"), [TokenTree::Group(_), ..]) => {
+                at += 2;
+                continue;
+            }
             (Some("use"), [TokenTree::Ident(_), ..]) if own.is_empty() => {
                 branch(Vec::new(), rest, found);
             }
