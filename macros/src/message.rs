@@ -1,4 +1,4 @@
-//! `#[message]`: its arguments, and `impl Message` or `impl AppError`. [`derive`] does the rest.
+//! `#[message]`: its arguments, and `impl Message` or `impl AppError`. [`mod@derive`] does the rest.
 
 use proc_macro2::TokenStream;
 use quote::quote;
