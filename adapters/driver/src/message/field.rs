@@ -29,10 +29,10 @@ pub trait FieldWith<W> {}
 #[diagnostic::do_not_recommend]
 impl<T, W: ArchiveWith<T>> FieldWith<W> for T {}
 
-/// Compiles only for a [`Field`].
+/// Compiles only for a `Field`.
 pub const fn is_field<T: Field>() {}
 
-/// Compiles only for a [`FieldWith`].
+/// Compiles only for a `FieldWith`.
 pub const fn is_field_with<T: FieldWith<W>, W>() {}
 
 /// `T`, once the constant that calls [`is_field`] has compiled. If it has not, the compiler takes

@@ -67,13 +67,13 @@ impl Node {
     ///
     /// Ready once enough of the others have acknowledged it, or its time ran out, and no call is in
     /// flight over a connection, or [`drain_timeout`](chinwag_core::rpc::Config::drain_timeout) (30
-    /// s unless [`Builder::rpc`] says otherwise) has passed since it began: what is still open then
-    /// ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that do not say goodbye in
-    /// return, because they are dead, say, are given up after 5 s of silence (`keepalive_calls`).
-    /// Who does
-    /// not want to wait drops the future, or calls [`Node::shutdown`], which ends the node in any
-    /// case. One-way messages and their handlers are waited for too; calls of the node to itself
-    /// are not. The leave also waits for a handler that awaits it: [spawn](Node::spawn) it there.
+    /// s unless [`Builder::rpc`](crate::Builder::rpc) says otherwise) has passed since it began:
+    /// what is still open then ends as [`ConnectionLost`](crate::Code::ConnectionLost). Peers that
+    /// do not say goodbye in return, because they are dead, say, are given up after 5 s of silence
+    /// (`keepalive_calls`). Who does not want to wait drops the future, or calls
+    /// [`Node::shutdown`], which ends the node in any case. One-way messages and their handlers are
+    /// waited for too; calls of the node to itself are not. The leave also waits for a handler that
+    /// awaits it: [spawn](Node::spawn) it there.
     ///
     /// A second call is the same leave.
     ///

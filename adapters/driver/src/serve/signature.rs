@@ -70,11 +70,11 @@ pub trait Value {}
 #[diagnostic::do_not_recommend]
 impl<T: Payload> Value for T {}
 
-/// Compiles only for a [`Request`]. Like the next two, it is called in a constant that the
+/// Compiles only for a `Request`. Like the next two, it is called in a constant that the
 /// generated types depend on, so that the compiler reports a mistake once.
 pub const fn is_request<T: Request>() {}
 
-/// Compiles only for a [`Value`].
+/// Compiles only for a `Value`.
 pub const fn is_value<T: Value>() {}
 
 /// Compiles only for an [`Output`].

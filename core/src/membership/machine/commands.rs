@@ -141,8 +141,8 @@ impl Membership {
         }
     }
 
-    /// Leaves the cluster. [`Event::LeaveCompleted`] says when enough members know; a second call
-    /// changes nothing.
+    /// Leaves the cluster. [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted) says
+    /// when enough members know; a second call changes nothing.
     pub fn leave(&mut self, now: Now) {
         if self.has_left() {
             return;

@@ -113,7 +113,7 @@ impl Membership {
 
     /// The seeds have these addresses at this time, all together: of a name that could not be
     /// looked up, those that it had before. To be called whenever an answer has come. Of more than
-    /// [`SEEDS_MAX`], each round takes the next ones.
+    /// [`SEEDS_MAX`](crate::membership::SEEDS_MAX), each round takes the next ones.
     pub fn handle_seeds(&mut self, now: Now, addrs: &[SocketAddr]) {
         if !self.has_left() {
             let mut cx = context!(self, now);

@@ -210,13 +210,14 @@ impl Membership {
         self.claims.table().has_left()
     }
 
-    /// Whether this run was evicted: see [`Event::Evicted`].
+    /// Whether this run was evicted: see [`Event::Evicted`](crate::membership::Event::Evicted).
     pub const fn is_evicted(&self) -> bool {
         self.leave.is_evicted
     }
 
     /// Whether this node sends everything over connections because its datagrams get no answers:
-    /// true from [`Event::DatagramsBlocked`] to [`Event::DatagramsRestored`].
+    /// true from [`Event::DatagramsBlocked`](crate::membership::Event::DatagramsBlocked) to
+    /// [`Event::DatagramsRestored`](crate::membership::Event::DatagramsRestored).
     pub const fn are_datagrams_blocked(&self) -> bool {
         self.out.streams.is_blocked
     }
@@ -271,8 +272,10 @@ impl Membership {
     }
 
     /// Whether no member has answered this node for longer than the cluster forgives: true from
-    /// [`Event::CutOff`] to [`Event::Reconnected`], or to [`Event::Isolated`] if the others are
-    /// known to have ended.
+    /// [`Event::CutOff`](crate::membership::Event::CutOff) to
+    /// [`Event::Reconnected`](crate::membership::Event::Reconnected), or to
+    /// [`Event::Isolated`](crate::membership::Event::Isolated) if the others are known to have
+    /// ended.
     pub const fn is_cut_off(&self) -> bool {
         self.contact.is_cut_off()
     }
