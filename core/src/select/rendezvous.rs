@@ -49,12 +49,36 @@ impl Rendezvous {
     /// one.
     pub fn owners(&self, on: &Topology, count: usize, out: &mut Picks) -> Result<(), SelectError> {
         out.clear();
+        has_owners(on, count)?;
         let local = on.has_local().then(|| on.local());
-        let live = on.len() + usize::from(on.has_local());
-        if count > live {
-            return Err(SelectError::NotEnoughNodes { live, required: count });
-        }
         self.first(on.iter().chain(local), count, out);
+        Ok(())
+    }
+
+    /// [`Rendezvous::owners`] in as many data centres as possible. Each data centre gives its first
+    /// node in rank before any gives its second, and so on. The first owner is that of `owners`,
+    /// and a larger `count` only appends owners.
+    ///
+    /// # Errors
+    /// As [`Rendezvous::owners`].
+    pub fn owners_across_data_centers(
+        &self,
+        on: &Topology,
+        count: usize,
+        out: &mut Picks,
+    ) -> Result<(), SelectError> {
+        out.clear();
+        has_owners(on, count)?;
+        let mut ranked: SmallVec<[_; 4 * PICKS_INLINE]> = SmallVec::new();
+        for zone in on.zones() {
+            let local = (on.has_local() && zone == on.local_zone()).then(|| on.local());
+            self.first(on.zone(zone).map(|member| on.id_at(member)).chain(local), count, out);
+            let rounds = out.iter().enumerate();
+            ranked.extend(rounds.map(|(round, &id)| (round, Reverse(self.score(id)), id)));
+            out.clear();
+        }
+        ranked.sort_unstable();
+        out.extend(ranked.iter().take(count).map(|(_, _, id)| *id));
         Ok(())
     }
 
@@ -94,6 +118,12 @@ impl Rendezvous {
             out.extend(all.iter().map(|(_, id)| *id));
         }
     }
+}
+
+/// Fails if `on` has fewer than `count` nodes, the local one included.
+fn has_owners(on: &Topology, count: usize) -> Result<(), SelectError> {
+    let live = on.len() + usize::from(on.has_local());
+    if count > live { Err(SelectError::NotEnoughNodes { live, required: count }) } else { Ok(()) }
 }
 
 impl NodeSelector for Rendezvous {

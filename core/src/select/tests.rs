@@ -406,6 +406,47 @@ fn a_part_has_its_own_majorities_and_owners_and_the_loads_of_the_whole() {
     assert!(whole.part(None, |id| id == node(0, 0)).has_local());
 }
 
+fn owners_across(key: u64, on: &Topology, count: usize) -> Result<Vec<NodeId>, SelectError> {
+    let mut picks = Picks::new();
+    Rendezvous::from_hash(key).owners_across_data_centers(on, count, &mut picks)?;
+    Ok(picks.into_vec())
+}
+
+#[test]
+fn owners_across_data_centers_share_one_only_where_they_must() {
+    let mut rng = Rng::new(7);
+    for key in 0..300 {
+        let sizes = any_sizes(&mut rng);
+        let (on, total) = (topology(&sizes), sizes.iter().sum());
+        let all = owners_across(key, &on, total).unwrap();
+        assert_eq!(BTreeSet::from_iter(all.clone()), members(&sizes).map(|it| it.0).collect());
+        let mut taken = std::vec![0; sizes.len()];
+        for &owner in &all {
+            let is_behind = |dc: usize| taken[dc] < taken[dc_of(owner)] && taken[dc] < sizes[dc];
+            assert!(!(0..sizes.len()).any(is_behind), "{sizes:?}: {all:?}");
+            taken[dc_of(owner)] += 1;
+        }
+        let mut plain = Picks::new();
+        Rendezvous::from_hash(key).owners(&on, 1, &mut plain).unwrap();
+        assert_eq!(all[0], plain[0]);
+
+        // Every member and a guest give the same answer, for any count.
+        let (other, dc) = members(&sizes).nth(rng.index(total)).unwrap();
+        let member = Topology::new(1, other, dc, members(&sizes));
+        let guest = Topology::new(1, node(9, 9), "elsewhere", members(&sizes)).without_local();
+        let count = rng.index(total + 1);
+        assert_eq!(owners_across(key, &member, count).unwrap(), all[..count]);
+        assert_eq!(owners_across(key, &guest, count).unwrap(), all[..count]);
+        let error = SelectError::NotEnoughNodes { live: total, required: total + 1 };
+        assert_eq!(owners_across(key, &on, total + 1), Err(error));
+
+        // A member that goes takes no key from the others.
+        let rest = on.part(None, |id| id != other);
+        let after = owners_across(key, &rest, count.min(total - 1)).unwrap();
+        assert!(all[..count].iter().all(|id| *id == other || after.contains(id)), "{sizes:?}");
+    }
+}
+
 #[test]
 fn a_topology_sorts_drops_the_local_node_and_takes_the_first_of_a_repeated_id() {
     let list =

@@ -73,11 +73,30 @@ impl Group {
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
         owners(&self.topology(), key.as_ref(), count)
     }
+
+    /// [`Node::owners_across_data_centers`](crate::Node::owners_across_data_centers) among the
+    /// members of the group.
+    ///
+    /// # Errors
+    /// [`SelectError`] when the group has fewer members.
+    pub fn owners_across_data_centers(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+    ) -> Result<Picks, SelectError> {
+        owners_across(&self.topology(), key.as_ref(), count)
+    }
 }
 
 pub(crate) fn owners(on: &Topology, key: &[u8], count: usize) -> Result<Picks, SelectError> {
     let mut picks = Picks::new();
     Rendezvous::new(key).owners(on, count, &mut picks)?;
+    Ok(picks)
+}
+
+pub(crate) fn owners_across(on: &Topology, key: &[u8], count: usize) -> Result<Picks, SelectError> {
+    let mut picks = Picks::new();
+    Rendezvous::new(key).owners_across_data_centers(on, count, &mut picks)?;
     Ok(picks)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chinwag_core::membership::Member;
 use chinwag_core::select::{Picks, SelectError, Topology};
 
-use crate::call::group::{Group, owners};
+use crate::call::group::{Group, owners, owners_across};
 use crate::node::handle::Node;
 
 impl Node {
@@ -22,6 +22,21 @@ impl Node {
     /// [`SelectError`] when the cluster has fewer nodes.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Picks, SelectError> {
         owners(&self.shared().board.topology(), key.as_ref(), count)
+    }
+
+    /// [`Node::owners`] for the copies of a key: they lie in different data centres as far as there
+    /// are enough, and are otherwise spread evenly over them. The first owner is that of `owners`.
+    ///
+    /// A small data centre gets as many copies as a large one, so each of its members gets more.
+    ///
+    /// # Errors
+    /// [`SelectError`] when the cluster has fewer nodes.
+    pub fn owners_across_data_centers(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+    ) -> Result<Picks, SelectError> {
+        owners_across(&self.shared().board.topology(), key.as_ref(), count)
     }
 
     /// The other live members by data centre, with the round trips to them, as selectors see them.

@@ -211,6 +211,18 @@ impl Guest {
         self.node.owners(key, count)
     }
 
+    /// The `count` members that own `key`, as [`Node::owners_across_data_centers`].
+    ///
+    /// # Errors
+    /// [`SelectError`] when the cluster has fewer members.
+    pub fn owners_across_data_centers(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+    ) -> Result<Picks, SelectError> {
+        self.node.owners_across_data_centers(key, count)
+    }
+
     /// The members by data centre, as [`Node::topology`].
     pub fn topology(&self) -> Arc<Topology> {
         self.node.topology()
