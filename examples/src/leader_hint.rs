@@ -30,7 +30,7 @@ impl ClusterExtension for LeaderHint {
     async fn init(self, node: &Node) -> Result<Leader, MetadataError> {
         // The watch starts before the view is read, so that no change is missed.
         let changes = node.watch();
-        node.set_metadata_entry(RUNS_HERE, "1")?;
+        node.pin_metadata_entry(RUNS_HERE, "1")?;
         let (sender, leader) = watch::channel(Some(leader_of(&node.members())));
         node.spawn(follow(node.downgrade(), changes, sender));
         Ok(Leader { leader })

@@ -188,6 +188,31 @@ fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
 }
 
 #[test]
+fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
+    for first in 0..2 {
+        check(0..1, |world| async move {
+            let nodes = crate::encrypted::cluster(&world, 2).await;
+            let mut stream = subscribe(&world, &nodes).await;
+            let notice = nodes[0].runtime().spawn(stream.replaced());
+            let keys: Vec<_> = nodes.iter().filter_map(Node::security).collect();
+            let old = keys[0].key_in_use();
+            let new: Vec<_> = keys.iter().map(|it| it.install(&secret(1)).expect("room")).collect();
+            ticks(&mut stream, 100).await.expect("it runs");
+            let early = nodes[0].runtime().timeout(secs(1), stream.replaced()).await;
+            assert!(early.is_err(), "nothing has replaced the connection");
+            keys[first].use_key(new[0]).expect("installed");
+            nodes[0].runtime().timeout(secs(1), notice).await.expect("in time").expect("ran");
+            keys[1 - first].use_key(new[0]).expect("installed");
+            world.run_for(secs(5)).await;
+            let client = nodes[0].client::<Ticker>(nodes[1].id()).without_timeout();
+            stream = client.open(&Subscribe).await.expect("opened");
+            keys.iter().for_each(|it| it.remove(old).expect("nobody uses it"));
+            ticks(&mut stream, 100).await.expect("its connection has the new key");
+        });
+    }
+}
+
+#[test]
 fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
     for revoked in 1..=2 {
         check(0..1, |world| async move {

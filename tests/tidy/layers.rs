@@ -23,6 +23,7 @@ const LINK: &[&str] = &[
     "outbox",
     "mail",
     "local",
+    "replaced",
     "streams",
     "stream_halves",
     "serve",

@@ -225,6 +225,19 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
     peer.wait_for(|view| is_updated(view) == wanted, PATIENCE)
         .await
         .expect("the other hears of it");
+
+    // A pinned entry outlasts `set_metadata`, until it is removed. A failed pin pins nothing.
+    node.pin_metadata_entry("pinned", "1").expect("there is room");
+    node.pin_metadata_entry("listen", &"x".repeat(1_000)).expect_err("it is too long");
+    for (round, wanted) in [("1", Some("1")), ("2", Some("other"))] {
+        let metadata = chinwag::Metadata::new().with("round", round).expect("it is short");
+        node.set_metadata(metadata.with("pinned", "other").expect("short")).expect("it fits");
+        let is_new = |view: &Snapshot| view.local().metadata.get("round") == Some(round);
+        let view = node.wait_for(is_new, PATIENCE).await.expect("the view has it");
+        let said = &view.local().metadata;
+        assert_eq!((said.get("pinned"), said.get("listen")), (wanted, None));
+        node.remove_metadata_entry("pinned").expect("it is there");
+    }
 }
 
 /// And whoever waits for a seed is woken once it is in the view.

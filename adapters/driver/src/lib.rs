@@ -60,7 +60,7 @@
 //! | who owns a key | [`Node::owners`], [the guide][sharding] |
 //! | calls without being a member | [`Guest`], [`GuestBuilder`], [`Caller::is_guest`] |
 //! | timestamps | [`Node::clock`], [`Clock`], [`Stamp`] |
-//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`] |
+//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`WeakNode`], [`Node::counter`], [`body`] |
 //! | counters, and metrics for Prometheus | [`Node::stats`], [`Stats`], [`Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
 //! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
@@ -190,7 +190,9 @@ pub use chinwag_core::seal::Mode as SecurityMode;
 pub use chinwag_core::seal::{KeyError, KeyId};
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
+pub use link::replaced::Replaced;
 pub use link::stream_halves::{Chunk, Incoming, Outgoing};
+pub use message::body;
 #[cfg(feature = "cbor")]
 pub use message::codec::Cbor;
 #[cfg(feature = "json")]
@@ -226,6 +228,7 @@ pub use serve::context::{Caller, Context};
 pub use serve::layout_file::{LayoutsError, check_layouts, layouts_text};
 pub use serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
 pub use stats::counters::{MethodStats, Role, Stats};
+pub use stats::extension::{Counter, ExtensionMetric, Gauge, MetricError};
 pub use stats::health::Health;
 pub use stats::interceptor::{CallInfo, Interceptor};
 pub use stats::latency::Latency;

@@ -1,5 +1,6 @@
 //! [`NodeState`]: a node's plain state, which its tasks on every layer read.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -57,6 +58,8 @@ pub(crate) struct NodeState {
     pub(crate) coarse_wall: AtomicU64,
     /// What the node joins through.
     pub(crate) seeds: Mutex<SeedList>,
+    /// The keys of the metadata that `set_metadata` keeps. It is locked within the endpoint.
+    pub(crate) pinned: Mutex<BTreeSet<String>>,
     pub(crate) inbox: Inbox,
     pub(crate) life: Arc<Life>,
 }
@@ -122,6 +125,7 @@ impl NodeState {
             clock,
             coarse_wall,
             seeds: Mutex::new(seeds),
+            pinned: Mutex::default(),
             inbox: Inbox::default(),
             life,
         }

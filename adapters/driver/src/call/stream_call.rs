@@ -19,6 +19,7 @@ use crate::call::options::Timeout;
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
 use crate::link::local::{LocalCall, LocalEnd};
+use crate::link::replaced::Replaced;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::{Chunk, DeadlineOrigin, End, Incoming, Outgoing};
 use crate::link::streams::RemoteEnd;
@@ -79,6 +80,17 @@ impl<M: Streaming> StreamCall<M> {
         self.reader.reply().await
     }
 
+    /// Waits until the stream's connection takes no new calls: it has been replaced, as after a new
+    /// key or certificate, or it is closing or has ended.
+    ///
+    /// The stream goes on, but breaks once the old key is removed. To keep a standing stream, end it
+    /// in good order at this notice, and open another. Ask for the notice after the first chunk has
+    /// arrived, because a call that has not begun moves by itself. A node's call to
+    /// itself is never replaced.
+    pub fn replaced(&self) -> Replaced {
+        self.reader.replaced()
+    }
+
     /// Its two directions, for two tasks. Dropping the sending one before it has finished cancels
     /// the call, and so does dropping the reader.
     pub fn split(self) -> (Outgoing<M::In>, CallReader<M>) {
@@ -135,6 +147,11 @@ impl<M: Streaming> CallReader<M> {
     /// Returns the next chunk with its attachments, like [`Incoming::next_with`].
     pub async fn next_with(&mut self) -> Option<Result<Chunk<M::Out>, Status>> {
         poll_fn(|cx| self.poll_chunk(cx)).await
+    }
+
+    /// Waits until the stream's connection takes no new calls, as [`StreamCall::replaced`].
+    pub fn replaced(&self) -> Replaced {
+        self.incoming.replaced()
     }
 
     /// Waits for the answer. Chunks that were not taken are dropped.

@@ -46,6 +46,8 @@ pub(crate) struct Link {
     pub(crate) gate: Gate,
     /// The tasks of the outboxes that use it, or wait for it.
     pub(super) outboxes: WaitList,
+    /// The futures that wait until it is no longer usable. Its task wakes them.
+    pub(super) listeners: WaitList,
 }
 
 impl Link {
@@ -74,6 +76,7 @@ impl Link {
             state: Guarded::new(State::new(machine, target, now)),
             gate: Gate::default(),
             outboxes: WaitList::default(),
+            listeners: WaitList::default(),
         });
         (link, receiver)
     }

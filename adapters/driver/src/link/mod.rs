@@ -14,6 +14,7 @@ pub(crate) mod handle;
 pub(crate) mod local;
 pub(crate) mod mail;
 pub(crate) mod outbox;
+pub(crate) mod replaced;
 pub(crate) mod serve;
 pub(crate) mod state;
 pub(crate) mod stream_halves;

@@ -13,6 +13,7 @@ use futures_core::Stream;
 
 use crate::base::pipe::{Arrival, Pipe};
 use crate::link::local::LocalEnd;
+use crate::link::replaced::Replaced;
 use crate::link::streams::RemoteEnd;
 use crate::message::method::{Body, Received, encode_checked};
 use crate::message::width::Check;
@@ -50,6 +51,13 @@ impl End {
             Self::Remote(end) => end.poll_send(cx, body, attachments),
             Self::Local(end) => end.poll_send(cx, body, attachments),
         }
+    }
+
+    fn replaced(&self) -> Replaced {
+        Replaced::new(match self {
+            Self::Remote(end) => Some(end.present_link()),
+            Self::Local(_) => None,
+        })
     }
 
     fn finish(&self) {
@@ -115,6 +123,12 @@ impl<B: Body> Incoming<B> {
     /// Returns the next chunk like [`Incoming::next`], with its attachments.
     pub async fn next_with(&mut self) -> Option<Result<Chunk<B>, Status>> {
         poll_fn(|cx| self.poll_chunk(cx)).await
+    }
+
+    /// Waits until the stream's connection takes no new calls, as
+    /// [`StreamCall::replaced`](crate::StreamCall::replaced).
+    pub fn replaced(&self) -> Replaced {
+        self.end.replaced()
     }
 
     pub(crate) fn poll_chunk(
@@ -215,6 +229,12 @@ impl<B: Body> Outgoing<B> {
 }
 
 impl<B> Outgoing<B> {
+    /// Waits until the stream's connection takes no new calls, as
+    /// [`StreamCall::replaced`](crate::StreamCall::replaced).
+    pub fn replaced(&self) -> Replaced {
+        self.end.replaced()
+    }
+
     /// Says that there are no more chunks. The other end can still send its own.
     pub fn finish(&mut self) {
         self.is_callers = false;

@@ -94,6 +94,11 @@ impl RemoteEnd {
         }
     }
 
+    /// Returns the link that the call is on now.
+    pub(crate) fn present_link(&self) -> Arc<Link> {
+        self.with_state(|_, _| ()).1.into_owned()
+    }
+
     /// Gives back the credit of a chunk.
     pub(crate) fn release(&self, held: Held) {
         if !held.is_nothing() {

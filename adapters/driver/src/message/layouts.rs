@@ -85,7 +85,14 @@ impl Layouts {
     /// call with the same `Key`.
     #[inline]
     pub(super) fn stamp<Key: 'static>(&self, fingerprint: Fingerprint) -> Fingerprint {
-        fingerprint.with_layouts(self.hashes(TypeId::of::<Key>()))
+        fingerprint.with_layouts(self.hashes_of::<Key>())
+    }
+
+    /// Returns the hashes of these layouts, which must be the same in every call with the same
+    /// `Key`.
+    #[inline]
+    pub(super) fn hashes_of<Key: 'static>(&self) -> LayoutHashes {
+        self.hashes(TypeId::of::<Key>())
     }
 
     /// Rust has no generic statics, so the hashes are in a table for the whole process. It only

@@ -430,7 +430,7 @@ const fn halves(request: u64, reply: u64) -> u64 {
 
 /// FNV-1a over the name, then size and alignment of a body as it is read, then rkyv's format,
 /// mixed so that the upper half has all of it.
-const fn half<T: Body>(name: &str) -> u64 {
+pub(super) const fn half<T: Body>(name: &str) -> u64 {
     let parts = [
         T::LAYOUT[0],
         T::LAYOUT[1],

@@ -29,6 +29,7 @@ use crate::serve::context::Context;
 use crate::serve::service::{AddServiceError, Service};
 use crate::serve::shared::{Handle, Shared};
 use crate::stats::counters::{Role, Stats};
+use crate::stats::extension::{Counter, Gauge, MetricError};
 use crate::stats::interceptor::Interceptor;
 use crate::stats::view::ViewStats;
 
@@ -240,6 +241,23 @@ impl Node {
         self.runtime().scope(async move { extension.init(self).await }).await
     }
 
+    /// Adds a counter to the node's [metrics](Node::stats), or returns the one that has this name.
+    /// The name ends with `_total`, and `help` is one sentence for people.
+    ///
+    /// # Errors
+    /// See [`MetricError`].
+    pub fn counter(&self, name: &'static str, help: &'static str) -> Result<Counter, MetricError> {
+        self.shared().extension_metrics.counter(name, help)
+    }
+
+    /// Adds a gauge, as [`Node::counter`] adds a counter. Its name does not end with `_total`.
+    ///
+    /// # Errors
+    /// See [`MetricError`].
+    pub fn gauge(&self, name: &'static str, help: &'static str) -> Result<Gauge, MetricError> {
+        self.shared().extension_metrics.gauge(name, help)
+    }
+
     /// Returns the node's counters.
     pub fn stats(&self) -> Stats {
         let shared = self.shared();
@@ -257,6 +275,7 @@ impl Node {
             view,
             health,
             one_ways_lost,
+            extensions: shared.extension_metrics.read(),
             ..counters.read(&membership, shared.links.len(), methods, security)
         }
     }

@@ -1,6 +1,7 @@
 //! What a [`Node`] does as a member: it reads the view, finds others through seeds, and says
 //! something about itself or to them.
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -134,43 +135,63 @@ impl Node {
         before.is_some()
     }
 
-    /// Replaces what the node says about itself; the others hear of it.
+    /// Replaces what the node says about itself, except for
+    /// [pinned entries](Node::pin_metadata_entry). The others hear of it.
     ///
     /// # Errors
     /// See [`MetadataError`].
     pub fn set_metadata(&self, metadata: Metadata) -> Result<(), MetadataError> {
-        self.edit_metadata(|_| Ok(metadata))
+        let keep_pinned = |present: &Metadata, pinned: &BTreeSet<String>| {
+            let mut kept = present.iter().filter(|(key, _)| pinned.contains(*key));
+            kept.try_fold(metadata, |metadata, (key, value)| metadata.with(key, value))
+        };
+        self.edit_metadata(keep_pinned, |_| {})
     }
 
     /// Sets one entry of what the node says about itself, and leaves the others as they are,
-    /// whoever changes them at the same time: how an extension says that it runs here. Name the
-    /// entry after the extension, and keep it short: all entries share 512 bytes.
+    /// whoever changes them at the same time. Keep it short: all entries share 512 bytes.
     ///
     /// # Errors
     /// See [`MetadataError`]; nothing has changed then.
     pub fn set_metadata_entry(&self, key: &str, value: &str) -> Result<(), MetadataError> {
-        self.edit_metadata(|metadata| metadata.with(key, value))
+        self.edit_metadata(|metadata, _| metadata.with(key, value), |_| {})
     }
 
-    /// Takes one entry out of what the node says about itself, and leaves the others as they are.
+    /// Sets one entry as [`Node::set_metadata_entry`] does, and makes [`Node::set_metadata`] keep
+    /// it. An extension announces itself with such an entry, which it names after itself.
+    ///
+    /// # Errors
+    /// See [`MetadataError`]; nothing has changed then.
+    pub fn pin_metadata_entry(&self, key: &str, value: &str) -> Result<(), MetadataError> {
+        let pin = |pinned: &mut BTreeSet<String>| _ = pinned.insert(key.to_owned());
+        self.edit_metadata(|metadata, _| metadata.with(key, value), pin)
+    }
+
+    /// Takes one entry out of what the node says about itself, also a pinned one, and leaves the
+    /// others as they are.
     ///
     /// # Errors
     /// See [`MetadataError`].
     pub fn remove_metadata_entry(&self, key: &str) -> Result<(), MetadataError> {
-        self.edit_metadata(|metadata| Ok(metadata.without(key)))
+        self.edit_metadata(|metadata, _| Ok(metadata.without(key)), |pinned| _ = pinned.remove(key))
     }
 
-    /// `edit` runs under the machine's lock, so it is this file's own.
+    /// Changes the metadata by `edit`, and if that succeeds, the pinned keys by `repin`. Both run
+    /// under the machine's lock, so they are this file's own.
     fn edit_metadata(
         &self,
-        edit: impl FnOnce(&Metadata) -> Result<Metadata, MetadataError>,
+        edit: impl FnOnce(&Metadata, &BTreeSet<String>) -> Result<Metadata, MetadataError>,
+        repin: impl FnOnce(&mut BTreeSet<String>),
     ) -> Result<(), MetadataError> {
+        let node = &self.shared().node;
         self.command(MetadataError::HasLeft, |membership, now| {
-            let mut edited = edit(&membership.local().metadata)?;
-            if let Some(security) = &self.shared().node.security {
+            let mut edited = edit(&membership.local().metadata, &lock(&node.pinned))?;
+            if let Some(security) = &node.security {
                 edited = security.own(&edited)?;
             }
-            membership.set_metadata(now, edited)
+            membership.set_metadata(now, edited)?;
+            repin(&mut lock(&node.pinned));
+            Ok(())
         })
     }
 

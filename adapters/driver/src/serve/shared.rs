@@ -25,6 +25,7 @@ use crate::serve::guests::Guests;
 use crate::serve::mailbox::Mailboxes;
 use crate::serve::registry::Registry;
 use crate::stats::counters::Role;
+use crate::stats::extension::ExtensionMetrics;
 use crate::stats::interceptor::{Chain, Interceptor};
 use crate::stats::meter::Meters;
 use crate::stats::trace::TraceIds;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub(crate) mailboxes: Mailboxes,
     /// Counters of the methods that are called from here.
     pub(crate) meters: Meters,
+    pub(crate) extension_metrics: ExtensionMetrics,
     /// Interceptors and spans of the calls made here.
     pub(crate) outbound: Chain,
     /// Interceptors and spans of the calls handled here.
@@ -155,6 +157,7 @@ impl Shared {
                 registry,
                 mailboxes: Mailboxes::new(&node, node.nonce),
                 meters: Meters::default(),
+                extension_metrics: ExtensionMetrics::default(),
                 outbound,
                 inbound,
                 call_timeout,

@@ -7,6 +7,7 @@ use chinwag_core::rpc::Code;
 use chinwag_core::seal;
 
 use crate::base::secure::Security;
+use crate::stats::extension::ExtensionMetric;
 use crate::stats::health::Health;
 use crate::stats::latency::Latency;
 use crate::stats::view::ViewStats;
@@ -69,9 +70,18 @@ pub struct Stats {
     /// Each method that this node has called, then each it has offered; sorted by service within
     /// each.
     pub methods: Vec<MethodStats>,
+    /// The metrics that [`Node::counter`](crate::Node::counter) and
+    /// [`Node::gauge`](crate::Node::gauge) have added.
+    #[cfg_attr(feature = "serde", serde(serialize_with = "by_name"))]
+    pub extensions: Vec<ExtensionMetric>,
 }
 
 impl Stats {
+    /// Returns the value of the added metric `name`, if the node has it.
+    pub fn extension(&self, name: &str) -> Option<u64> {
+        self.extensions.iter().find(|metric| metric.name == name).map(|metric| metric.value)
+    }
+
     /// What `method` of `service` has counted on that side; `None` if it was never called, or
     /// offered, here.
     pub fn method(&self, role: Role, service: &str, method: &str) -> Option<&MethodStats> {
@@ -136,25 +146,30 @@ fn by_code<S: serde::Serializer>(errors: &[(Code, u64)], to: S) -> Result<S::Ok,
     to.collect_map(errors.iter().map(|(code, count)| (code, count)))
 }
 
+#[cfg(feature = "serde")]
+fn by_name<S: serde::Serializer>(metrics: &[ExtensionMetric], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_map(metrics.iter().map(|metric| (metric.name, metric.value)))
+}
+
 /// The driver's own counters, each an atomic of its own: none is on a path where that shows.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Calls of `Node::record_metrics`.
     #[cfg(feature = "metrics")]
     pub(crate) recorders: AtomicU64,
-    pub(crate) dialed: Counter,
-    pub(crate) dials_failed: Counter,
-    pub(crate) seed_dials_failed: Counter,
-    pub(crate) lookups_failed: Counter,
-    pub(crate) accepted: Counter,
-    pub(crate) connections_refused: Counter,
-    pub(crate) accepts_failed: Counter,
-    pub(crate) calls_in: Counter,
-    pub(crate) handlers_spawned: Counter,
-    pub(crate) gossip_shed: Counter,
-    pub(crate) datagrams_unsent: Counter,
-    pub(crate) retries: Counter,
-    pub(crate) retries_unaffordable: Counter,
+    pub(crate) dialed: Count,
+    pub(crate) dials_failed: Count,
+    pub(crate) seed_dials_failed: Count,
+    pub(crate) lookups_failed: Count,
+    pub(crate) accepted: Count,
+    pub(crate) connections_refused: Count,
+    pub(crate) accepts_failed: Count,
+    pub(crate) calls_in: Count,
+    pub(crate) handlers_spawned: Count,
+    pub(crate) gossip_shed: Count,
+    pub(crate) datagrams_unsent: Count,
+    pub(crate) retries: Count,
+    pub(crate) retries_unaffordable: Count,
 }
 
 impl Counters {
@@ -193,14 +208,15 @@ impl Counters {
             retries_unaffordable: self.retries_unaffordable.get(),
             one_ways_lost: 0,
             methods,
+            extensions: Vec::new(),
         }
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
+pub(crate) struct Count(AtomicU64);
 
-impl Counter {
+impl Count {
     pub(crate) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }

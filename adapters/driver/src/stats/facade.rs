@@ -1,6 +1,6 @@
 //! [`Facade`]: [`Stats`] for whatever recorder a program has given to the crate `metrics`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
@@ -20,7 +20,8 @@ use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 pub(crate) struct Facade {
     /// Tells the nodes of one process apart.
     node: Label,
-    is_described: bool,
+    /// The names of the metrics that the recorder has a description of.
+    described: BTreeSet<&'static str>,
     /// The counts that were recorded before.
     counted: BTreeMap<(&'static str, Vec<Label>), u64>,
     /// Durations that were recorded before, by method.
@@ -31,25 +32,33 @@ impl Facade {
     pub(crate) fn new(node: NodeId) -> Self {
         // Not `node`, which Kubernetes setups use for the host.
         let node = Label::new("node_id", node.to_string());
-        Self { node, is_described: false, counted: BTreeMap::new(), recorded: BTreeMap::new() }
+        Self {
+            node,
+            described: BTreeSet::new(),
+            counted: BTreeMap::new(),
+            recorded: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn record(&mut self, stats: &Stats) {
-        if !std::mem::replace(&mut self.is_described, true) {
-            Metric::ALL.iter().for_each(describe);
+        for metric in &stats.extensions {
+            self.describe(metric.name, metric.kind, MetricUnit::Count, metric.help);
+            self.set((metric.name, metric.kind), metric.value, vec![self.node.clone()]);
         }
         for metric in Metric::ALL {
+            self.describe(metric.name, metric.kind, metric.unit, metric.help);
+            let named = (metric.name, metric.kind);
             match metric.source {
-                Source::Node(read) => self.set(metric, read(stats), vec![self.node.clone()]),
+                Source::Node(read) => self.set(named, read(stats), vec![self.node.clone()]),
                 Source::Method(read) => {
-                    stats.methods.iter().for_each(|of| self.set(metric, read(of), self.labels(of)));
+                    stats.methods.iter().for_each(|of| self.set(named, read(of), self.labels(of)));
                 }
                 Source::Errors => {
                     for method in &stats.methods {
                         for (code, count) in &method.errors {
                             let mut labels = self.labels(method);
                             labels.push(Label::new("code", code.to_string()));
-                            self.set(metric, *count, labels);
+                            self.set(named, *count, labels);
                         }
                     }
                 }
@@ -74,13 +83,35 @@ impl Facade {
         }
     }
 
-    fn set(&mut self, metric: &Metric, value: u64, labels: Vec<Label>) {
-        if metric.kind == MetricKind::Counter {
-            let new = rise(self.counted.entry((metric.name, labels.clone())).or_default(), value);
-            counter!(metric.name, labels).increment(new);
+    fn set(&mut self, (name, kind): (&'static str, MetricKind), value: u64, labels: Vec<Label>) {
+        if kind == MetricKind::Counter {
+            let new = rise(self.counted.entry((name, labels.clone())).or_default(), value);
+            counter!(name, labels).increment(new);
         } else {
             // Gauges are far below 2^52, which a float holds exactly.
-            gauge!(metric.name, labels).set(value as f64);
+            gauge!(name, labels).set(value as f64);
+        }
+    }
+
+    fn describe(
+        &mut self,
+        name: &'static str,
+        kind: MetricKind,
+        unit: MetricUnit,
+        help: &'static str,
+    ) {
+        if !self.described.insert(name) {
+            return;
+        }
+        let unit = match unit {
+            MetricUnit::Count => Unit::Count,
+            MetricUnit::Bytes => Unit::Bytes,
+            MetricUnit::Seconds => Unit::Seconds,
+        };
+        match kind {
+            MetricKind::Counter => metrics::describe_counter!(name, unit, help),
+            MetricKind::Gauge => metrics::describe_gauge!(name, unit, help),
+            MetricKind::Histogram => metrics::describe_histogram!(name, unit, help),
         }
     }
 
@@ -98,19 +129,6 @@ impl Facade {
 /// again at zero.
 fn rise(known: &mut u64, count: u64) -> u64 {
     count.checked_sub(std::mem::replace(known, count)).unwrap_or(count)
-}
-
-fn describe(metric: &Metric) {
-    let unit = match metric.unit {
-        MetricUnit::Count => Unit::Count,
-        MetricUnit::Bytes => Unit::Bytes,
-        MetricUnit::Seconds => Unit::Seconds,
-    };
-    match metric.kind {
-        MetricKind::Counter => metrics::describe_counter!(metric.name, unit, metric.help),
-        MetricKind::Gauge => metrics::describe_gauge!(metric.name, unit, metric.help),
-        MetricKind::Histogram => metrics::describe_histogram!(metric.name, unit, metric.help),
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use chinwag_core::time::Instant;
 
 use crate::base::runtime::Runtime;
 use crate::base::sharded::Sharded;
-use crate::stats::counters::{Counter, MethodStats, Role};
+use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 
 /// Codes this version knows are 1 to 12; place 0 is for those of later versions.
@@ -20,15 +20,15 @@ const CODES: usize = 13;
 pub(crate) struct Meter {
     shards: Sharded<Shard>,
     /// Failures are rare.
-    errors: [Counter; CODES],
+    errors: [Count; CODES],
 }
 
 #[derive(Debug)]
 struct Shard {
-    begun: Counter,
-    one_ways: Counter,
-    bytes_in: Counter,
-    bytes_out: Counter,
+    begun: Count,
+    one_ways: Count,
+    bytes_in: Count,
+    bytes_out: Count,
     /// One entry for each call that has ended, however.
     latency: Histogram,
 }
@@ -36,10 +36,10 @@ struct Shard {
 impl Shard {
     fn new() -> Self {
         Self {
-            begun: Counter::default(),
-            one_ways: Counter::default(),
-            bytes_in: Counter::default(),
-            bytes_out: Counter::default(),
+            begun: Count::default(),
+            one_ways: Count::default(),
+            bytes_in: Count::default(),
+            bytes_out: Count::default(),
             latency: Histogram::new(),
         }
     }
@@ -51,7 +51,7 @@ impl Meter {
         self.shards.here(Shard::new)
     }
 
-    fn sum(&self, of: fn(&Shard) -> &Counter) -> u64 {
+    fn sum(&self, of: fn(&Shard) -> &Count) -> u64 {
         self.shards.iter().map(|shard| of(shard).get()).sum()
     }
 

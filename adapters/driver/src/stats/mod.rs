@@ -1,6 +1,7 @@
 //! What a node counts and reports: counters, meters, latencies, traces and interceptors.
 
 pub(crate) mod counters;
+pub(crate) mod extension;
 #[cfg(feature = "metrics")]
 pub(crate) mod facade;
 pub(crate) mod health;

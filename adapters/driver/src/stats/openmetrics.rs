@@ -4,6 +4,7 @@ use std::fmt::{self, Write};
 use std::time::Duration;
 
 use crate::stats::counters::{MethodStats, Role, Stats};
+use crate::stats::extension::{ExtensionMetric, family};
 use crate::stats::latency::Latency;
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 
@@ -41,18 +42,35 @@ impl Stats {
         for metric in Metric::ALL {
             metric.write(self, out).expect("writing to a string does not fail");
         }
+        for metric in &self.extensions {
+            metric.write(out).expect("writing to a string does not fail");
+        }
+    }
+}
+
+impl ExtensionMetric {
+    fn write(&self, out: &mut String) -> fmt::Result {
+        let family = family(self.name);
+        writeln!(out, "# TYPE {family} {}", self.kind.name())?;
+        writeln!(out, "# HELP {family} {}", Escaped(self.help))?;
+        writeln!(out, "{} {}", self.name, self.value)
+    }
+}
+
+impl MetricKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Counter => "counter",
+            Self::Gauge => "gauge",
+            Self::Histogram => "histogram",
+        }
     }
 }
 
 impl Metric {
     fn write(&self, stats: &Stats, out: &mut String) -> fmt::Result {
-        let family = self.name.strip_suffix("_total").unwrap_or(self.name);
-        let kind = match self.kind {
-            MetricKind::Counter => "counter",
-            MetricKind::Gauge => "gauge",
-            MetricKind::Histogram => "histogram",
-        };
-        writeln!(out, "# TYPE {family} {kind}")?;
+        let family = family(self.name);
+        writeln!(out, "# TYPE {family} {}", self.kind.name())?;
         match self.unit {
             MetricUnit::Count => {}
             MetricUnit::Bytes => writeln!(out, "# UNIT {family} bytes")?,
@@ -119,7 +137,7 @@ impl fmt::Display for Labels<'_> {
     }
 }
 
-/// A label's value: names of services are their authors' choice.
+/// Text that the author of a service or an extension has chosen.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {

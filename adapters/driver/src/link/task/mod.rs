@@ -258,6 +258,9 @@ impl LinkTask {
         if has_mail {
             self.link.outboxes.wake_all();
         }
+        if !self.link.is_usable() {
+            self.link.listeners.wake_all();
+        }
         self.inbound.handle(now, &mut events);
         events.clear();
         events.shrink_to(BATCH_KEPT_MAX);
@@ -437,6 +440,7 @@ impl LinkTask {
         };
         self.links.remove(&self.link, now);
         self.link.outboxes.wake_all();
+        self.link.listeners.wake_all();
         if self.node.life.is_closed() {
             // The node task waits for the last one.
             self.node.inbox.bell.ring();

@@ -134,6 +134,19 @@ fn the_recorder_gets_what_the_node_has_counted_and_each_duration_once() {
 }
 
 #[test]
+fn metrics_that_are_added_later_are_described_and_recorded() {
+    let (kept, mut facade) = (Kept::default(), Facade::new(1.into()));
+    let added = crate::stats::extension::ExtensionMetrics::default();
+    for _ in 0..3 {
+        let stats = Stats { extensions: added.read(), ..Stats::default() };
+        metrics::with_local_recorder(&kept, || facade.record(&stats));
+        added.counter("jobs_total", "Jobs.").expect("a good name").add(2);
+    }
+    assert_eq!(kept.get("jobs_total node_id=1"), [4.0]);
+    assert_eq!(lock(&kept.described).len(), Metric::ALL.len() + 1);
+}
+
+#[test]
 fn counters_go_on_after_a_restart_and_nodes_of_one_process_stay_apart() {
     let kept = Kept::default();
     for (id, retries) in [(1, 900), (2, 5), (1, 3)] {

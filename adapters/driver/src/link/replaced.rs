@@ -1,0 +1,50 @@
+//! [`Replaced`]: the notice that a stream's connection takes no new calls.
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use super::handle::Link;
+
+/// The future of [`StreamCall::replaced`](crate::StreamCall::replaced). Once it is ready, it stays
+/// ready.
+#[must_use = "a future does nothing unless it is awaited"]
+pub struct Replaced {
+    /// `None` for a call of a node to itself.
+    link: Option<Arc<Link>>,
+    /// The place among the link's listeners.
+    key: Option<u64>,
+}
+
+impl Replaced {
+    pub(super) fn new(link: Option<Arc<Link>>) -> Self {
+        Self { link, key: None }
+    }
+}
+
+impl Future for Replaced {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Self { link: Some(link), key } = &mut *self else { return Poll::Pending };
+        // Registered before the flag is read, so that the change is not missed.
+        *key = Some(link.listeners.insert(*key, cx.waker()));
+        if link.is_usable() { Poll::Pending } else { Poll::Ready(()) }
+    }
+}
+
+impl Drop for Replaced {
+    fn drop(&mut self) {
+        if let (Some(link), Some(key)) = (&self.link, self.key) {
+            link.listeners.remove(key);
+        }
+    }
+}
+
+impl fmt::Debug for Replaced {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replaced").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,165 @@
+//! [`Counter`] and [`Gauge`]: metrics that extensions and programs add to those of a node.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use crate::base::debug_as_display;
+use crate::base::sync::lock;
+use crate::stats::metric::{Metric, MetricKind};
+
+/// A number that only rises; see [`Node::counter`](crate::Node::counter). Clones share the number.
+/// The default one belongs to no node.
+#[derive(Clone, Debug, Default)]
+pub struct Counter(Arc<AtomicU64>);
+
+impl Counter {
+    /// Raises the counter by `count`.
+    pub fn add(&self, count: u64) {
+        self.0.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Returns the count.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// A number that goes up and down; see [`Node::gauge`](crate::Node::gauge). Clones share the
+/// number. The default one belongs to no node.
+#[derive(Clone, Debug, Default)]
+pub struct Gauge(Arc<AtomicU64>);
+
+impl Gauge {
+    /// Replaces the value.
+    pub fn set(&self, value: u64) {
+        self.0.store(value, Ordering::Relaxed);
+    }
+
+    /// Returns the value.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// A [`Counter`] or a [`Gauge`] in [`Stats`](crate::Stats).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtensionMetric {
+    /// The name that queries use.
+    pub name: &'static str,
+    /// One sentence for people.
+    pub help: &'static str,
+    /// Whether it is a counter or a gauge.
+    pub kind: MetricKind,
+    /// The value when the statistics were read.
+    pub value: u64,
+}
+
+/// A metric was not added.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MetricError {
+    /// The name breaks the rules of Prometheus.
+    #[error(
+        "{0:?} is no name for this metric: use a-z, 0-9 and `_`, begin with a letter, and end a \
+         counter, but no gauge, with `_total`"
+    )]
+    BadName(&'static str),
+    /// The name belongs to a metric of the node itself, or to one of another kind.
+    #[error("the metric {0:?} collides with one that the node has: choose another name")]
+    Taken(&'static str),
+}
+
+debug_as_display!(MetricError);
+
+/// The added metrics of one node, by their names without `_total`.
+#[derive(Debug, Default)]
+pub(crate) struct ExtensionMetrics(Mutex<BTreeMap<&'static str, Added>>);
+
+type Added = (ExtensionMetric, Arc<AtomicU64>);
+
+impl ExtensionMetrics {
+    pub(crate) fn counter(
+        &self,
+        name: &'static str,
+        help: &'static str,
+    ) -> Result<Counter, MetricError> {
+        self.add(ExtensionMetric { name, help, kind: MetricKind::Counter, value: 0 }).map(Counter)
+    }
+
+    pub(crate) fn gauge(
+        &self,
+        name: &'static str,
+        help: &'static str,
+    ) -> Result<Gauge, MetricError> {
+        self.add(ExtensionMetric { name, help, kind: MetricKind::Gauge, value: 0 }).map(Gauge)
+    }
+
+    fn add(&self, metric: ExtensionMetric) -> Result<Arc<AtomicU64>, MetricError> {
+        let name = metric.name;
+        let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase())
+            && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
+        if !is_plain || name.ends_with("_total") != (metric.kind == MetricKind::Counter) {
+            return Err(MetricError::BadName(name));
+        }
+        let collides = |own: &Metric| match own.kind {
+            MetricKind::Histogram => name.starts_with(own.name),
+            _ => family(own.name) == family(name),
+        };
+        if Metric::ALL.iter().any(collides) {
+            return Err(MetricError::Taken(name));
+        }
+        let mut all = lock(&self.0);
+        let (known, value) = all.entry(family(name)).or_insert_with(|| (metric, Arc::default()));
+        if known.name == name { Ok(value.clone()) } else { Err(MetricError::Taken(name)) }
+    }
+
+    pub(crate) fn read(&self) -> Vec<ExtensionMetric> {
+        let read = |(metric, value): &Added| ExtensionMetric {
+            value: value.load(Ordering::Relaxed),
+            ..*metric
+        };
+        lock(&self.0).values().map(read).collect()
+    }
+}
+
+/// Returns the name under which OpenMetrics describes a metric.
+pub(super) fn family(name: &str) -> &str {
+    name.strip_suffix("_total").unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stats::counters::Stats;
+
+    #[test]
+    fn added_metrics_are_shared_by_name_and_written() {
+        let metrics = ExtensionMetrics::default();
+        for count in [2, 3] {
+            metrics.counter("jobs_total", "Jobs \"done\".\n").expect("a good name").add(count);
+        }
+        metrics.gauge("queue", "Jobs that wait.").expect("a good name").set(7);
+        let stats = Stats { extensions: metrics.read(), ..Stats::default() };
+        assert_eq!((stats.extension("jobs_total"), stats.extension("jobs")), (Some(5), None));
+        let mut page = String::new();
+        stats.to_openmetrics(&mut page);
+        let end = "# TYPE jobs counter\n# HELP jobs Jobs \\\"done\\\".\\n\njobs_total 5\n\
+                   # TYPE queue gauge\n# HELP queue Jobs that wait.\nqueue 7\n";
+        assert!(page.ends_with(end), "{page}");
+    }
+
+    #[test]
+    fn names_that_would_spoil_the_page_are_refused() {
+        let metrics = ExtensionMetrics::default();
+        metrics.counter("jobs_total", "").expect("a good name");
+        for name in ["", "_total", "jobs", "1_total", "a b_total", "Jobs_total"] {
+            assert_eq!(metrics.counter(name, "").err(), Some(MetricError::BadName(name)));
+        }
+        assert_eq!(metrics.gauge("a_total", "").err(), Some(MetricError::BadName("a_total")));
+        for name in ["jobs", "chinwag_members", "chinwag_method_duration_seconds_sum"] {
+            assert_eq!(metrics.gauge(name, "").err(), Some(MetricError::Taken(name)));
+        }
+    }
+}
