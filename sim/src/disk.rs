@@ -11,6 +11,7 @@
 //!     let mut log = world.disk(0).append("log").expect("opened");
 //!     log.write_all(b"safe").expect("written");
 //!     log.sync_all().expect("synced");
+//!     world.disk(0).sync_dir(".").expect("its name is synced");
 //!     log.write_all(b", at risk").expect("written");
 //!     world.now_goes_wrong().lasting(secs(1)).power_off(0);
 //!     world.run_for(secs(2)).await;
@@ -24,11 +25,17 @@
 //! | a kill | what was written until then; `Drop` no longer reaches the disk |
 //! | a power cut | what was synced; of the rest nothing, all, a torn prefix, or some sectors |
 //!
-//! Names behave as in a journalling file system. Syncing a new file makes its name durable. A
-//! rename or a removal is durable after [`Disk::sync_dir`]. A power cut undoes the latest changes
-//! of names that were not synced, each as a whole. Directories need not be created.
+//! A creation, a rename or a removal is durable only after [`Disk::sync_dir`] of its directory,
+//! also if the file itself was synced. A power cut undoes the latest changes of names that were not
+//! synced, each as a whole. Directories need not be created.
 //!
 //! Operations take no time unless the disk is [slow](crate::fault::DiskFault::Slow).
+//!
+//! # A failed sync
+//!
+//! As on Linux, a failed sync drops the file's unsynced writes from the queue of the disk. They
+//! stay readable, also for the next process, and the next sync succeeds without saving them. A
+//! power cut loses them unless they were written again.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -108,7 +115,7 @@ impl Disk {
 
     /// Makes the names in a directory durable. The top directory is `""` or `"."`.
     pub fn sync_dir(&self, dir: impl AsRef<Path>) -> io::Result<()> {
-        self.access(Access::Write, |files| {
+        self.access(Access::Sync(None), |files| {
             files.sync_dir(dir.as_ref());
             Ok(())
         })
@@ -178,9 +185,10 @@ pub struct File {
 }
 
 impl File {
-    /// Makes all that was written to the file survive a power cut.
+    /// Makes all that was written to the file survive a power cut, except what was written before a
+    /// [failed sync](self#a-failed-sync). A new file also needs [`Disk::sync_dir`].
     pub fn sync_all(&self) -> io::Result<()> {
-        self.disk.access(Access::Write, |files| {
+        self.disk.access(Access::Sync(Some(self.id)), |files| {
             files.sync(self.id);
             Ok(())
         })
@@ -196,7 +204,7 @@ impl File {
         self.disk.access(Access::Read, |files| Ok(files.contents(self.id).len() as u64))
     }
 
-    /// Cuts the file off, or extends it with zeros.
+    /// Cuts the file off, or extends it with a hole, which reads as zeros and reserves no room.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.disk.access(Access::Write, |files| files.set_len(self.id, len))
     }

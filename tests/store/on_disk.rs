@@ -80,11 +80,12 @@ fn hosts_go_wrong(world: &World) {
         HostFault::PowerOffInWrite,
         HostFault::Disk(DiskFault::Full),
         HostFault::Disk(DiskFault::Failing),
+        HostFault::Disk(DiskFault::FailingSyncs),
         HostFault::Disk(DiskFault::Slow(millis(5))),
     ];
     for _ in 0..3 {
         let at = world.now() + millis(world.choose(10_000).into());
-        let fault = faults[world.choose(6) as usize];
+        let fault = faults[world.choose(7) as usize];
         world.at(at).lasting(secs(1)).host_fault(world.choose(HOSTS), fault);
     }
     for host in 0..HOSTS {

@@ -33,6 +33,8 @@ impl Log {
     fn open(disk: &Disk, durability: Durability) -> io::Result<Self> {
         let mut file = disk.append("wal")?;
         file.try_lock()?;
+        // Syncing a new file does not save its name.
+        disk.sync_dir(".")?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let whole = |found: &[u8]| {

@@ -115,7 +115,7 @@ impl At {
         self.host_fault(node, HostFault::PowerOffInWrite);
     }
 
-    /// The disk of the host is full, slow or failing.
+    /// The disk of the host is full, slow or failing: see [`DiskFault`].
     pub fn disk(self, node: u32, fault: DiskFault) {
         self.host_fault(node, HostFault::Disk(fault));
     }

@@ -342,7 +342,10 @@ impl<'a> StoryRun<'a> {
         };
         if let Some(timed) = kept {
             self.faults.insert(number, timed.clone());
-            self.cluster.schedule(timed);
+            match is_of_swarm {
+                true => self.cluster.schedule_drawn(timed),
+                false => self.cluster.schedule(timed),
+            }
         }
     }
 

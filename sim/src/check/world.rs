@@ -301,8 +301,8 @@ impl World {
         self.orders(|orders| orders.swarm = Some((time, true)));
     }
 
-    /// Every fault ends now, but those that are for ever: nodes that crashed without coming back,
-    /// and nodes that left.
+    /// Every fault ends now, and the hosts that a swarm has crashed start again. A host stays down
+    /// if the story itself has crashed it without [`At::lasting`], or if its node has left.
     pub fn calm(&self) -> Calm {
         self.orders(|orders| orders.calm = true);
         Calm { world: self.clone() }

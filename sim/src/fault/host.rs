@@ -27,13 +27,18 @@ pub enum HostFault {
 #[non_exhaustive]
 pub enum DiskFault {
     /// Files grow by a few more bytes, and then writes that need room fail with
-    /// [`StorageFull`](std::io::ErrorKind::StorageFull). Removing a file makes room.
+    /// [`StorageFull`](std::io::ErrorKind::StorageFull). So do writes into a hole that `set_len`
+    /// has made. A removed file makes room once it is closed.
     Full,
     /// Each operation takes so long. It blocks the whole process, unless it runs in
     /// [`Disk::unblock`](crate::disk::Disk::unblock).
     Slow(Duration),
-    /// Each operation fails, and changes nothing.
+    /// Each operation fails. A failed sync has the [effect](crate::disk#a-failed-sync) that it has
+    /// on Linux, and other operations change nothing.
     Failing,
+    /// Reads and writes work. Up to three more syncs succeed, and then each one
+    /// [fails](crate::disk#a-failed-sync).
+    FailingSyncs,
 }
 
 impl fmt::Display for HostFault {
@@ -45,6 +50,7 @@ impl fmt::Display for HostFault {
             Self::Disk(DiskFault::Full) => f.write_str("has a full disk"),
             Self::Disk(DiskFault::Slow(time)) => write!(f, "has a disk that takes {time:?}"),
             Self::Disk(DiskFault::Failing) => f.write_str("has a failing disk"),
+            Self::Disk(DiskFault::FailingSyncs) => f.write_str("has a disk whose syncs fail"),
         }
     }
 }

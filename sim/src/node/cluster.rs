@@ -125,6 +125,8 @@ pub(crate) struct Cluster {
     host_faults: BTreeMap<usize, HostFault>,
     /// Power cuts that wait for a write.
     crashes_due: BTreeSet<usize>,
+    /// The faults that the swarms of a story have drawn.
+    drawn: BTreeSet<usize>,
     pub(crate) on_crash: Vec<Hook>,
 }
 
@@ -151,6 +153,7 @@ impl Cluster {
             has_new_nodes: false,
             host_faults: BTreeMap::new(),
             crashes_due: BTreeSet::new(),
+            drawn: BTreeSet::new(),
             on_crash: Vec::new(),
             plan: Plan::default(),
             setup,
@@ -446,7 +449,8 @@ impl Cluster {
         for number in 0..self.plan.faults.len() {
             let Timed { until, ref fault, .. } = self.plan.faults[number];
             let crashes = fault.comes_back().is_some() && fault.puts_in().is_none();
-            let stays = crashes || matches!(fault, Fault::Offset { .. });
+            let stays =
+                (crashes && !self.drawn.contains(&number)) || matches!(fault, Fault::Offset { .. });
             let is_for_ever = until == u64::MAX && stays;
             if !self.has_begun[number] {
                 self.is_over[number] = true;

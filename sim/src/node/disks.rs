@@ -8,10 +8,12 @@ use crate::base::choices::{Odds, Site};
 use crate::base::clock::nanos;
 use crate::base::trace::record::RecordKind;
 use crate::fault::DiskFault;
-use crate::node::files::Files;
+use crate::node::files::{FileId, Files};
 
 /// Bytes that a disk still takes at most once it is full, so that a write may be cut short.
 const ROOM_MAX: u32 = 64;
+/// Syncs that succeed at most before they begin to fail, so that any sync of a commit can be hit.
+const GOOD_SYNCS_MAX: u32 = 3;
 /// A power cut during a write lets so many writes and syncs succeed before it, at most.
 const FUSE_MAX: u32 = 15;
 
@@ -20,6 +22,8 @@ const FUSE_MAX: u32 = 15;
 pub(crate) enum Access {
     Read,
     Write,
+    /// A sync of a file, or with `None` of a directory.
+    Sync(Option<FileId>),
 }
 
 /// The disk of one host.
@@ -35,6 +39,27 @@ pub(crate) struct HostDisk {
     /// Calls of `Disk::unblock` that are running.
     pub(crate) unblocked: u32,
     fuse: Fuse,
+    /// Syncs that still succeed under [`DiskFault::FailingSyncs`].
+    good_syncs: u32,
+}
+
+impl HostDisk {
+    fn has(&self, fault: DiskFault) -> bool {
+        self.faults.values().any(|begun| *begun == fault)
+    }
+
+    /// Returns whether this operation fails.
+    fn fails(&mut self, access: Access) -> bool {
+        if self.has(DiskFault::Failing) {
+            return true;
+        }
+        if !matches!(access, Access::Sync(_)) || !self.has(DiskFault::FailingSyncs) {
+            return false;
+        }
+        let fails = self.good_syncs == 0;
+        self.good_syncs = self.good_syncs.saturating_sub(1);
+        fails
+    }
 }
 
 /// A power cut that waits for a write.
@@ -61,7 +86,7 @@ impl State {
         if self.is_discarding || self.host_state(host).process != process {
             return Err(dead());
         }
-        if access == Access::Write {
+        if access != Access::Read {
             self.burn_fuse(host);
         }
         if self.has_lost_power(host) {
@@ -69,7 +94,10 @@ impl State {
         }
         self.wait_for_disk(host);
         let disk = &mut self.host_state(host).disk;
-        if disk.faults.values().any(|fault| *fault == DiskFault::Failing) {
+        if disk.fails(access) {
+            if let Access::Sync(Some(id)) = access {
+                disk.files.fail_sync(id);
+            }
             return Err(io::Error::other("the simulated disk fails"));
         }
         act(&mut disk.files)
@@ -97,13 +125,17 @@ impl State {
             let room = self.choose(Site::Disk, host, 0, Odds::up_to(ROOM_MAX));
             self.host_state(host).disk.files.set_room(Some(room as usize));
         }
+        if fault == DiskFault::FailingSyncs {
+            let count = self.choose(Site::Disk, host, 0, Odds::up_to(GOOD_SYNCS_MAX));
+            self.host_state(host).disk.good_syncs = count;
+        }
         self.host_state(host).disk.faults.insert(number, fault);
     }
 
     pub(super) fn end_disk_fault(&mut self, host: u32, number: usize) {
         let disk = &mut self.host_state(host).disk;
         disk.faults.remove(&number);
-        if !disk.faults.values().any(|fault| *fault == DiskFault::Full) {
+        if !disk.has(DiskFault::Full) {
             disk.files.set_room(None);
         }
     }

@@ -1,19 +1,17 @@
 //! [`Files`]: what is on one disk, and what of it is durable.
 
-use std::collections::BTreeMap;
+mod contents;
+mod image;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
 
-use chinwag::protocol::rng::Rng;
-
+use self::contents::Contents;
 use crate::base::choices::Odds;
 
 /// Bytes of a file at most: files are in memory.
 const FILE_LEN_MAX: usize = 1 << 30;
-/// Bytes that a disk writes as one.
-const SECTOR_LEN: usize = 512;
-/// A power cut damages a file with unsynced changes so often, in one of three ways.
-const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
 
 /// A file apart from its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +20,7 @@ pub(crate) struct FileId(u64);
 /// The files of one disk.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
-    files: BTreeMap<FileId, Contents>,
+    files: BTreeMap<FileId, Inode>,
     names: Names,
     durable_names: Names,
     /// What leads from `durable_names` to `names`, oldest first.
@@ -43,19 +41,10 @@ struct NameChange {
 }
 
 #[derive(Debug, Default)]
-struct Contents {
-    bytes: Vec<u8>,
-    durable: Vec<u8>,
-    /// What leads from `durable` to `bytes`, oldest first.
-    changes: Vec<Change>,
+struct Inode {
+    contents: Contents,
     handles: u32,
     is_locked: bool,
-}
-
-#[derive(Debug)]
-enum Change {
-    Write { at: usize, bytes: Vec<u8> },
-    SetLen(usize),
 }
 
 impl Files {
@@ -81,7 +70,7 @@ impl Files {
             let to = Some(file_name(path)?);
             self.next_id += 1;
             let id = FileId(self.next_id);
-            self.files.insert(id, Contents::default());
+            self.files.insert(id, Inode::default());
             self.change_name(NameChange { id, from: None, to });
         }
         self.open(path)
@@ -113,7 +102,7 @@ impl Files {
     }
 
     pub(crate) fn contents(&self, id: FileId) -> &[u8] {
-        &self.files[&id].bytes
+        self.files[&id].contents.image().bytes()
     }
 
     /// Fills `buf` from `at` on as far as the file goes, and returns how far that is.
@@ -130,31 +119,49 @@ impl Files {
         if buf.is_empty() {
             return Ok(0);
         }
-        let end = self.grow(id, at.saturating_add(1), at.saturating_add(buf.len() as u64))?;
-        let at = usize::try_from(at).expect("it is less than `end`");
-        self.file(id).change(Change::Write { at, bytes: buf[..end - at].to_vec() });
-        Ok(end - at)
+        let end = offset(at.saturating_add(buf.len() as u64))?;
+        let (at, room) = (end - buf.len(), self.room());
+        let contents = &mut self.file(id).contents;
+        let len = room.map_or(buf.len(), |room| contents.image().fitting_len(at..end, room));
+        if len == 0 {
+            return Err(io::Error::new(ErrorKind::StorageFull, "the simulated disk is full"));
+        }
+        contents.write(at, &buf[..len]);
+        Ok(len)
     }
 
+    /// Needs no room: a file that grows gets a hole.
     pub(crate) fn set_len(&mut self, id: FileId, len: u64) -> io::Result<()> {
-        let len = self.grow(id, len, len)?;
-        if len != self.contents(id).len() {
-            self.file(id).change(Change::SetLen(len));
-        }
+        self.file(id).contents.set_len(offset(len)?);
         Ok(())
     }
 
-    /// Makes the file's contents durable, and the name that it was created with.
+    /// Makes the file's contents durable, but not its name.
     pub(crate) fn sync(&mut self, id: FileId) {
-        let file = self.file(id);
-        file.changes.drain(..).for_each(|change| change.apply(&mut file.durable));
-        self.sync_names(|change| change.id == id && change.from.is_none());
+        self.file(id).contents.sync();
     }
 
+    /// A sync of the file has failed. Its unsynced writes stay readable, and no sync saves them.
+    pub(crate) fn fail_sync(&mut self, id: FileId) {
+        self.file(id).contents.fail_sync();
+    }
+
+    /// Makes the changes of names in `dir` durable. A rename between two directories takes along
+    /// the earlier changes in both.
     pub(crate) fn sync_dir(&mut self, dir: &Path) {
-        let dir = normal(dir);
-        let is_in = |path: &PathBuf| path.parent() == Some(&dir);
-        self.sync_names(|change| change.from.iter().chain(&change.to).any(is_in));
+        let mut dirs = BTreeSet::from([normal(dir)]);
+        let mut synced = Vec::new();
+        for change in std::mem::take(&mut self.name_changes).into_iter().rev() {
+            if change.dirs().any(|dir| dirs.contains(dir)) {
+                dirs.extend(change.dirs().map(Path::to_owned));
+                synced.push(change);
+            } else {
+                self.name_changes.push(change);
+            }
+        }
+        self.name_changes.reverse();
+        synced.iter().rev().for_each(|change| change.apply(&mut self.durable_names));
+        self.collect();
     }
 
     /// The files may grow by `room` bytes in all; by any number if that is `None`.
@@ -180,33 +187,27 @@ impl Files {
         self.names = self.durable_names.clone();
         for (path, id) in &self.names {
             let file = self.files.get_mut(id).expect("a file with a name is kept");
-            let how = file.cut_power(&mut choose);
+            let how = file.contents.cut_power(&mut choose);
             losses.extend(how.map(|how| format!("{} loses {how}", path.display())));
         }
         self.collect();
         losses
     }
 
-    fn file(&mut self, id: FileId) -> &mut Contents {
+    fn file(&mut self, id: FileId) -> &mut Inode {
         self.files.get_mut(&id).expect("a file is kept while it is open or has a name")
     }
 
+    /// Bytes that files take. A removed file keeps its room until it is closed.
     fn used(&self) -> usize {
-        self.names.values().map(|id| self.contents(*id).len()).sum()
+        let named: BTreeSet<_> = self.names.values().collect();
+        let files = self.files.iter().filter(|(id, file)| file.handles > 0 || named.contains(id));
+        files.map(|(_, file)| file.contents.image().written_len()).sum()
     }
 
-    /// Returns the offset in `least..=wanted` up to which the file may be written.
-    fn grow(&self, id: FileId, least: u64, wanted: u64) -> io::Result<usize> {
-        let too_large = || io::Error::new(ErrorKind::FileTooLarge, "a simulated file has 1 GiB");
-        let wanted = usize::try_from(wanted).ok().filter(|&wanted| wanted <= FILE_LEN_MAX);
-        let mut end = wanted.ok_or_else(too_large)?;
-        if let Some(capacity) = self.capacity {
-            end = end.min(self.contents(id).len() + capacity.saturating_sub(self.used()));
-        }
-        if (end as u64) < least {
-            return Err(io::Error::new(ErrorKind::StorageFull, "the simulated disk is full"));
-        }
-        Ok(end)
+    /// Bytes that are still free, while the disk is full.
+    fn room(&self) -> Option<usize> {
+        self.capacity.map(|capacity| capacity.saturating_sub(self.used()))
     }
 
     fn change_name(&mut self, change: NameChange) {
@@ -214,18 +215,10 @@ impl Files {
         self.name_changes.push(change);
     }
 
-    /// Makes changes of names durable in their order, up to the last one that is wanted.
-    fn sync_names(&mut self, is_wanted: impl Fn(&NameChange) -> bool) {
-        let Some(last) = self.name_changes.iter().rposition(is_wanted) else { return };
-        self.name_changes.drain(..=last).for_each(|change| change.apply(&mut self.durable_names));
-        self.collect();
-    }
-
     /// Forgets the files that nobody can reach, also not after a power cut.
     fn collect(&mut self) {
         let changed = self.name_changes.iter().map(|change| &change.id);
-        let named: std::collections::BTreeSet<_> =
-            self.durable_names.values().chain(changed).collect();
+        let named: BTreeSet<_> = self.durable_names.values().chain(changed).collect();
         self.files.retain(|id, file| file.handles > 0 || named.contains(id));
     }
 }
@@ -236,6 +229,10 @@ impl NameChange {
             names.remove(from);
         }
         names.extend(self.to.clone().map(|to| (to, self.id)));
+    }
+
+    fn dirs(&self) -> impl Iterator<Item = &Path> {
+        self.from.iter().chain(&self.to).filter_map(|path| path.parent())
     }
 
     fn words(&self) -> String {
@@ -249,72 +246,9 @@ impl NameChange {
     }
 }
 
-impl Contents {
-    fn change(&mut self, change: Change) {
-        change.apply(&mut self.bytes);
-        self.changes.push(change);
-    }
-
-    /// Returns what was lost, if anything was.
-    fn cut_power(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Option<&'static str> {
-        let changes = std::mem::take(&mut self.changes);
-        if changes.is_empty() {
-            return None;
-        }
-        let how = match choose(DAMAGE) {
-            0 => {
-                self.durable.clone_from(&self.bytes);
-                return None;
-            }
-            1 => "all that was not synced",
-            2 => {
-                let torn = changes.len() - 1 - choose(up_to(changes.len() - 1)) as usize;
-                changes[..torn].iter().for_each(|change| change.apply(&mut self.durable));
-                if let Change::Write { at, bytes } = &changes[torn] {
-                    let kept = choose(up_to(bytes.len() - 1)) as usize;
-                    write(&mut self.durable, *at, &bytes[..kept]);
-                }
-                "the end of what was not synced"
-            }
-            _ => {
-                let mut rng = Rng::new(choose(Odds::up_to(u32::from(u16::MAX))).into());
-                changes.iter().for_each(|change| change.apply_some(&mut self.durable, &mut rng));
-                "sectors of what was not synced"
-            }
-        };
-        let is_damaged = self.bytes != self.durable;
-        self.bytes.clone_from(&self.durable);
-        is_damaged.then_some(how)
-    }
-}
-
-impl Change {
-    fn apply(&self, file: &mut Vec<u8>) {
-        match self {
-            Self::Write { at, bytes } => write(file, *at, bytes),
-            Self::SetLen(len) => file.resize(*len, 0),
-        }
-    }
-
-    /// The file gets its new length, and each sector by chance its new contents. Those of the
-    /// others that are new read as zeros.
-    fn apply_some(&self, file: &mut Vec<u8>, rng: &mut Rng) {
-        let Self::Write { at, bytes } = self else { return self.apply(file) };
-        file.resize(file.len().max(at + bytes.len()), 0);
-        let mut done = 0;
-        while done < bytes.len() {
-            let len = (SECTOR_LEN - (at + done) % SECTOR_LEN).min(bytes.len() - done);
-            if rng.below(2) == 0 {
-                write(file, at + done, &bytes[done..done + len]);
-            }
-            done += len;
-        }
-    }
-}
-
-fn write(file: &mut Vec<u8>, at: usize, bytes: &[u8]) {
-    file.resize(file.len().max(at + bytes.len()), 0);
-    file[at..at + bytes.len()].copy_from_slice(bytes);
+fn offset(at: u64) -> io::Result<usize> {
+    let at = usize::try_from(at).ok().filter(|&at| at <= FILE_LEN_MAX);
+    at.ok_or_else(|| io::Error::new(ErrorKind::FileTooLarge, "a simulated file has 1 GiB"))
 }
 
 fn up_to(most: usize) -> Odds {

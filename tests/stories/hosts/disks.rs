@@ -151,6 +151,33 @@ fn a_disk_is_full_or_fails_for_as_long_as_that_lasts() {
     });
 }
 
+#[test]
+fn a_sync_that_succeeds_after_a_failed_one_has_not_saved_the_writes() {
+    for fault in [DiskFault::Failing, DiskFault::FailingSyncs] {
+        check(0..3, |world| async move {
+            world.cluster(1, nothing).await;
+            let mut log = world.disk(0).append("log").expect("opened");
+            world.disk(0).sync_dir("").expect("synced");
+            log.write_all(b"x").expect("written");
+            world.now_goes_wrong().lasting(secs(1)).disk(0, fault);
+            world.run_for(millis(1)).await;
+            let mut saved = Vec::new();
+            while log.sync_all().is_ok() {
+                saved.push(b'x');
+                assert!(saved.len() <= 3, "the syncs do not fail");
+                log.write_all(b"x").expect("writes work");
+            }
+            world.run_for(secs(1)).await;
+            log.sync_all().expect("the second try succeeds");
+            world.restart(0).await;
+            assert_eq!(world.disk(0).read("log").expect("read"), [&saved[..], b"x"].concat());
+            world.now_goes_wrong().power_off(0);
+            world.start(0).await;
+            assert_eq!(world.disk(0).read("log").expect("read"), [&saved[..], b"\0"].concat());
+        });
+    }
+}
+
 /// Syncs its disk twice for each call, on the node's thread or beside it.
 struct Syncs(Disk, bool);
 

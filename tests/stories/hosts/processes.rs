@@ -139,6 +139,22 @@ fn spare_hosts_join_later_and_under_faults() {
 }
 
 #[test]
+fn the_calm_starts_the_hosts_that_a_swarm_has_crashed() {
+    let stayed_down = std::sync::Mutex::new(0);
+    check(0..12, |world| async {
+        let world = world;
+        world.cluster(4, probe).await;
+        let down = || (0..4).filter(|&host| world.node(host).is_none()).count();
+        [World::swarm, World::odd_swarm][world.choose(2) as usize](&world, secs(4));
+        world.run_for(secs(5)).await;
+        *stayed_down.lock().expect("whole") += down();
+        world.calm().lasts(secs(30)).await;
+        assert_eq!(down(), 0);
+    });
+    assert!(stayed_down.into_inner().expect("whole") > 0, "no crash outlasted its swarm");
+}
+
+#[test]
 fn one_host_restarts_while_other_faults_go_on() {
     check(0..3, |world| async move {
         let nodes = world.cluster(4, probe).await;

@@ -15,6 +15,13 @@ impl Cluster {
         self.add_fault(timed);
     }
 
+    /// [`Cluster::schedule`] for a fault that a story's swarm has drawn. The story cannot know
+    /// which hosts the swarm has crashed for good, so the calm starts them again.
+    pub(crate) fn schedule_drawn(&mut self, scheduled: Scheduled) {
+        self.drawn.insert(self.plan.faults.len());
+        self.schedule(scheduled);
+    }
+
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. With
     /// `restarts`, one that runs is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
@@ -35,7 +42,7 @@ impl Cluster {
         self.record(|| format!("begins: {text}"));
         let timed = &self.plan.faults[number];
         // Of the faults of a disk, only waiting for it excuses a death.
-        if !matches!(fault, HostFault::Disk(DiskFault::Full | DiskFault::Failing)) {
+        if !matches!(fault, HostFault::Disk(fault) if !matches!(fault, DiskFault::Slow(_))) {
             self.oracles.deaths.fault(timed, false);
         }
         let is_up = self.node(host).is_some();

@@ -1,5 +1,4 @@
-use std::collections::BTreeSet;
-
+use super::contents::SECTOR_LEN;
 use super::*;
 use crate::base::choices::{Choices as _, Key, Seeded, Site};
 
@@ -35,6 +34,7 @@ fn what_was_synced_stays_and_the_rest_is_kept_lost_torn_or_zero() {
     let found = outcomes("log", |files| {
         let id = create(files, "log", b"ab");
         files.sync(id);
+        files.sync_dir(Path::new(""));
         files.write(id, 2, b"cd").expect("written");
     });
     assert_eq!(found, set([Some(b"ab"), Some(b"abc"), Some(b"abcd"), Some(b"ab\0\0")]));
@@ -53,6 +53,7 @@ fn a_file_is_replaced_safely_only_with_both_syncs() {
         outcomes("db/state", |files| {
             let old = create(files, "db/state", b"o");
             files.sync(old);
+            files.sync_dir(Path::new("db"));
             let new = create(files, "db/state.new", b"n");
             if syncs_file {
                 files.sync(new);
@@ -69,15 +70,74 @@ fn a_file_is_replaced_safely_only_with_both_syncs() {
 #[test]
 fn a_full_disk_takes_what_fits_and_has_room_again_after_a_removal() {
     let mut files = Files::default();
-    let (id, _) = (create(&mut files, "log", b"abc"), create(&mut files, "old", b"12"));
+    let (id, old) = (create(&mut files, "log", b"abc"), create(&mut files, "old", b"12"));
     files.set_room(Some(1));
     assert_eq!(files.write(id, 3, b"de").expect("a part"), 1);
     assert_eq!(files.write(id, 4, b"e").expect_err("full").kind(), ErrorKind::StorageFull);
-    assert_eq!(files.set_len(id, 5).expect_err("full").kind(), ErrorKind::StorageFull);
     assert_eq!(files.write(id, 0, b"ABCD").expect("it does not grow"), 4);
     files.remove(Path::new("old")).expect("removed");
+    files.write(id, 4, b"E").expect_err("the removed file is still open");
+    files.close(old, false);
     assert_eq!(files.write(id, 4, b"EFG").expect("a part"), 2);
     assert_eq!(files.contents(id), b"ABCDEF");
+}
+
+#[test]
+fn a_hole_takes_room_only_when_it_is_written() {
+    let mut files = Files::default();
+    let id = create(&mut files, "db", b"ab");
+    files.set_room(Some(3));
+    files.set_len(id, 8).expect("a hole needs no room");
+    assert_eq!(files.write(id, 4, b"e").expect("written"), 1);
+    assert_eq!(files.write(id, 0, b"ABCDEFGH").expect("a part"), 5);
+    assert_eq!(files.write(id, 7, b"H").expect_err("full").kind(), ErrorKind::StorageFull);
+    assert_eq!(files.contents(id), b"ABCDE\0\0\0");
+    files.set_len(id, 4).expect("it frees one byte");
+    assert_eq!(files.write(id, 6, b"GH").expect("a part"), 1);
+    assert_eq!(files.contents(id), b"ABCD\0\0G");
+}
+
+#[test]
+fn a_new_name_is_durable_only_after_a_sync_of_its_own_directory() {
+    let after_sync_of = |dir| {
+        outcomes("db/log", |files| {
+            let id = create(files, "db/log", b"a");
+            files.sync(id);
+            create(files, "other/file", b"b");
+            files.sync_dir(Path::new(dir));
+        })
+    };
+    assert_eq!(after_sync_of("other"), set([Some(b"a"), None]));
+    assert_eq!(after_sync_of("db"), set([Some(b"a")]));
+    let moved = outcomes("db/log", |files| {
+        let id = create(files, "tmp/log", b"a");
+        files.sync(id);
+        files.rename(Path::new("tmp/log"), Path::new("db/log")).expect("renamed");
+        files.sync_dir(Path::new("db"));
+        assert!(files.name_changes.is_empty());
+    });
+    assert_eq!(moved, set([Some(b"a")]));
+}
+
+#[test]
+fn writes_before_a_failed_sync_are_readable_and_durable_only_if_repeated() {
+    let retried = |writes_again: bool| {
+        outcomes("log", |files| {
+            let id = create(files, "log", b"ab");
+            files.sync(id);
+            files.sync_dir(Path::new(""));
+            files.write(id, 1, b"BC").expect("written");
+            files.fail_sync(id);
+            assert_eq!(files.contents(id), b"aBC");
+            if writes_again {
+                files.write(id, 1, b"BC").expect("written");
+            }
+            files.write(id, 3, b"D").expect("written");
+            files.sync(id);
+        })
+    };
+    assert_eq!(retried(false), set([Some(b"ab\0D")]));
+    assert_eq!(retried(true), set([Some(b"aBCD")]));
 }
 
 #[test]

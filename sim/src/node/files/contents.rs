@@ -1,0 +1,139 @@
+//! [`Contents`]: what one file reads as, and what a power cut leaves of it.
+
+use chinwag::protocol::rng::Rng;
+
+use super::image::Image;
+use super::up_to;
+use crate::base::choices::Odds;
+
+/// Bytes that a disk writes as one.
+pub(super) const SECTOR_LEN: usize = 512;
+/// A power cut damages a file with unsynced changes so often, in one of three ways.
+const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
+
+/// The contents of one file, in the page cache and on the disk.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    cached: Image,
+    durable: Image,
+    /// What the next sync does to `durable`, oldest first.
+    changes: Vec<Change>,
+    /// Whether a failed sync has dropped writes, so that `changes` may not lead to `cached`.
+    has_dropped_writes: bool,
+}
+
+#[derive(Debug)]
+enum Change {
+    Write {
+        at: usize,
+        bytes: Vec<u8>,
+    },
+    SetLen(usize),
+    /// A write that a failed sync has dropped. Only the length that it gave the file is left.
+    GrowTo(usize),
+}
+
+impl Contents {
+    /// Returns the file as a process reads it.
+    pub(super) fn image(&self) -> &Image {
+        &self.cached
+    }
+
+    pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
+        self.change(Change::Write { at, bytes: bytes.to_vec() });
+    }
+
+    pub(super) fn set_len(&mut self, len: usize) {
+        if len != self.cached.bytes().len() {
+            self.change(Change::SetLen(len));
+        }
+    }
+
+    pub(super) fn sync(&mut self) {
+        self.changes.drain(..).for_each(|change| change.apply(&mut self.durable));
+    }
+
+    /// Linux marks the pages clean when it fails to write them, so the next sync skips them.
+    pub(super) fn fail_sync(&mut self) {
+        for change in &mut self.changes {
+            if let Change::Write { at, bytes } = change {
+                *change = Change::GrowTo(*at + bytes.len());
+                self.has_dropped_writes = true;
+            }
+        }
+    }
+
+    /// Returns what was lost, if anything was.
+    pub(super) fn cut_power(
+        &mut self,
+        choose: &mut impl FnMut(Odds) -> u32,
+    ) -> Option<&'static str> {
+        let dropped = std::mem::take(&mut self.has_dropped_writes);
+        let dropped = dropped.then_some("what was written before a failed sync");
+        let damage = self.save_some(choose);
+        let how = dropped.or(damage)?;
+        let is_damaged = self.cached.bytes() != self.durable.bytes();
+        self.cached = self.durable.clone();
+        is_damaged.then_some(how)
+    }
+
+    /// Applies a chosen part of the unsynced changes. Returns what is left out, if anything is.
+    fn save_some(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Option<&'static str> {
+        if self.changes.is_empty() {
+            return None;
+        }
+        let damage = choose(DAMAGE);
+        if damage == 0 {
+            self.sync();
+            return None;
+        }
+        let changes = std::mem::take(&mut self.changes);
+        Some(match damage {
+            1 => "all that was not synced",
+            2 => {
+                let torn = changes.len() - 1 - choose(up_to(changes.len() - 1)) as usize;
+                changes[..torn].iter().for_each(|change| change.apply(&mut self.durable));
+                if let Change::Write { at, bytes } = &changes[torn] {
+                    let kept = choose(up_to(bytes.len() - 1)) as usize;
+                    self.durable.write(*at, &bytes[..kept]);
+                }
+                "the end of what was not synced"
+            }
+            _ => {
+                let mut rng = Rng::new(choose(Odds::up_to(u32::from(u16::MAX))).into());
+                changes.iter().for_each(|change| change.apply_some(&mut self.durable, &mut rng));
+                "sectors of what was not synced"
+            }
+        })
+    }
+
+    fn change(&mut self, change: Change) {
+        change.apply(&mut self.cached);
+        self.changes.push(change);
+    }
+}
+
+impl Change {
+    fn apply(&self, file: &mut Image) {
+        match self {
+            Self::Write { at, bytes } => file.write(*at, bytes),
+            Self::SetLen(len) => file.set_len(*len),
+            Self::GrowTo(len) => file.grow_to(*len),
+        }
+    }
+
+    /// The file gets its new length, and each sector by chance its new contents. Those of the
+    /// others that are new read as zeros.
+    fn apply_some(&self, file: &mut Image, rng: &mut Rng) {
+        let Self::Write { at, bytes } = self else { return self.apply(file) };
+        file.grow_to(at + bytes.len());
+        let mut done = 0;
+        while done < bytes.len() {
+            let len = (SECTOR_LEN - (at + done) % SECTOR_LEN).min(bytes.len() - done);
+            if rng.below(2) == 0 {
+                file.write(at + done, &bytes[done..done + len]);
+            }
+            done += len;
+        }
+    }
+}
