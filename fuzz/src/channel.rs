@@ -146,7 +146,12 @@ impl World {
             (12, _) if self.wires.len() < WIRES_MAX => self.dial(),
             (13, _) if has_faults && input.below(8) == 0 => self.give_up(which),
             (14, _) if has_faults && input.below(8) == 0 => self.forget(),
-            (15, Some(wire)) if input.bit() => self.end(wire, input.below(3)),
+            (15, Some(wire)) if input.bit() => match input.below(3) {
+                0 if which == 1 && self.has_channels => {
+                    self.wires[wire].receiver.machine.go_away(self.now);
+                }
+                how => self.end(wire, how),
+            },
             (16..24, Some(wire)) => self.up(wire, 16 * len, input.below(8) != 0),
             (_, Some(wire)) => self.down(wire, input),
             (_, None) if self.wires.is_empty() => self.dial(),
@@ -195,6 +200,9 @@ impl World {
         self.outboxes[which].channel.give_up(Loss::Gone);
         self.check(which);
         let outbox = &mut self.outboxes[which];
+        if let Some(at) = outbox.wire {
+            outbox.channel.detach(&mut self.wires[at].sender.machine);
+        }
         outbox.channel = Channel::new(&self.config, MAILBOXES[which], outbox.channel.end());
         outbox.waiting.clear();
         outbox.wire = None;
@@ -216,13 +224,16 @@ impl World {
                 let machine = &mut self.wires[next].sender.machine;
                 if has_ended || channel.can_move_to(machine) {
                     channel.attach(now.mono, machine);
-                    *wire = Some(next);
+                    if let Some(at) = wire.replace(next) {
+                        channel.detach(&mut self.wires[at].sender.machine);
+                    }
                 }
             }
             channel.handle_timeout(now.mono);
-            let mut carrier = match wire.filter(|&at| Some(at) == latest) {
-                Some(at) => Carrier::Connection(&mut self.wires[at].sender.machine),
-                None => Carrier::None,
+            let mut carrier = match wire.map(|at| &mut self.wires[at].sender.machine) {
+                Some(machine) if *wire == latest => Carrier::Connection(machine),
+                Some(machine) if machine.finishes_channels() => Carrier::Finishing(machine),
+                _ => Carrier::None,
             };
             channel.pump(now, &mut carrier);
             self.check(which);

@@ -29,6 +29,13 @@ fn work(number: u32, millis: u32) -> Work {
     Work { number, millis }
 }
 
+/// A numbered message of any length, which `Client::one_way` can queue.
+#[message(name = "parcel")]
+struct Parcel {
+    number: u32,
+    content: Vec<u8>,
+}
+
 /// The numbers of the handlers that have begun, in order, and of those that ran to their end.
 #[derive(Default)]
 struct Seen {
@@ -95,6 +102,12 @@ impl Worker {
     async fn store(&self, cx: &Context, bytes: Bytes) {
         let number = u32::from_le_bytes(*bytes.first_chunk().expect("a number"));
         self.0.seen().begun.push(number);
+        cx.runtime().sleep(Duration::from_millis(10)).await;
+    }
+
+    #[method(one_way, serial)]
+    async fn parcel(&self, cx: &Context, parcel: View<Parcel>) {
+        self.0.seen().begun.push(parcel.number.to_native());
         cx.runtime().sleep(Duration::from_millis(10)).await;
     }
 

@@ -8,7 +8,9 @@ use chinwag_sim::{check, millis, secs};
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, join, join_all, select};
 
-use super::{Actor, ActorClient, Journal, Pair, Worker, WorkerClient, assert_in_order, work};
+use super::{
+    Actor, ActorClient, Journal, Pair, Parcel, Worker, WorkerClient, assert_in_order, work,
+};
 use crate::log::{self, Warnings};
 
 /// Twice as many small messages as a window holds.
@@ -179,6 +181,21 @@ fn a_receiver_that_leaves_finishes_every_accepted_message() {
 }
 
 #[test]
+fn a_receiver_that_leaves_gets_the_messages_that_were_queued_beyond_the_window() {
+    check(0..4, |world| async move {
+        let pair = Pair::start(&world).await;
+        let worker = pair.worker();
+        worker.call(&work(0, 0)).await.expect("it connects");
+        for number in 1..700 {
+            worker.0.one_way(&Parcel { number, content: vec![0; 8_000] }).expect("queued");
+        }
+        pair.server_leaves().await;
+        assert_in_order(&pair.journal.begun(), 700);
+        assert_eq!(worker.0.flush().await, Ok(()));
+    });
+}
+
+#[test]
 fn two_hundred_senders_to_one_serial_handler_all_flush() {
     check(0..1, |world| async move {
         let pair = Pair::start(&world).await;
@@ -264,6 +281,20 @@ fn a_slow_service_with_its_own_mailbox_delays_no_other_service() {
             assert!(world.now() - start < millis(100));
         }
         assert_eq!((pair.journal.begun().len(), of_actor.begun().len()), (2, 1));
+    });
+}
+
+#[test]
+fn a_slow_service_in_the_shared_mailbox_is_named_with_the_remedy() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, pair) = (Warnings::of_this_thread(), Pair::start(&world).await);
+        for number in 0..2 {
+            pair.worker().job(&work(number, 100_000)).await.expect("accepted");
+        }
+        world.run_for(secs(90)).await;
+        let lines = warnings.of(pair.server.id().get(), "own_mailbox");
+        assert!(matches!(&lines[..], [line] if line.contains("worker")), "{lines:?}");
     });
 }
 

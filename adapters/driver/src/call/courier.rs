@@ -131,11 +131,11 @@ impl Courier {
             }
             Ok(_) | Err(_) => Loss::Gone,
         };
-        // A receiver that leaves still confirms what it has got.
+        // A receiver that leaves still takes and confirms the accepted messages.
         let outboxes = &self.target.shared.links.mail;
         let is_closed = outboxes.close(now.mono, &self.outbox, why, |channel, is_link_open| {
             channel.dismiss_line();
-            is_link_open && channel.has_sent()
+            is_link_open && channel.awaits_receipt()
         });
         is_closed.then_some(now.mono)
     }

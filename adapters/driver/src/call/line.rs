@@ -82,12 +82,12 @@ impl Post {
         self.0.take().expect(Self::OWNED)
     }
 
-    /// Queues the message. Returns `None` if the outbox is closed; or if it has no carrier and the
-    /// sender has not just made sure that the peer `is_there`.
+    /// Queues the message. Returns `None` if the outbox is closed; or if no carrier takes it and
+    /// the sender has not just made sure that the peer `is_there`.
     #[inline]
     pub(super) fn queue(&mut self, now: Now, outbox: &Outbox, is_there: bool) -> Option<Offer> {
         outbox.with(now, By::Sender, |channel, carrier| {
-            if matches!(carrier, Carrier::None) && !is_there {
+            if matches!(carrier, Carrier::None | Carrier::Finishing(_)) && !is_there {
                 return None;
             }
             if let Err(error) = carrier.check(self.message()) {

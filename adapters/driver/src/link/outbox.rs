@@ -101,6 +101,9 @@ impl Outbox {
             Some((link, linked)) if link.is_usable() && linked.takes_messages() => {
                 Carrier::Connection(&mut linked.machine)
             }
+            Some((_, linked)) if linked.machine.finishes_channels() => {
+                Carrier::Finishing(&mut linked.machine)
+            }
             None if self.node.is_at(self.address.peer) => Carrier::Local,
             _ => Carrier::None,
         };
@@ -211,8 +214,14 @@ impl Outbox {
         }
         let trash = linked.machine.take_trash();
         drop(linked);
+        if let Some(replaced) = &replaced {
+            channel.detach(&mut replaced.state.lock().machine);
+        }
         self.publish(now.mono, state);
-        drop((trash, replaced));
+        drop(trash);
+        if let Some(replaced) = replaced {
+            replaced.bell.ring();
+        }
         if moves {
             next.bell.ring();
             self.bell.ring();
@@ -241,7 +250,14 @@ impl Outbox {
             channel.give_up(why);
         }
         let end = is_closed.then(|| channel.end());
+        let detached = link.clone().filter(|_| *is_closed);
+        if let Some(link) = &detached {
+            channel.detach(&mut link.state.lock().machine);
+        }
         self.publish(now, state);
+        if let Some(link) = detached {
+            link.bell.ring();
+        }
         end
     }
 }

@@ -35,6 +35,8 @@ pub enum Carrier<'a> {
     Local,
     /// The connection to which the channel is [attached](Channel::attach).
     Connection(&'a mut Connection),
+    /// That connection, while it only [finishes](Connection::finishes_channels) accepted messages.
+    Finishing(&'a mut Connection),
 }
 
 /// Accepted messages that may not have begun.
@@ -81,6 +83,8 @@ pub struct Channel {
     stalled_until: Instant,
     stall_len: Duration,
     moved_at: Instant,
+    /// Whether the last carrier was [finishing](Carrier::Finishing).
+    is_finishing: bool,
     losses: VecDeque<Lost>,
 }
 
@@ -102,6 +106,7 @@ impl Channel {
             stalled_until: Instant::ZERO,
             stall_len: config.room_wait_max,
             moved_at: Instant::ZERO,
+            is_finishing: false,
             losses: VecDeque::new(),
         }
     }
@@ -215,6 +220,12 @@ impl Channel {
         self.hear(now, connection);
     }
 
+    /// Lets `connection` go away without this channel's messages. Call it before another connection
+    /// is attached, and before the channel is dropped.
+    pub fn detach(&mut self, connection: &mut Connection) {
+        connection.set_backlog(self.mailbox, false);
+    }
+
     /// Takes the receipt that the attached connection has for this channel, also after its end.
     pub fn hear(&mut self, now: Instant, connection: &mut Connection) {
         let receipt = connection.reports.heard_of.take(self.mailbox);
@@ -258,16 +269,14 @@ impl Channel {
     /// Sends the messages that have room, and calls the senders that have.
     pub fn pump(&mut self, now: Now, carrier: &mut Carrier<'_>) {
         self.expire(now.mono);
-        self.line.set_suspended(now.mono, matches!(carrier, Carrier::None));
-        if self.resend_at.is_some() {
-            return;
+        self.is_finishing = matches!(carrier, Carrier::Finishing(_));
+        self.line.set_suspended(now.mono, self.is_finishing || matches!(carrier, Carrier::None));
+        let mut has_room = self.resend_at.is_none();
+        if let Carrier::Connection(connection) | Carrier::Finishing(connection) = carrier {
+            has_room = has_room && self.transmit(now, connection);
+            connection.set_backlog(self.mailbox, self.kept.len() > 0);
         }
-        if let Carrier::Connection(connection) = carrier
-            && !self.transmit(now, connection)
-        {
-            return;
-        }
-        if !self.line.is_empty() {
+        if has_room && !self.line.is_empty() {
             let Self { line, kept, mailbox, .. } = self;
             line.call(now.mono, |held, load, mark| {
                 (kept.load_before(mark) + held).has_room_for(load)
@@ -399,6 +408,11 @@ impl Channel {
         self.kept.sent() > 0
     }
 
+    /// Whether the attached connection may still settle a message, as long as it is open.
+    pub fn awaits_receipt(&self) -> bool {
+        self.has_sent() || self.is_finishing && self.kept.len() > 0
+    }
+
     /// Whether it has more to send, or a waiting sender. If not, it only waits for receipts, which
     /// also a connection brings that goes away.
     pub fn wants_carrier(&self) -> bool {
@@ -445,7 +459,7 @@ impl Carrier<'_> {
 
     fn ask_room(&mut self, mailbox: MailboxId, load: Load) -> bool {
         match self {
-            Self::None => false,
+            Self::None | Self::Finishing(_) => false,
             Self::Local => true,
             Self::Connection(connection) => {
                 connection.takes_channels() && connection.ask_room(mailbox, load.need())

@@ -88,6 +88,7 @@ impl Connection {
         if self.away.is_owed
             && matches!(self.phase, Phase::Open(_))
             && !(self.mailbox.has_waiting() || self.room.has_calls() || self.flows.has_new_calls())
+            && !(self.finishes_channels() && self.reports.heard_of.has_backlog())
         {
             self.away.send(&mut self.outbox);
         }

@@ -61,6 +61,11 @@ impl GoAway {
         self.drains_since.is_none()
     }
 
+    /// Whether one side leaves, both trust each other, and this side's frame is still to be sent.
+    pub(crate) const fn is_parting(&self) -> bool {
+        self.is_owed && !self.is_only_replaced() && !self.is_shut_out && self.of_local.is_none()
+    }
+
     /// This side withdraws its trust, and owes a frame that says why. Returns `false` if it has
     /// given a reason before.
     pub(crate) fn distrust(&mut self, why: Distrust) -> bool {

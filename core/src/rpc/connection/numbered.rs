@@ -127,6 +127,24 @@ impl Connection {
         self.reports.heard_of.record.is_some() && !self.is_going_away() && !self.is_closed()
     }
 
+    /// Whether the connection drains for a leave, and still sends the messages that channels have
+    /// accepted. Its `GoAway` follows once they are settled (§5.9.1).
+    pub fn finishes_channels(&self) -> bool {
+        let is_named = matches!(self.reports.heard_of.record, Some(Record::Named(_)));
+        is_named && self.away.is_parting() && !self.is_closed()
+    }
+
+    fn sends_messages(&self) -> bool {
+        self.takes_channels() || self.finishes_channels()
+    }
+
+    /// Notes whether an attached channel keeps a message.
+    #[inline]
+    pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
+        self.reports.heard_of.set_backlog(mailbox, has_backlog);
+        self.send_owed_go_away();
+    }
+
     /// Reads what a `Room` frame says of this side's channels. `more` is what its totals add.
     pub(super) fn on_receipts(
         &mut self,
@@ -147,7 +165,7 @@ impl Connection {
     fn check_needs(&mut self, now: Now) {
         let mut needs = core::mem::take(&mut self.reports.heard_of.needs);
         let count = needs.len();
-        needs.retain(|&mailbox, &mut need| self.takes_channels() && !self.fits(mailbox, need));
+        needs.retain(|&mailbox, &mut need| self.sends_messages() && !self.fits(mailbox, need));
         if needs.values().any(|need| need.large > 0) {
             self.reports.want(now.mono, true);
         }
@@ -225,7 +243,7 @@ impl Connection {
         need: Need,
         is_promised: bool,
     ) -> Result<u16, RequestError> {
-        let (Phase::Open(peer), true) = (&self.phase, self.takes_channels()) else {
+        let (Phase::Open(peer), true) = (&self.phase, self.sends_messages()) else {
             return Err(RequestError::GoingAway);
         };
         Limits::of(peer).check(request)?;

@@ -21,6 +21,8 @@ struct Carried {
     /// The number after that of the last message. A drop resets it, because the messages after a
     /// drop are not taken.
     end: u64,
+    /// Whether the sender's channel keeps a message, sent or not.
+    has_backlog: bool,
 }
 
 impl Carried {
@@ -139,6 +141,17 @@ impl Heard {
 
     pub(crate) fn sent(&mut self, label: Label) {
         self.channels.entry(label.mailbox).or_default().end = label.number + 1;
+    }
+
+    pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
+        if let Some(carried) = self.channels.get_mut(&mailbox) {
+            carried.has_backlog = has_backlog;
+        }
+    }
+
+    /// Whether any channel may still have to send, or to repeat, an accepted message.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.channels.values().any(|carried| carried.has_backlog)
     }
 
     /// Whether a message of this channel is sent and not settled.

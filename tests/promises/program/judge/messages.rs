@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chinwag::Code;
-use chinwag::protocol::rpc::config::{COPY_LEN_MAX, MAILBOX_WINDOW};
 use chinwag_sim::secs;
 
 use super::excuses::life_of;
@@ -102,29 +101,20 @@ impl Court<'_> {
         let inherits = op.via.parent.is_some() && matches!(op.via.timeout, Timeout::Short(_));
         let may_lack_room = (is_queued || op.via.parent.is_some()) && self.meets_a_leave(op, time);
         let is_refused = may_expire || inherits || self.may_be_refused(op, time);
-        is_refused || may_lack_room || self.meets_a_full_leaver(op, time) || self.was_gone(op, time)
+        is_refused || may_lack_room || self.was_gone(op, time)
     }
 
-    /// Whether the receiver has left while it may have lacked memory for this message or an earlier
-    /// one. The message is not sent again then, which `docs/rpc.md` lists as a limit.
-    fn meets_a_full_leaver(&self, op: &Op, time: &Range<Duration>) -> bool {
-        self.plan.held_max.is_some()
-            && self.has_peer_left(op, time)
-            && self.backlog(op, op.started.time) > COPY_LEN_MAX
-    }
-
-    /// Whether a message that was accepted without room may not have got any before its receiver
-    /// left: it was beyond the window, or may have had no connection yet.
+    /// Whether a message that was accepted without room may have had no connection yet when its
+    /// receiver left.
     fn meets_a_leave(&self, op: &Op, time: &Range<Duration>) -> bool {
         self.was(time, |trouble| {
             let Trouble::Left(run) = trouble else { return false };
             let leaver = &self.history.runs[run];
             let leaving = leaver.leaving.expect("it has begun to leave").time;
             let is_recent = op.started.time + secs(1) > leaving;
-            let is_beyond = || self.backlog(op, leaving) > MAILBOX_WINDOW;
             let is_queued = matches!(op.order.kind, Kind::OneWay(_));
             let has_stalled = self.was_slow(&life_of(op));
-            leaver.host == op.order.to && (is_queued || has_stalled) && (is_recent || is_beyond())
+            leaver.host == op.order.to && (is_queued || has_stalled) && is_recent
         })
     }
 
