@@ -51,7 +51,7 @@
 //! | for | see |
 //! |---|---|
 //! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`StartError`] |
-//! | who is in the cluster | [`Node::view`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
+//! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
 //! | seeds | [`Builder::seeds`], [`SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
 //! | services | [`Service`], [`Handler`], [`StreamHandler`], [`Message`], [`Context`], [`View`] |
 //! | messages that change, and other formats | [`Layouts`], [`check_layouts`], [`codec`], [the guide][messages] |
@@ -150,18 +150,12 @@ pub use base::secure::public as secure;
 pub use base::{limits, runtime, text};
 pub use bytes::Bytes;
 pub use chinwag_core as protocol;
-pub use chinwag_core::clock::{ParseTimestampError, Stamp, Timestamp};
-pub use chinwag_core::id::{Epoch, Incarnation, NodeId};
-pub use chinwag_core::layout::{Layout, TypeLayout};
-pub use chinwag_core::membership::{
-    AdvertiseError, BroadcastError, Cause, Config, Death, Event, EvictError, GoneMember, Member,
-    Metadata, MetadataError, Planes, SendError, Snapshot, State,
-};
-pub use chinwag_core::rpc::{AppError, Code, Fingerprint, Headers, HeadersError, Status};
-pub use chinwag_core::select::{
-    Candidate, Consistency, LocalFirst, Nearest, NodeSelector, Picks, PowerOfTwo, Rendezvous,
-    SelectError, Spread, Topology,
-};
+pub use chinwag_core::clock::Timestamp;
+pub use chinwag_core::id::NodeId;
+pub use chinwag_core::layout::Layout;
+pub use chinwag_core::membership::{Config, Event, Member};
+pub use chinwag_core::rpc::{Code, Status};
+pub use chinwag_core::select::Consistency;
 /// The archive format of messages, in the version that chinwag uses. With it a program needs no
 /// dependency of its own on rkyv: a derive names it by `#[rkyv(crate = chinwag::rkyv)]`.
 pub use rkyv;
@@ -169,70 +163,155 @@ pub use rkyv;
 #[cfg(feature = "secure")]
 pub use rustls;
 
-pub use base::leave_hook::{LeaveGuard, LeaveGuardError, Leaving};
-pub use base::life::LeaveReport;
-pub use base::node_runtime::{self, NodeRuntime};
-pub use base::runtime::{Ambient, Runtime};
+pub use base::node_runtime;
+pub use base::runtime::Runtime;
 #[cfg(feature = "secure")]
-pub use base::secure::{CertificateFault, Certificates, RefusalReason, Secret, SecretError};
-pub use base::seeds::{AddSeedError, SeedError, SeedProvider};
-pub use base::watch::{Members, WaitError, Watch};
+pub use base::secure::Secret;
+pub use base::watch::{Members, Watch};
 pub use call::balanced::Balanced;
-pub use call::client::{Client, Reply, Request};
-pub use call::fan_out::{Answer, Calls, FanOut, FanOutError};
-pub use call::group::Group;
-pub use call::options::CallOptions;
-pub use call::stream_call::{CallReader, StreamCall};
-#[cfg(feature = "tower")]
-pub use call::tower::TowerClient;
-#[cfg(feature = "secure")]
-pub use chinwag_core::seal::Mode as SecurityMode;
-pub use chinwag_core::seal::{KeyError, KeyId};
+pub use call::client::Client;
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
-pub use link::replaced::Replaced;
-pub use link::stream_halves::{Chunk, Incoming, Outgoing};
-pub use message::body;
-#[cfg(feature = "cbor")]
-pub use message::codec::Cbor;
-#[cfg(feature = "json")]
-pub use message::codec::Json;
-#[cfg(feature = "prost")]
-pub use message::codec::Proto;
-pub use message::codec::{self, Codec, Encoded};
-pub use message::layouts::Layouts;
-pub use message::malformed::Malformed;
-pub use message::method::{
-    Body, Described, Message, Method, Never, Payload, Raw, Received, Streaming,
-};
+pub use link::stream_halves::{Incoming, Outgoing};
+pub use message::{body, codec};
+pub use message::method::Raw;
 pub use message::view::View;
 pub use message::with;
-pub use node::builder::{Builder, OnRuntime};
+pub use node::builder::Builder;
 pub use node::clock::Clock;
-pub use node::connections::ConnectionStats;
 pub use node::extension::ClusterExtension;
-pub use node::follower::ConnectError;
-pub use node::guest::{Guest, GuestBuilder};
+pub use node::guest::Guest;
 pub use node::handle::Node;
-pub use node::identity::Identity;
-pub use node::leave::LeaveError;
 pub use node::on;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs name it here")]
 pub use node::on::NodeOn;
-#[cfg(feature = "secure")]
-pub use node::security::{RemoveKeyError, RequireCertificatesError, RequireError, Security};
-pub use node::start_error::StartError;
-pub use node::weak_node::WeakNode;
-pub use serve::context::{Caller, Context};
-pub use serve::layout_file::{LayoutsError, check_layouts, layouts_text};
-pub use serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
-pub use stats::counters::{MethodStats, Role, Stats};
-pub use stats::extension::{Counter, ExtensionMetric, Gauge, MetricError};
-pub use stats::health::Health;
-pub use stats::interceptor::{CallInfo, Interceptor};
-pub use stats::latency::Latency;
-pub use stats::metric::{Metric, MetricKind, MetricUnit};
-pub use stats::openmetrics::{OPENMETRICS_END, OPENMETRICS_TYPE};
-pub use stats::trace::{TRACEPARENT, TraceContext};
-pub use stats::view::ViewStats;
+pub use serve::context::Context;
+
+// Each of these names is also at the root, where programs of every release look for it.
+#[doc(hidden)]
+pub use self::{
+    client::*, cluster::*, error::*, messages::*, monitoring::*, security::*, select::*, server::*,
+};
+
+/// Members, their states and metadata, seeds, timestamps, and the life of a [`Node`].
+pub mod cluster {
+    pub use chinwag_core::clock::Stamp;
+    pub use chinwag_core::id::{Epoch, Incarnation};
+    pub use chinwag_core::membership::{
+        Cause, Death, GoneMember, Metadata, Planes, Snapshot, State,
+    };
+
+    pub use crate::base::leave_hook::{LeaveGuard, Leaving};
+    pub use crate::base::life::LeaveReport;
+    pub use crate::base::node_runtime::NodeRuntime;
+    pub use crate::base::runtime::Ambient;
+    pub use crate::base::seeds::SeedProvider;
+    pub use crate::node::builder::OnRuntime;
+    pub use crate::node::guest::GuestBuilder;
+    pub use crate::node::identity::Identity;
+    pub use crate::node::weak_node::WeakNode;
+}
+
+/// The traits that `#[service]` implements, and interceptors.
+pub mod server {
+    pub use crate::serve::context::Caller;
+    pub use crate::serve::service::{Handler, Methods, Service, StreamHandler};
+    pub use crate::stats::counters::Role;
+    pub use crate::stats::interceptor::{CallInfo, Interceptor};
+}
+
+/// Requests, replies, streams and fan-out, for use with a [`Client`].
+pub mod client {
+    pub use chinwag_core::rpc::Headers;
+
+    pub use crate::call::client::{Reply, Request};
+    pub use crate::call::fan_out::{Answer, Calls, FanOut};
+    pub use crate::call::options::CallOptions;
+    pub use crate::call::stream_call::{CallReader, StreamCall};
+    #[cfg(feature = "tower")]
+    pub use crate::call::tower::TowerClient;
+    pub use crate::link::replaced::Replaced;
+    pub use crate::link::stream_halves::Chunk;
+}
+
+/// The traits that `#[message]` implements, other body formats, and checks of layouts.
+pub mod messages {
+    pub use chinwag_core::layout::TypeLayout;
+    pub use chinwag_core::rpc::{AppError, Fingerprint};
+
+    #[cfg(feature = "cbor")]
+    pub use crate::message::codec::Cbor;
+    #[cfg(feature = "json")]
+    pub use crate::message::codec::Json;
+    #[cfg(feature = "prost")]
+    pub use crate::message::codec::Proto;
+    pub use crate::message::codec::{Codec, Encoded};
+    pub use crate::message::layouts::Layouts;
+    pub use crate::message::method::{
+        Body, Described, Message, Method, Never, Payload, Received, Streaming,
+    };
+    pub use crate::serve::layout_file::{check_layouts, layouts_text};
+}
+
+/// Selectors, which pick members for a [`Consistency`] level.
+pub mod select {
+    pub use chinwag_core::select::{
+        Candidate, LocalFirst, Nearest, NodeSelector, Picks, PowerOfTwo, Rendezvous, Spread,
+        Topology,
+    };
+
+    pub use crate::call::group::Group;
+}
+
+/// Certificates, and the keys of a running node.
+pub mod security {
+    pub use chinwag_core::seal::KeyId;
+    #[cfg(feature = "secure")]
+    pub use chinwag_core::seal::Mode as SecurityMode;
+
+    #[cfg(feature = "secure")]
+    pub use crate::base::secure::{CertificateFault, Certificates, RefusalReason};
+    #[cfg(feature = "secure")]
+    pub use crate::node::security::Security;
+}
+
+/// Counters, health, metrics and traces.
+pub mod monitoring {
+    pub use crate::node::connections::ConnectionStats;
+    pub use crate::stats::counters::{MethodStats, Stats};
+    pub use crate::stats::extension::{Counter, ExtensionMetric, Gauge};
+    pub use crate::stats::health::Health;
+    pub use crate::stats::latency::Latency;
+    pub use crate::stats::metric::{Metric, MetricKind, MetricUnit};
+    pub use crate::stats::openmetrics::{OPENMETRICS_END, OPENMETRICS_TYPE};
+    pub use crate::stats::trace::{TRACEPARENT, TraceContext};
+    pub use crate::stats::view::ViewStats;
+}
+
+/// Every error but [`Status`], which is the failure of a call.
+pub mod error {
+    pub use chinwag_core::clock::ParseTimestampError;
+    pub use chinwag_core::membership::{
+        AdvertiseError, BroadcastError, EvictError, MetadataError, SendError,
+    };
+    pub use chinwag_core::rpc::HeadersError;
+    pub use chinwag_core::seal::KeyError;
+    pub use chinwag_core::select::SelectError;
+
+    pub use crate::base::leave_hook::LeaveGuardError;
+    #[cfg(feature = "secure")]
+    pub use crate::base::secure::SecretError;
+    pub use crate::base::seeds::{AddSeedError, SeedError};
+    pub use crate::base::watch::WaitError;
+    pub use crate::call::fan_out::FanOutError;
+    pub use crate::message::malformed::Malformed;
+    pub use crate::node::follower::ConnectError;
+    pub use crate::node::leave::LeaveError;
+    #[cfg(feature = "secure")]
+    pub use crate::node::security::{RemoveKeyError, RequireCertificatesError, RequireError};
+    pub use crate::node::start_error::StartError;
+    pub use crate::serve::layout_file::LayoutsError;
+    pub use crate::serve::service::AddServiceError;
+    pub use crate::stats::extension::MetricError;
+}

@@ -12,7 +12,17 @@ mod adapter;
 
 pub use adapter::Smol;
 pub use chinwag;
+// rustdoc would show every name of a glob, so the names to show follow it.
+#[cfg(feature = "secure")]
+pub use chinwag::Secret;
+#[doc(hidden)]
 pub use chinwag::*;
+pub use chinwag::{
+    Balanced, Builder, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency, Context,
+    Event, Incoming, Member, Members, NodeId, Outgoing, Raw, Runtime, Status, Timestamp, View,
+    Watch, client, cluster, codec, error, limits, messages, monitoring, on, protocol, rkyv,
+    runtime, security, select, server,
+};
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{SmolLayout as Layout, smol_message as message, smol_service as service};
 

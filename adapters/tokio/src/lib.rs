@@ -56,7 +56,17 @@ mod adapter;
 
 pub use adapter::Tokio;
 pub use chinwag;
+// rustdoc would show every name of a glob, so the names to show follow it.
+#[cfg(feature = "secure")]
+pub use chinwag::Secret;
+#[doc(hidden)]
 pub use chinwag::*;
+pub use chinwag::{
+    Balanced, Builder, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency, Context,
+    Event, Incoming, Member, Members, NodeId, Outgoing, Raw, Runtime, Status, Timestamp, View,
+    Watch, client, cluster, codec, error, limits, messages, monitoring, on, protocol, rkyv,
+    runtime, security, select, server,
+};
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{
     TokioLayout as Layout, tokio_message as message, tokio_service as service,

@@ -27,13 +27,13 @@ use crate::node::start::is_own_address;
 impl Node {
     /// Who is in the cluster, and who died or left and is still remembered: the latest view,
     /// without a lock.
-    pub fn view(&self) -> Members {
+    pub fn members(&self) -> Members {
         self.shared().board.members()
     }
 
-    /// The same as [`Node::view`].
-    pub fn members(&self) -> Members {
-        self.view()
+    /// The same as [`Node::members`].
+    pub fn view(&self) -> Members {
+        self.members()
     }
 
     /// The events from now on, and the view they start from.

@@ -111,13 +111,29 @@ pub enum Planes {
 ///
 /// Durations are on the node's monotonic clock. Defaults are those of [`Config::lan`]; figures of
 /// the other presets are in `docs/protocol.md` §4.12, which a test compares with the code.
+///
+/// Most programs set at most the first five fields. The others tune the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The cluster's name: nodes with another name are not heard. At most 255 bytes. Default
     /// `"chinwag"`.
     pub cluster: String,
+    /// A member whose process or host stands still for this long is not declared dead, however
+    /// large the cluster is; one that is silent for longer is, soon after (§4.5). At least twice
+    /// `probe_timeout_max`. Default 8 s.
+    pub pause_forgiven: Duration,
     /// Which planes are used. Default [`Planes::Both`].
     pub planes: Planes,
+    /// Whether a member is declared dead at once when its host says that its process has ended
+    /// (§4.15), by this node, and this node by others. Off where the address that a node advertises
+    /// is not one of its own host, as behind a proxy: a driver sees to that. `Builder::start`
+    /// also switches it off on Windows. Default true; false in [`Config::wan`].
+    pub refusals: bool,
+    /// Whether this node takes itself out of the cluster while its link is bad (§4.16). Default
+    /// false: a partition of a small cluster can look like a bad link, and keep a member out for
+    /// half a minute after it has healed. Without datagrams it never does.
+    pub quarantine: bool,
+
     /// Bytes of one datagram at most, 1,204 to 65,507; with a secret, 1,232 at least. Default
     /// 1,400. A driver that seals datagrams gives the machine 28 fewer.
     pub datagram_len_max: usize,
@@ -139,10 +155,6 @@ pub struct Config {
     pub nacks: bool,
     /// The highest awareness score (Lifeguard's S); 0 switches the scaling off. Default 8.
     pub awareness_max: u8,
-    /// A member whose process or host stands still for this long is not declared dead, however
-    /// large the cluster is; one that is silent for longer is, soon after (§4.5). At least twice
-    /// `probe_timeout_max`. Default 8 s.
-    pub pause_forgiven: Duration,
     /// A suspicion that nobody confirms lasts this many times as long (Lifeguard's beta); 1
     /// switches the shrinking off. Default 6.
     pub suspicion_max_mult: u32,
@@ -159,15 +171,6 @@ pub struct Config {
     /// them: each node probes all members in random order, nothing but an ack shows that one lives
     /// (§4.3.6), a nack is no accusation, and news waits for the gossip tick. Default false.
     pub probes_as_published: bool,
-    /// Whether a member is declared dead at once when its host says that its process has ended
-    /// (§4.15), by this node, and this node by others. Off where the address that a node advertises
-    /// is not one of its own host, as behind a proxy: a driver sees to that. `Builder::start`
-    /// also switches it off on Windows. Default true; false in [`Config::wan`].
-    pub refusals: bool,
-    /// Whether this node takes itself out of the cluster while its link is bad (§4.16). Default
-    /// false: a partition of a small cluster can look like a bad link, and keep a member out for
-    /// half a minute after it has healed. Without datagrams it never does.
-    pub quarantine: bool,
     /// Whether a node that finds its own timers late by more than `probe_timeout_max` passes no
     /// verdicts for the time it slept. Default true.
     pub pause_guard: bool,

@@ -105,6 +105,8 @@ pub const ANSWERS_FACTOR: usize = 4;
 ///
 /// Values outside the stated ranges are refused by [`Config::validate`] and moved to the nearest
 /// end of the range by [`Connection::new`](crate::rpc::Connection::new), which cannot fail.
+///
+/// Most programs set at most the first five fields. The others tune buffers and timers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Calls from the peer that are open at once, and calls to it: 1..=16,384. The lower value of
@@ -117,15 +119,21 @@ pub struct Config {
     /// Bytes of one message's body that are accepted: 1,024..=128 MiB. Default 16 MiB: one such
     /// message is held in memory whole, per connection.
     pub message_len_max: u32,
-    /// Bytes of one message's encoded headers that are accepted: 256..=32 KiB. Default 8 KiB, what
-    /// web servers settled on.
-    pub headers_len_max: u32,
     /// Bytes of requests and one-way messages of more than 8 KiB that are held for the peer,
     /// whoever holds them: at least twice `message_len_max`, ..=1 GiB. Default 64 MiB: four of the
     /// largest, or thousands of ten kilobytes, each of which a handler may keep for as long as it
     /// likes. Nested calls may exceed it by one message for each depth up to 7, so that they cannot
     /// wait for each other. As many bytes of one-way messages to the peer may wait here.
     pub request_budget: u32,
+    /// Calls that wait for room: 1..=1,048,576, which is the default. Set it to shed load. One
+    /// caller may have as many as are left for all others: half of them while it is alone.
+    pub waiting_calls_max: usize,
+    /// Time that open calls have to end after a go-away. Default 30 s.
+    pub drain_timeout: Duration,
+
+    /// Bytes of one message's encoded headers that are accepted: 256..=32 KiB. Default 8 KiB, what
+    /// web servers settled on.
+    pub headers_len_max: u32,
     /// Bytes that the streams of the peer's calls are promised together, and those of the calls to
     /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB. Unless
     /// it is lowered, further streams of this node's own calls draw on the overflow of the node.
@@ -149,9 +157,6 @@ pub struct Config {
     #[deprecated(note = "an answer is kept until it is taken")]
     pub answer_wait_max: Duration,
 
-    /// Calls that wait for room: 1..=1,048,576, which is the default. Set it to shed load. One
-    /// caller may have as many as are left for all others: half of them while it is alone.
-    pub waiting_calls_max: usize,
     /// Bytes of calls that wait for room, and of one-way messages: at least 64 KiB. By default there
     /// is no limit, since whoever waits for a call holds its memory anyway. Set it to shed load.
     pub waiting_len_max: usize,
@@ -204,8 +209,6 @@ pub struct Config {
     pub keepalive_idle: Duration,
     /// Silence after a ping that ends the connection. Default 10 s.
     pub keepalive_timeout: Duration,
-    /// Time that open calls have to end after a go-away. Default 30 s.
-    pub drain_timeout: Duration,
 
     /// The lowest stream version spoken. For tests of the negotiation; default
     /// [`STREAM_VERSION_MIN`](crate::rpc::STREAM_VERSION_MIN).
