@@ -20,8 +20,8 @@ pub use chinwag::*;
 pub use chinwag::{
     Balanced, Builder, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency, Context,
     Event, Incoming, Member, Members, NodeId, Outgoing, Raw, Runtime, Status, Timestamp, View,
-    Watch, client, cluster, codec, error, limits, messages, monitoring, on, protocol, rkyv,
-    runtime, security, select, server,
+    Watch, body, client, cluster, codec, error, limits, messages, monitoring, on, protocol, rkyv,
+    runtime, security, select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

@@ -173,10 +173,10 @@ pub use call::client::Client;
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
 pub use link::stream_halves::{Incoming, Outgoing};
-pub use message::{body, codec};
 pub use message::method::Raw;
 pub use message::view::View;
 pub use message::with;
+pub use message::{body, codec};
 pub use node::builder::Builder;
 pub use node::clock::Clock;
 pub use node::extension::ClusterExtension;
