@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::{
-    Code, Config, Context, Handler, Message, Methods, NodeId, Role, Service, Status, View,
+    Code, Config, Context, Message, NodeId, Role, Service, Status, View, message, service,
 };
 
 /// How long a replica pauses: on the scale of a collection of garbage, or of a slow disk.
@@ -21,18 +21,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 const PAUSE_EVERY: u64 = 20;
 const LOOKUPS: u64 = 200;
 
-/// Asks for what a key holds.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+/// Asks for what a key holds. Only an idempotent call can be hedged.
+#[message(name = "lookup", reply = u64, idempotent)]
 pub struct Lookup {
     /// The key to look up.
     pub key: u64,
-}
-
-impl Message for Lookup {
-    type Reply = u64;
-    const NAME: &'static str = "lookup";
-    /// Reading twice is as good as once, or it could not be hedged.
-    const IDEMPOTENT: bool = true;
 }
 
 /// One of several that hold the same. Its clones are one.
@@ -41,15 +34,9 @@ pub struct Replica {
     abandoned: Arc<AtomicU64>,
 }
 
-impl Service for Replica {
-    const NAME: &'static str = "replica";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Lookup>();
-    }
-}
-
-impl Handler<Lookup> for Replica {
-    async fn handle(&self, cx: &Context, lookup: View<Lookup>) -> Result<u64, Status> {
+#[service(name = "replica")]
+impl Replica {
+    async fn lookup(&self, cx: &Context, lookup: View<Lookup>) -> Result<u64, Status> {
         let node = cx.node().ok_or_else(|| Status::new(Code::Unavailable, "the node has ended"))?;
         if lookup.key % PAUSE_EVERY == node.id().get() {
             let waits = Abandoned(&self.abandoned);

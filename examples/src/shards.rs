@@ -16,15 +16,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chinwag::{
-    AppError, Code, Context, Group, Handler, Identity, Incoming, Message, Methods, Never, Node,
-    Outgoing, Picks, Service, Status, StreamHandler, Streaming, View, WeakNode,
+    Code, Context, Group, Identity, Node, Outgoing, Picks, Status, View, WeakNode, message, service,
 };
 use chinwag_admin::Admin;
 use chinwag_tokio::Secret;
 use clap::Parser;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Method, Request, StatusCode};
-use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::web::{self, Answer, answer};
 
@@ -67,16 +65,13 @@ fn settings(file: &str) -> Result<Settings, config::ConfigError> {
 }
 
 /// Why a node did not do what it was asked.
-#[derive(Archive, Serialize, Deserialize, Debug, PartialEq)]
+#[message(app_error = "shards")]
+#[derive(Debug, PartialEq)]
 pub enum ShardError {
     /// As this node sees the cluster, the key belongs to others.
     NotOwner,
     /// The value has so many bytes.
     TooLong(u64),
-}
-
-impl AppError for ShardError {
-    const NAME: &'static str = "shards";
 }
 
 impl fmt::Display for ShardError {
@@ -89,33 +84,18 @@ impl fmt::Display for ShardError {
 }
 
 /// When a value was written, and the value. The later write wins, in whatever order they arrive.
-#[derive(Archive, Serialize, Clone, Default)]
+#[message]
+#[derive(Clone, Default)]
 struct Entry(u64, Vec<u8>);
 
-#[derive(Archive, Serialize)]
+#[message(name = "get", reply = Option<Entry>)]
 struct Get(String);
-impl Message for Get {
-    type Reply = Option<Entry>;
-    const NAME: &'static str = "get";
-}
 
-#[derive(Archive, Serialize)]
+#[message(name = "put")]
 struct Put(String, Entry);
-impl Message for Put {
-    type Reply = ();
-    const NAME: &'static str = "put";
-}
 
-#[derive(Archive, Serialize)]
+#[message(name = "scan", outgoing = String)]
 struct Scan;
-impl Message for Scan {
-    type Reply = ();
-    const NAME: &'static str = "scan";
-}
-impl Streaming for Scan {
-    type In = Never;
-    type Out = String;
-}
 
 struct Shard {
     entries: Mutex<BTreeMap<String, Entry>>,
@@ -142,22 +122,14 @@ impl Shard {
 
 struct Shards(Arc<Shard>);
 
-impl Service for Shards {
-    const NAME: &'static str = "shards";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Get>().add::<Put>().add_stream::<Scan>();
-    }
-}
-
-impl Handler<Get> for Shards {
-    async fn handle(&self, cx: &Context, get: View<Get>) -> Result<Option<Entry>, Status> {
+#[service(name = "shards")]
+impl Shards {
+    async fn get(&self, cx: &Context, get: View<Get>) -> Result<Option<Entry>, Status> {
         self.0.check_owner(cx, &get.0)?;
         Ok(self.0.with(|entries| entries.get(get.0.as_str()).cloned()))
     }
-}
 
-impl Handler<Put> for Shards {
-    async fn handle(&self, cx: &Context, put: View<Put>) -> Result<(), Status> {
+    async fn put(&self, cx: &Context, put: View<Put>) -> Result<(), Status> {
         let (key, stamp, value) = (put.0.as_str(), put.1.0.to_native(), &put.1.1);
         self.0.check_owner(cx, key)?;
         if value.len() > VALUE_LEN_MAX {
@@ -171,13 +143,8 @@ impl Handler<Put> for Shards {
         });
         Ok(())
     }
-}
 
-impl StreamHandler<Scan> for Shards {
-    #[rustfmt::skip]
-    async fn handle(
-        &self, _: &Context, _: View<Scan>, _: Incoming<Never>, mut keys: Outgoing<String>,
-    ) -> Result<(), Status> {
+    async fn scan(&self, _: View<Scan>, mut keys: Outgoing<String>) -> Result<(), Status> {
         for key in self.0.with(|entries| entries.keys().cloned().collect::<Vec<_>>()) {
             keys.send(&key).await?; // waits for a slow reader
         }

@@ -6,7 +6,8 @@ use chinwag::{Event, Node, Timestamp};
 use chinwag_sim::check::Captured;
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::encrypted::{Adder, all_call_all, assert_no_trouble, cluster, secret, total};
+use crate::echo::Echo;
+use crate::encrypted::{all_call_all, assert_no_trouble, cluster, secret, total};
 use crate::rollout::{certificates, config};
 
 fn index(world: &World, len: usize) -> usize {
@@ -86,8 +87,7 @@ fn s4_9_12_the_secret_without_a_certificate_ends_no_member() {
         let configure = |builder: chinwag::Builder<_>, host| {
             builder.secret(secret(0)).certificates(certificates(host))
         };
-        let nodes =
-            world.cluster_with(4, config(), configure, |node| node.add_service(Adder)).await;
+        let nodes = world.cluster_with(4, config(), configure, |node| node.add_service(Echo)).await;
         world.run_for(secs(5)).await;
         let mut watches: Vec<_> = nodes.iter().map(Node::watch).collect();
         let refused = || total(&nodes, |stats| stats.membership.updates_refused);
@@ -116,7 +116,7 @@ fn s5_7_8_a_flood_of_connections_keeps_no_newcomer_out() {
         let configure =
             |builder: chinwag::Builder<_>, _| builder.secret(secret(0)).connections_max(32);
         let mut nodes =
-            world.cluster_with(3, config(), configure, |node| node.add_service(Adder)).await;
+            world.cluster_with(3, config(), configure, |node| node.add_service(Echo)).await;
         world.run_for(secs(3)).await;
         world.now_goes_wrong().lasting(secs(2)).leave(2);
         world.run_for(secs(1)).await;

@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use chinwag::protocol::rpc;
 use chinwag::{
-    Builder, Code, Config, Consistency, Context, Handler, Message, Methods, Node, NodeSelector,
-    OnRuntime, Picks, SelectError, Service, Status, Topology, View,
+    Builder, Code, Config, Consistency, Context, Node, NodeSelector, OnRuntime, Picks, SelectError,
+    Status, Topology, View, message, service,
 };
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+
+use crate::echo::{Add, Echo};
 
 /// Its handler never answers; it writes down when it began and when it was dropped.
 #[derive(Clone)]
@@ -31,50 +33,15 @@ struct HandlerLog {
     waker: Option<Waker>,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "wait")]
 struct Wait;
 
-impl Message for Wait {
-    type Reply = ();
-    const NAME: &'static str = "wait";
-}
-
-impl Service for Waits {
-    const NAME: &'static str = "waits";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Wait>().add::<Through>();
-    }
-}
-
-/// Waits at the member with this id, behind all that are between, for as long as its caller does.
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy)]
-struct Through {
-    to: u64,
-    last: Last,
-}
-
-/// How the last one is called.
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy)]
-enum Last {
-    Client,
-    Balanced,
-    FanOut,
-}
-
-impl Message for Through {
-    type Reply = ();
-    const NAME: &'static str = "through";
-}
-
-impl Handler<Through> for Waits {
-    async fn handle(&self, cx: &Context, through: View<Through>) -> Result<(), Status> {
+#[service(name = "waits")]
+impl Waits {
+    async fn through(&self, cx: &Context, through: View<Through>) -> Result<(), Status> {
         let (next, to) = (cx.node().map_or(0, |node| node.id().get()) + 1, through.to.to_native());
         let client = cx.client::<Self>(next).without_timeout();
-        let last = match through.last {
-            ArchivedLast::Client => Last::Client,
-            ArchivedLast::Balanced => Last::Balanced,
-            ArchivedLast::FanOut => Last::FanOut,
-        };
+        let last = through.into_owned()?.last;
         if next < to {
             return client.call(&Through { to, last }).await.map(drop);
         }
@@ -90,21 +57,8 @@ impl Handler<Through> for Waits {
             }
         }
     }
-}
 
-/// Chooses nobody but this member.
-struct Only(u64);
-
-impl NodeSelector for Only {
-    fn select(&self, _: &Topology, _: Consistency, picks: &mut Picks) -> Result<(), SelectError> {
-        picks.clear();
-        picks.push(self.0.into());
-        Ok(())
-    }
-}
-
-impl Handler<Wait> for Waits {
-    async fn handle(&self, _: &Context, _: View<Wait>) -> Result<(), Status> {
+    async fn wait(&self, _: View<Wait>) {
         struct Dropped<'a>(&'a Waits);
         impl Drop for Dropped<'_> {
             fn drop(&mut self) {
@@ -119,7 +73,35 @@ impl Handler<Wait> for Waits {
             log.began.push(now);
             log.waker.take().into_iter().for_each(Waker::wake);
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Waits at the member with this id, behind all that are between, for as long as its caller does.
+#[message(name = "through")]
+#[derive(Clone, Copy)]
+struct Through {
+    to: u64,
+    last: Last,
+}
+
+/// How the last one is called.
+#[message]
+#[derive(Clone, Copy)]
+enum Last {
+    Client,
+    Balanced,
+    FanOut,
+}
+
+/// Chooses nobody but this member.
+struct Only(u64);
+
+impl NodeSelector for Only {
+    fn select(&self, _: &Topology, _: Consistency, picks: &mut Picks) -> Result<(), SelectError> {
+        picks.clear();
+        picks.push(self.0.into());
+        Ok(())
     }
 }
 
@@ -320,30 +302,6 @@ fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
     });
 }
 
-/// Answers at once.
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Ask;
-
-impl Message for Ask {
-    type Reply = u64;
-    const NAME: &'static str = "ask";
-}
-
-struct Oracle;
-
-impl Service for Oracle {
-    const NAME: &'static str = "oracle";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Ask>();
-    }
-}
-
-impl Handler<Ask> for Oracle {
-    async fn handle(&self, _: &Context, _: View<Ask>) -> Result<u64, Status> {
-        Ok(7)
-    }
-}
-
 /// Calls that begin before the connection is made do not know how few of them the peer takes at
 /// once. Those that were too many are sent again, however often, because none of them was sent
 /// (`docs/protocol.md` §5.4).
@@ -359,16 +317,16 @@ fn a_burst_on_a_new_connection_is_answered_whole() {
         config.sync_interval = secs(3_000);
         // Nodes that observe each other stay connected (§4.15.1).
         config.refusals = false;
-        let add = |node: &Node| node.add_service(Oracle);
+        let add = |node: &Node| node.add_service(Echo);
         let nodes = world.cluster_with(2, config, narrow, add).await;
         // Until the connection of the join has closed, because it is idle.
         world.run_for(secs(400)).await;
         assert_eq!(nodes[0].stats().connections, 0, "the burst opens a new connection");
         let answers = Arc::new(Mutex::new(Vec::new()));
         for _ in 0..BURST {
-            let (client, answers) = (nodes[0].client::<Oracle>(2), answers.clone());
+            let (client, answers) = (nodes[0].client::<Echo>(2), answers.clone());
             nodes[0].spawn(async move {
-                let answer = client.call(&Ask).await.map(|seven| seven.to_native());
+                let answer = client.call(&Add(6)).await.map(|seven| seven.to_native());
                 answers.lock().expect("nobody panics with it").push(answer);
             });
         }
@@ -403,24 +361,12 @@ struct Busy {
     world: World,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "enter", idempotent)]
 struct Enter;
 
-impl Message for Enter {
-    type Reply = ();
-    const NAME: &'static str = "enter";
-    const IDEMPOTENT: bool = true;
-}
-
-impl Service for Busy {
-    const NAME: &'static str = "busy";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Enter>();
-    }
-}
-
-impl Handler<Enter> for Busy {
-    async fn handle(&self, _: &Context, _: View<Enter>) -> Result<(), Status> {
+#[service(name = "busy")]
+impl Busy {
+    async fn enter(&self, _: View<Enter>) -> Result<(), Status> {
         if self.world.now() >= self.until {
             return Ok(());
         }
@@ -452,28 +398,16 @@ fn a_balanced_call_outlasts_a_moment_of_overload() {
 #[derive(Clone, Default)]
 struct Counts(Arc<AtomicUsize>);
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "tick")]
 struct Tick;
 
-impl Message for Tick {
-    type Reply = ();
-    const NAME: &'static str = "tick";
-}
-
-impl Service for Counts {
-    const NAME: &'static str = "counts";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Tick>();
-    }
-}
-
-impl Handler<Tick> for Counts {
-    async fn handle(&self, cx: &Context, _: View<Tick>) -> Result<(), Status> {
+#[service(name = "counts")]
+impl Counts {
+    async fn tick(&self, cx: &Context, _: View<Tick>) {
         if let Some(moment) = cx.node().map(|node| node.sleep(millis(1))) {
             moment.await;
         }
         self.0.fetch_add(1, Ordering::Relaxed);
-        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use chinwag::{AddServiceError, Context, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag::{AddServiceError, Context, Node, Status, View, message, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs, step};
 
@@ -16,23 +16,12 @@ struct Tickets {
     is_sound: bool,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "draw", reply = u64)]
 struct Draw;
 
-impl Message for Draw {
-    type Reply = u64;
-    const NAME: &'static str = "draw";
-}
-
-impl Service for Tickets {
-    const NAME: &'static str = "tickets";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Draw>();
-    }
-}
-
-impl Handler<Draw> for Tickets {
-    async fn handle(&self, cx: &Context, _: View<Draw>) -> Result<u64, Status> {
+#[service(name = "tickets")]
+impl Tickets {
+    async fn draw(&self, cx: &Context, _: View<Draw>) -> Result<u64, Status> {
         if self.is_sound {
             return Ok(self.next.fetch_add(1, Ordering::SeqCst));
         }

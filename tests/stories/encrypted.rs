@@ -6,45 +6,21 @@ mod rotation;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{
-    Config, Context, Event, Handler, Message, Methods, Node, Secret, Service, Status, View, Watch,
-};
+use chinwag::{Config, Event, Node, Secret, Watch};
 use chinwag_sim::explore::search;
 use chinwag_sim::fault::Quality;
 use chinwag_sim::repeat::Twice;
 use chinwag_sim::run::{Faults, Level, Scenario};
 use chinwag_sim::{World, check, secs, step_back};
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
-pub(crate) struct Add(pub(crate) u64);
-
-impl Message for Add {
-    type Reply = u64;
-    const NAME: &'static str = "add";
-}
-
-#[derive(Clone)]
-pub(crate) struct Adder;
-
-impl Service for Adder {
-    const NAME: &'static str = "adder";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Add>();
-    }
-}
-
-impl Handler<Add> for Adder {
-    async fn handle(&self, _: &Context, add: View<Add>) -> Result<u64, Status> {
-        Ok(add.0.to_native() + 1)
-    }
-}
+use crate::echo::{Add, Echo};
 
 pub(crate) fn secret(seed: u8) -> Secret {
     Secret::from_bytes([seed; 32])
 }
 
 pub(crate) async fn cluster(world: &World, count: usize) -> Vec<Node> {
-    let boot = |node: &Node| node.add_service(Adder);
+    let boot = |node: &Node| node.add_service(Echo);
     world.cluster_with(count, Config::lan(), |builder, _| builder.secret(secret(0)), boot).await
 }
 
@@ -52,7 +28,7 @@ pub(crate) async fn cluster(world: &World, count: usize) -> Vec<Node> {
 pub(crate) async fn all_call_all(nodes: &[Node]) {
     for from in nodes {
         for to in nodes.iter().filter(|to| to.id() != from.id()) {
-            let answered = from.client::<Adder>(to.id()).call(&Add(1)).await;
+            let answered = from.client::<Echo>(to.id()).call(&Add(1)).await;
             assert_eq!(answered.map(|sum| sum.to_native()), Ok(2), "{from:?} calls {to:?}");
         }
     }
@@ -156,7 +132,7 @@ fn s2_7_keys_change_while_anything_goes_wrong() {
         let known = keys.clone();
         let boot = move |node: &Node| {
             take_over(node, &known.lock().expect("not poisoned"));
-            node.add_service(Adder)
+            node.add_service(Echo)
         };
         world.cluster_with(5, Config::lan(), configure, boot).await;
         world.swarm(secs(40));

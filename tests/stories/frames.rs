@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use chinwag::{Context, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag::{Context, Node, View, message, service};
 use chinwag_sim::run::{Level, Scenario, run};
 use chinwag_sim::trace::frames::{Frame, Kind};
 use chinwag_sim::trace::record::RecordKind;
@@ -17,45 +17,26 @@ struct Register {
     text: Arc<Mutex<String>>,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "put", reply = u32)]
 struct Put {
     text: String,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "get", reply = String)]
 struct Get;
 
-impl Message for Put {
-    type Reply = u32;
-    const NAME: &'static str = "put";
-}
-
-impl Message for Get {
-    type Reply = String;
-    const NAME: &'static str = "get";
-}
-
-impl Service for Register {
-    const NAME: &'static str = "register";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Put>();
-        methods.add::<Get>();
-    }
-}
-
-impl Handler<Put> for Register {
-    async fn handle(&self, cx: &Context, put: View<Put>) -> Result<u32, Status> {
+#[service(name = "register")]
+impl Register {
+    async fn put(&self, cx: &Context, put: View<Put>) -> u32 {
         if let Some(node) = cx.node() {
             node.sleep(millis(5)).await;
         }
         put.text.as_str().clone_into(&mut self.text.lock().expect("whole"));
-        Ok(put.text.len().try_into().unwrap_or(u32::MAX))
+        put.text.len().try_into().unwrap_or(u32::MAX)
     }
-}
 
-impl Handler<Get> for Register {
-    async fn handle(&self, _: &Context, _: View<Get>) -> Result<String, Status> {
-        Ok(self.text.lock().expect("whole").clone())
+    async fn get(&self, _: View<Get>) -> String {
+        self.text.lock().expect("whole").clone()
     }
 }
 

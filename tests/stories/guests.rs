@@ -1,33 +1,21 @@
 //! A guest under faults: it finds the members again, and no member ever takes it for one.
 
 use chinwag::{
-    AddServiceError, Consistency, Context, Event, Guest, Handler, Member, Message, Methods, Node,
-    NodeSelector, Picks, SelectError, Service, Status, Topology, View,
+    AddServiceError, Consistency, Context, Event, Guest, Member, Node, NodeSelector, Picks,
+    SelectError, Topology, View, message, service,
 };
 use chinwag_sim::check::{World, check, secs};
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "who", reply = u64, idempotent)]
 struct Who;
-
-impl Message for Who {
-    type Reply = u64;
-    const NAME: &'static str = "who";
-    const IDEMPOTENT: bool = true;
-}
 
 struct Named;
 
-impl Service for Named {
-    const NAME: &'static str = "named";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Who>();
-    }
-}
-
-impl Handler<Who> for Named {
-    async fn handle(&self, cx: &Context, _: View<Who>) -> Result<u64, Status> {
+#[service(name = "named")]
+impl Named {
+    async fn who(&self, cx: &Context, _: View<Who>) -> u64 {
         assert!(cx.caller().is_guest, "nobody else calls");
-        Ok(cx.node().map_or(0, |node| node.id().get()))
+        cx.node().map_or(0, |node| node.id().get())
     }
 }
 

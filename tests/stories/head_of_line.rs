@@ -3,45 +3,8 @@
 
 use std::time::Duration;
 
-use chinwag::{
-    Bytes, Client, Context, Handler, Incoming, Method, Methods, Node, Outgoing, Raw, Service,
-    Status, StreamHandler, Streaming,
-};
+use chinwag::{Bytes, Context, Incoming, Node, Outgoing, Raw, Status, service};
 use chinwag_sim::{World, check, millis, secs};
-
-/// Waits until the world ends.
-struct Hold;
-/// Answers with as many bytes as the request says.
-struct Fetch;
-/// Answers after 100 ms.
-struct Pause;
-/// Takes bytes.
-struct Put;
-/// Gives every chunk back.
-struct Echo;
-/// Takes no chunk, and sends chunks until it is blocked.
-struct Stall;
-
-macro_rules! methods {
-    ($($name:ident: $text:literal),*) => {$(
-        impl Method for $name {
-            type Request = Raw;
-            type Reply = Raw;
-            const NAME: &'static str = $text;
-        }
-    )*};
-}
-methods!(Hold: "hold", Pause: "pause", Fetch: "fetch", Put: "put", Echo: "echo", Stall: "stall");
-
-impl Streaming for Echo {
-    type In = Raw;
-    type Out = Raw;
-}
-
-impl Streaming for Stall {
-    type In = Raw;
-    type Out = Raw;
-}
 
 /// What is measured.
 struct Quiet;
@@ -50,56 +13,45 @@ struct Noisy;
 
 macro_rules! services {
     ($($name:ident: $text:literal),*) => {$(
-        impl Service for $name {
-            const NAME: &'static str = $text;
-            fn methods(methods: &mut Methods<Self>) {
-                methods.add::<Hold>().add::<Pause>().add::<Fetch>().add::<Put>();
-                methods.add_stream::<Echo>().add_stream::<Stall>();
-            }
-        }
-
-        impl Handler<Hold> for $name {
-            async fn handle(&self, _: &Context, _held: Bytes) -> Result<Raw, Status> {
+        #[service(name = $text)]
+        impl $name {
+            #[method(name = "hold")]
+            async fn hold(&self, _held: Bytes) -> Raw {
                 std::future::pending().await
             }
-        }
 
-        impl Handler<Pause> for $name {
-            async fn handle(&self, cx: &Context, _: Bytes) -> Result<Raw, Status> {
+            #[method(name = "pause")]
+            async fn pause(&self, cx: &Context, _: Bytes) -> Raw {
                 cx.node().expect("it runs").sleep(millis(100)).await;
-                Ok(Raw::default())
+                Raw::default()
             }
-        }
 
-        impl Handler<Fetch> for $name {
-            async fn handle(&self, _: &Context, len: Bytes) -> Result<Raw, Status> {
-                let len = u32::from_le_bytes(len[..].try_into().expect("four bytes"));
-                Ok(vec![2; len as usize].into())
+            /// Answers with `len` bytes.
+            #[method(name = "fetch")]
+            async fn fetch(&self, len: u32) -> Raw {
+                vec![2; len as usize].into()
             }
-        }
 
-        impl Handler<Put> for $name {
-            async fn handle(&self, _: &Context, _: Bytes) -> Result<Raw, Status> {
-                Ok(Raw::default())
+            #[method(name = "put")]
+            async fn put(&self, _: Bytes) -> Raw {
+                Raw::default()
             }
-        }
 
-        impl StreamHandler<Echo> for $name {
-            async fn handle(
-                &self, _: &Context, _: Bytes, mut incoming: Incoming<Raw>,
-                mut outgoing: Outgoing<Raw>,
-            ) -> Result<Raw, Status> {
+            #[method(name = "echo")]
+            async fn echo(
+                &self, mut incoming: Incoming<Raw>, mut outgoing: Outgoing<Raw>,
+            ) -> Result<(), Status> {
                 while let Some(chunk) = incoming.next().await {
                     outgoing.send(&Raw(chunk?)).await?;
                 }
-                Ok(Raw::default())
+                Ok(())
             }
-        }
 
-        impl StreamHandler<Stall> for $name {
-            async fn handle(
-                &self, _: &Context, _: Bytes, _kept: Incoming<Raw>, mut outgoing: Outgoing<Raw>,
-            ) -> Result<Raw, Status> {
+            /// Takes no chunk, and sends chunks until it is blocked.
+            #[method(name = "stall")]
+            async fn stall(
+                &self, _kept: Incoming<Raw>, mut outgoing: Outgoing<Raw>,
+            ) -> Result<(), Status> {
                 loop {
                     outgoing.send(&Raw(vec![3; 60_000].into())).await?;
                 }
@@ -118,10 +70,6 @@ struct Times {
     stream: Duration,
 }
 
-fn len_of(bytes: u32) -> Raw {
-    Raw(bytes.to_le_bytes().to_vec().into())
-}
-
 async fn timed(world: &World, what: impl Future<Output = Result<(), Status>>) -> Duration {
     let begun = world.now();
     what.await.expect("it ends well");
@@ -129,15 +77,14 @@ async fn timed(world: &World, what: impl Future<Output = Result<(), Status>>) ->
 }
 
 impl Times {
-    async fn measure(world: &World, quiet: &Client<Quiet>) -> Self {
-        let put = |len| async move { quiet.call_raw::<Put>(vec![1; len]).await.map(drop) };
+    async fn measure(world: &World, quiet: &QuietClient) -> Self {
+        let put = |len| async move { quiet.put(&vec![1; len].into()).await.map(drop) };
         let small_call = timed(world, put(100)).await;
         let large_request = timed(world, put(500_000)).await;
-        let fetch = async { quiet.call_raw::<Fetch>(len_of(500_000)).await.map(drop) };
+        let fetch = async { quiet.fetch(500_000).await.map(drop) };
         let large_answer = timed(world, fetch).await;
         let stream = timed(world, async {
-            let (mut outgoing, mut reader) =
-                quiet.open_with::<Echo>(&Raw::default(), &[]).await?.split();
+            let (mut outgoing, mut reader) = quiet.echo().await?.split();
             for _ in 0..10 {
                 outgoing.send(&Raw(vec![1; 50_000].into())).await?;
                 reader.next().await.expect("it comes back")?;
@@ -152,7 +99,7 @@ impl Times {
 struct Story {
     world: World,
     node: Node,
-    noisy: Client<Noisy>,
+    noisy: NoisyClient,
 }
 
 impl Story {
@@ -175,8 +122,8 @@ fn beside(
             let nodes = world.cluster(2, boot).await;
             // A round trip takes 10 ms, and so does what the sockets hold.
             world.at(Duration::ZERO).delay(millis(5), Duration::ZERO);
-            let quiet = nodes[0].client::<Quiet>(2).without_timeout();
-            let noisy = nodes[0].client::<Noisy>(2).without_timeout();
+            let quiet = QuietClient(nodes[0].client(2).without_timeout());
+            let noisy = NoisyClient(nodes[0].client(2).without_timeout());
             for _ in 0..5 {
                 Times::measure(&world, &quiet).await;
             }
@@ -214,8 +161,7 @@ fn streams_that_nobody_reads_slow_nothing() {
             for _ in 0..20 {
                 let noisy = story.noisy.clone();
                 story.spawn(async move {
-                    let (mut outgoing, _unread) =
-                        noisy.open_with::<Stall>(&Raw::default(), &[]).await?.split();
+                    let (mut outgoing, _unread) = noisy.stall().await?.split();
                     loop {
                         outgoing.send(&Raw(vec![1; 60_000].into())).await?;
                     }
@@ -233,7 +179,7 @@ fn handlers_that_wait_slow_nothing() {
         |story| {
             for len in (0..500).map(|at| if at < 20 { 1_000_000 } else { 100 }) {
                 let noisy = story.noisy.clone();
-                story.spawn(async move { noisy.call_raw::<Hold>(vec![1; len]).await.map(drop) });
+                story.spawn(async move { noisy.hold(&vec![1; len].into()).await.map(drop) });
             }
         },
         same,
@@ -251,9 +197,9 @@ fn large_messages_leave_others_their_share() {
                 story.spawn(async move {
                     loop {
                         if is_request {
-                            noisy.call_raw::<Put>(vec![1; 16_000_000]).await?;
+                            noisy.put(&vec![1; 16_000_000].into()).await?;
                         } else {
-                            noisy.call_raw::<Fetch>(len_of(16_000_000)).await?;
+                            noisy.fetch(16_000_000).await?;
                         }
                     }
                 });
@@ -275,8 +221,7 @@ fn streams_at_full_speed_leave_others_their_share() {
             let noisy = story.noisy.clone();
             let node = story.node.clone();
             story.spawn(async move {
-                let (mut outgoing, mut reader) =
-                    noisy.open_with::<Echo>(&Raw::default(), &[]).await?.split();
+                let (mut outgoing, mut reader) = noisy.echo().await?.split();
                 node.spawn(async move {
                     while outgoing.send(&Raw(vec![1; 60_000].into())).await.is_ok() {}
                 });
@@ -301,7 +246,7 @@ fn a_caller_with_many_calls_slows_others_by_one_call_each() {
                 let noisy = story.noisy.clone();
                 story.spawn(async move {
                     loop {
-                        noisy.call_raw::<Pause>(vec![1; 100]).await?;
+                        noisy.pause(&vec![1; 100].into()).await?;
                     }
                 });
             }
@@ -323,7 +268,7 @@ fn leave_untaken(story: &Story, count: usize) {
         let mut calls: Vec<_> = (0..count)
             .map(|_| {
                 let noisy = noisy.clone();
-                Box::pin(async move { noisy.call_raw::<Fetch>(len_of(1_000_000)).await })
+                Box::pin(async move { noisy.fetch(1_000_000).await })
             })
             .collect();
         for call in &mut calls {

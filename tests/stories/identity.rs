@@ -1,45 +1,23 @@
 //! Processes that run in the place of a node and are not its own (`docs/protocol.md` §4.9): a
 //! second node of another one's id, and a node of another cluster.
 
-use chinwag::{Context, Event, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag::{Event, Node};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{check, millis, secs};
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Ask;
-
-impl Message for Ask {
-    type Reply = u64;
-    const NAME: &'static str = "ask";
-}
-
-/// Answers with the run of its node.
-struct Who;
-
-impl Service for Who {
-    const NAME: &'static str = "who";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Ask>();
-    }
-}
-
-impl Handler<Ask> for Who {
-    async fn handle(&self, cx: &Context, _: View<Ask>) -> Result<u64, Status> {
-        Ok(cx.node().map_or(0, |node| node.epoch().get()))
-    }
-}
+use crate::echo::{Echo, Run};
 
 /// The second one has a later epoch, and all that the first one has: the same program runs there.
 #[test]
 fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
     check(0..4, |world| async move {
-        let nodes = world.cluster(4, |node: &Node| node.add_service(Who)).await;
+        let nodes = world.cluster(4, |node: &Node| node.add_service(Echo)).await;
         let (run, mut watch) = (nodes[2].epoch(), nodes[2].watch());
         world.now_goes_wrong().lasting(secs(15)).fault(Fault::Twin { node: 3, of: 2 });
-        let client = nodes[0].client::<Who>(3);
+        let client = nodes[0].client::<Echo>(3);
         for _ in 0..32 {
             world.run_for(millis(500)).await;
-            assert_eq!(client.call(&Ask).await.expect("its calls go on").to_native(), run.get());
+            assert_eq!(client.call(&Run).await.expect("its calls go on").to_native(), run.get());
         }
         let mut watch = std::iter::from_fn(|| watch.try_next());
         assert!(
@@ -54,7 +32,7 @@ fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
 #[test]
 fn a_node_of_another_cluster_at_a_members_address_is_no_member() {
     check(0..4, |world| async move {
-        let nodes = world.cluster(4, |node: &Node| node.add_service(Who)).await;
+        let nodes = world.cluster(4, |node: &Node| node.add_service(Echo)).await;
         let mut watch = nodes[0].watch();
         world.now_goes_wrong().lasting(secs(20)).fault(Fault::Foreign(3));
         world.run_for(secs(19)).await;

@@ -6,56 +6,31 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use chinwag::{
-    AppError, CallInfo, Client, Code, Config, Context, Handler, Incoming, Interceptor, Message,
-    Methods, Never, Node, Outgoing, Raw, Role, Service, Status, StreamHandler, Streaming, View,
+    CallInfo, Client, Code, Config, Context, Interceptor, Node, Outgoing, Raw, Role, Status, View,
+    message, service,
 };
 use chinwag_sim::{World, check, millis, secs};
 
 use crate::encrypted::secret;
 
 /// Is counted, and answered with `answer_len` bytes.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "count", reply = Raw)]
 struct Count {
     pad: Vec<u8>,
     answer_len: u32,
 }
 
-impl Message for Count {
-    type Reply = Raw;
-    const NAME: &'static str = "count";
-}
-
 /// Is never answered.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "hang")]
 struct Hang(Vec<u8>);
 
-impl Message for Hang {
-    type Reply = ();
-    const NAME: &'static str = "hang";
-}
-
 /// Is counted, and answered after one chunk.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "feed", outgoing = Raw)]
 struct Feed;
 
-impl Message for Feed {
-    type Reply = ();
-    const NAME: &'static str = "feed";
-}
-
-impl Streaming for Feed {
-    type In = Never;
-    type Out = Raw;
-}
-
 /// Opens a hundred streams to node 3, one after the other.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "relay")]
 struct Relay;
-
-impl Message for Relay {
-    type Reply = ();
-    const NAME: &'static str = "relay";
-}
 
 #[derive(Clone, Default)]
 struct Work {
@@ -64,44 +39,26 @@ struct Work {
     hanging: Arc<()>,
 }
 
-impl Service for Work {
-    const NAME: &'static str = "work";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Count>().add::<Hang>().add::<Relay>().add_stream::<Feed>();
-    }
-}
-
-impl Handler<Count> for Work {
-    async fn handle(&self, _: &Context, count: View<Count>) -> Result<Raw, Status> {
+#[service(name = "work")]
+impl Work {
+    async fn count(&self, count: View<Count>) -> Raw {
         self.counted.fetch_add(1, SeqCst);
-        Ok(Raw(vec![0; count.answer_len.to_native() as usize].into()))
+        Raw(vec![0; count.answer_len.to_native() as usize].into())
     }
-}
 
-impl Handler<Hang> for Work {
-    async fn handle(&self, _: &Context, _request: View<Hang>) -> Result<(), Status> {
+    async fn hang(&self, _request: View<Hang>) {
         let _hanging = self.hanging.clone();
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
-}
 
-impl Handler<Relay> for Work {
-    async fn handle(&self, cx: &Context, _: View<Relay>) -> Result<(), Status> {
+    async fn relay(&self, cx: &Context, _: View<Relay>) -> Result<(), Status> {
         for _ in 0..100 {
             feed(&cx.client(3)).await?;
         }
         Ok(())
     }
-}
 
-impl StreamHandler<Feed> for Work {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: View<Feed>,
-        _: Incoming<Never>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<(), Status> {
+    async fn feed(&self, _: View<Feed>, mut outgoing: Outgoing<Raw>) -> Result<(), Status> {
         self.counted.fetch_add(1, SeqCst);
         outgoing.send(&Raw("chunk".into())).await
     }
@@ -238,12 +195,9 @@ fn s5_7_1_an_answer_is_too_large_wherever_it_comes_from() {
     });
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Debug, PartialEq)]
+#[message(app_error = "denied")]
+#[derive(Debug, PartialEq)]
 struct Denied(u32);
-
-impl AppError for Denied {
-    const NAME: &'static str = "denied";
-}
 
 impl std::fmt::Display for Denied {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -5,6 +5,7 @@ mod attacks;
 mod balanced;
 mod calls;
 mod check;
+mod echo;
 mod encrypted;
 mod frames;
 mod guests;

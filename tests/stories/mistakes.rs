@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use chinwag::{AddServiceError, Context, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag::{AddServiceError, Node, View, message, service};
 use chinwag_sim::{World, check, secs};
 
 /// Returns the report of a check of these seeds.
@@ -41,27 +41,16 @@ const LOOK_FOR: [&str; 5] = [
     "keeps state from one run to the next",
 ];
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "first", reply = u64)]
 struct First;
-
-impl Message for First {
-    type Reply = u64;
-    const NAME: &'static str = "first";
-}
 
 /// Answers with a number that it is given.
 struct Board(Box<dyn Fn() -> u64 + Send + Sync>);
 
-impl Service for Board {
-    const NAME: &'static str = "board";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<First>();
-    }
-}
-
-impl Handler<First> for Board {
-    async fn handle(&self, _: &Context, _: View<First>) -> Result<u64, Status> {
-        Ok((self.0)())
+#[service(name = "board")]
+impl Board {
+    async fn first(&self, _: View<First>) -> u64 {
+        (self.0)()
     }
 }
 
@@ -302,10 +291,8 @@ fn a_panic_in_what_starts_a_node_is_reported() {
 /// A service that panics when it is dropped.
 struct Unclean;
 
-impl Service for Unclean {
-    const NAME: &'static str = "unclean";
-    fn methods(_: &mut Methods<Self>) {}
-}
+#[service(name = "unclean")]
+impl Unclean {}
 
 impl Drop for Unclean {
     fn drop(&mut self) {

@@ -1,42 +1,20 @@
 //! Which handlers run in the task of their connection (`docs/rpc.md`, "Handlers that compute").
 
-use chinwag::{Bytes, Context, Handler, Message, Method, Methods, Raw, Service, Status, View};
+use chinwag::{Bytes, Raw, View, message, service};
 use chinwag_sim::check;
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "typed")]
 struct Typed(Vec<u8>);
-
-impl Message for Typed {
-    type Reply = ();
-    const NAME: &'static str = "typed";
-}
-
-struct Untyped;
-
-impl Method for Untyped {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "untyped";
-}
 
 struct Short;
 
-impl Service for Short {
-    const NAME: &'static str = "short";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Typed>().add::<Untyped>();
-    }
-}
+#[service(name = "short")]
+impl Short {
+    async fn typed(&self, _: View<Typed>) {}
 
-impl Handler<Typed> for Short {
-    async fn handle(&self, _: &Context, _: View<Typed>) -> Result<(), Status> {
-        Ok(())
-    }
-}
-
-impl Handler<Untyped> for Short {
-    async fn handle(&self, _: &Context, _: Bytes) -> Result<Raw, Status> {
-        Ok(Raw::default())
+    #[method(name = "untyped", marker = Untyped)]
+    async fn untyped(&self, _: Bytes) -> Raw {
+        Raw::default()
     }
 }
 

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use chinwag::{
-    Builder, Bytes, Config, Context, Handler, Incoming, Message, Methods, Never, Node, OnRuntime,
-    Outgoing, Raw, Service, Status, StreamHandler, Streaming, View,
+    Builder, Bytes, Config, Context, Handler, Incoming, Message, Node, OnRuntime, Outgoing, Raw,
+    Status, View, message, service,
 };
 use chinwag_core::rpc;
 use chinwag_sim::{World, millis};
@@ -31,7 +31,8 @@ fn padding(len: usize) -> Vec<u128> {
 }
 
 /// What a handler is to do.
-#[derive(Clone, Default, rkyv::Archive, rkyv::Serialize)]
+#[message]
+#[derive(Clone, Default)]
 struct Plan {
     /// The sequence that it belongs to, and its place there.
     topic: u64,
@@ -50,42 +51,25 @@ struct Plan {
     payload: Vec<u128>,
 }
 
-macro_rules! messages {
-    ($($(#[$doc:meta])* $name:ident: $text:literal,)*) => {$(
-        $(#[$doc])*
-        #[derive(rkyv::Archive, rkyv::Serialize)]
-        struct $name(Plan);
+/// A call, which is passed on as a call.
+#[message(name = "job", reply = Raw)]
+struct Job(Plan);
 
-        impl Message for $name {
-            type Reply = Raw;
-            const NAME: &'static str = $text;
-        }
-    )*};
-}
+/// A one-way message, which is passed on with `send`.
+#[message(name = "note")]
+struct Note(Plan);
 
-messages! {
-    /// A call, which is passed on as a call.
-    Job: "job",
-    /// A one-way message, which is passed on with `send`.
-    Note: "note",
-    /// The same, one at a time.
-    Step: "step",
-    /// Sends its chunks, then waits.
-    Download: "download",
-    /// Takes chunks of up to 256 KiB, and waits after each.
-    Upload: "upload",
-}
+/// The same, one at a time.
+#[message(name = "step")]
+struct Step(Plan);
 
-impl Streaming for Download {
-    type In = Never;
-    type Out = Raw;
-}
+/// Sends its chunks, then waits.
+#[message(name = "download", reply = Raw, outgoing = Raw)]
+struct Download(Plan);
 
-impl Streaming for Upload {
-    type In = Raw;
-    type Out = Never;
-    const CHUNK_LEN_MAX: u32 = 256 << 10;
-}
+/// Takes chunks, and waits after each.
+#[message(name = "upload", reply = Raw, incoming = Raw, chunk_len_max = 256 << 10)]
+struct Upload(Plan);
 
 /// What the handlers of all nodes have seen.
 #[derive(Default)]
@@ -103,11 +87,54 @@ struct Seen {
 #[derive(Clone, Default)]
 struct Worker(Arc<Seen>);
 
-impl Service for Worker {
-    const NAME: &'static str = "worker";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Job>().add::<Note>().add::<Step>();
-        methods.add_stream::<Download>().add_stream::<Upload>();
+#[service(name = "worker")]
+impl Worker {
+    async fn job(&self, cx: &Context, job: View<Job>) -> Result<Raw, Status> {
+        if job.0.is_kept {
+            self.0.kept.lock().expect("no panic").push(job.clone());
+        }
+        let Some((next, plan)) = passed_on(&job.0) else { return self.work(cx, &job.0).await };
+        let client = match plan.is_plain {
+            true => cx.node().expect("it runs").client::<Self>(next),
+            false => cx.client::<Self>(next),
+        };
+        client.without_timeout().call(&Job(plan)).await.map(Raw)
+    }
+
+    async fn note(&self, cx: &Context, note: View<Note>) {
+        self.relay(cx, &note.0, Note).await;
+    }
+
+    #[method(one_way, serial)]
+    async fn step(&self, cx: &Context, step: View<Step>) {
+        self.relay(cx, &step.0, Step).await;
+    }
+
+    async fn download(
+        &self,
+        cx: &Context,
+        download: View<Download>,
+        mut outgoing: Outgoing<Raw>,
+    ) -> Result<Raw, Status> {
+        for _ in 0..download.0.chunks.to_native() {
+            outgoing.send(&Raw(zeros(download.0.len.to_native() as usize))).await?;
+        }
+        pause(cx, &download.0).await;
+        Ok(Raw::default())
+    }
+
+    async fn upload(
+        &self,
+        cx: &Context,
+        upload: View<Upload>,
+        mut incoming: Incoming<Raw>,
+    ) -> Result<Raw, Status> {
+        let mut len = 0;
+        while let Some(chunk) = incoming.next().await {
+            len += chunk?.len() as u64;
+            pause(cx, &upload.0).await;
+        }
+        Ok(len.to_le_bytes().to_vec().into())
     }
 }
 
@@ -143,20 +170,14 @@ impl Worker {
     }
 
     /// Handles a one-way message, or passes it on.
-    async fn relay<M: Message>(
-        &self,
-        cx: &Context,
-        plan: &ArchivedPlan,
-        message: fn(Plan) -> M,
-    ) -> Result<Raw, Status>
+    async fn relay<M: Message>(&self, cx: &Context, plan: &ArchivedPlan, message: fn(Plan) -> M)
     where
         Self: Handler<M>,
     {
-        let Some((next, plan)) = passed_on(plan) else { return self.work(cx, plan).await };
+        let Some((next, plan)) = passed_on(plan) else { return drop(self.work(cx, plan).await) };
         if let Err(status) = cx.client::<Self>(next).send(&message(plan)).await {
             self.0.failures.lock().expect("no panic").push(status);
         }
-        Ok(Raw::default())
     }
 }
 
@@ -178,67 +199,6 @@ fn passed_on(plan: &ArchivedPlan) -> Option<(u64, Plan)> {
         ..Plan::default()
     };
     Some((next.to_native(), plan))
-}
-
-impl Handler<Job> for Worker {
-    async fn handle(&self, cx: &Context, job: View<Job>) -> Result<Raw, Status> {
-        if job.0.is_kept {
-            self.0.kept.lock().expect("no panic").push(job.clone());
-        }
-        let Some((next, plan)) = passed_on(&job.0) else { return self.work(cx, &job.0).await };
-        let client = match plan.is_plain {
-            true => cx.node().expect("it runs").client::<Self>(next),
-            false => cx.client::<Self>(next),
-        };
-        client.without_timeout().call(&Job(plan)).await.map(Raw)
-    }
-}
-
-impl Handler<Note> for Worker {
-    async fn handle(&self, cx: &Context, note: View<Note>) -> Result<Raw, Status> {
-        self.relay(cx, &note.0, Note).await
-    }
-}
-
-impl Handler<Step> for Worker {
-    const IS_SERIAL: bool = true;
-
-    async fn handle(&self, cx: &Context, step: View<Step>) -> Result<Raw, Status> {
-        self.relay(cx, &step.0, Step).await
-    }
-}
-
-impl StreamHandler<Download> for Worker {
-    async fn handle(
-        &self,
-        cx: &Context,
-        download: View<Download>,
-        _: Incoming<Never>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<Raw, Status> {
-        for _ in 0..download.0.chunks.to_native() {
-            outgoing.send(&Raw(zeros(download.0.len.to_native() as usize))).await?;
-        }
-        pause(cx, &download.0).await;
-        Ok(Raw::default())
-    }
-}
-
-impl StreamHandler<Upload> for Worker {
-    async fn handle(
-        &self,
-        cx: &Context,
-        upload: View<Upload>,
-        mut incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<Raw, Status> {
-        let mut len = 0;
-        while let Some(chunk) = incoming.next().await {
-            len += chunk?.len() as u64;
-            pause(cx, &upload.0).await;
-        }
-        Ok(len.to_le_bytes().to_vec().into())
-    }
 }
 
 /// Nodes with default settings.

@@ -15,7 +15,7 @@
 //! | a node calls itself, thousands deep | `s5_12_10_a_node_calls_itself_to_any_depth` |
 //! | handlers of all peers keep small requests | `s5_12_9_as_many_handlers_…` |
 //! | a stream waits for the room of one that has ended | `core/src/rpc/tests/freed.rs` |
-//! | a user's `Drop` or waker calls the node | `adapters/tokio/tests/reentrant.rs` |
+//! | a user's `Drop` or waker calls the node | `adapters/tokio/tests/rpc/reentrant.rs` |
 //! | a handler computes before it first waits | `adapters/tokio/tests/rpc/pace.rs` |
 //! | a long message is validated | `tests/stories/pace.rs` |
 //! | a node leaves under load | `s5_9_5_a_leave_under_load_loses_no_call` |
@@ -31,47 +31,24 @@ use std::task::Poll;
 use std::time::Duration;
 
 use chinwag::{
-    Builder, Client, Code, Config, Context, Handler, Incoming, Message, Methods, Node, OnRuntime,
-    Outgoing, Raw, Service, Status, StreamHandler, Streaming, View,
+    Builder, Client, Code, Config, Context, Node, OnRuntime, Raw, Status, View, message, service,
 };
 use chinwag_sim::{World, check, millis, secs};
 
+use crate::echo::{Echo, Repeat};
+
 /// Calls the members in `path`, each from the one before, with the same body; how many there were.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "hop", reply = u64)]
 struct Hop {
     path: Vec<u64>,
     body: Vec<u8>,
 }
 
-impl Message for Hop {
-    type Reply = u64;
-    const NAME: &'static str = "hop";
-}
-
 /// Waits for so many milliseconds, 0 until the world ends.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "wait", reply = u64)]
 struct Wait {
     millis: u64,
     body: Vec<u8>,
-}
-
-impl Message for Wait {
-    type Reply = u64;
-    const NAME: &'static str = "wait";
-}
-
-/// Gives every chunk back.
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Echo;
-
-impl Message for Echo {
-    type Reply = ();
-    const NAME: &'static str = "echo";
-}
-
-impl Streaming for Echo {
-    type In = Raw;
-    type Out = Raw;
 }
 
 #[derive(Clone)]
@@ -80,25 +57,17 @@ struct Work {
     begun: Arc<AtomicUsize>,
 }
 
-impl Service for Work {
-    const NAME: &'static str = "work";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Hop>().add::<Wait>().add_stream::<Echo>();
-    }
-}
-
-impl Handler<Hop> for Work {
-    async fn handle(&self, cx: &Context, hop: View<Hop>) -> Result<u64, Status> {
+#[service(name = "work")]
+impl Work {
+    async fn hop(&self, cx: &Context, hop: View<Hop>) -> Result<u64, Status> {
         let path: Vec<u64> = hop.path.iter().map(|member| member.to_native()).collect();
         let Some((&next, path)) = path.split_first() else { return Ok(1) };
         let next = cx.client::<Work>(next).without_timeout();
         let further = Hop { path: path.to_vec(), body: hop.body.to_vec() };
         Ok(next.call(&further).await?.to_native() + 1)
     }
-}
 
-impl Handler<Wait> for Work {
-    async fn handle(&self, cx: &Context, wait: View<Wait>) -> Result<u64, Status> {
+    async fn wait(&self, cx: &Context, wait: View<Wait>) -> u64 {
         self.begun.fetch_add(1, Ordering::SeqCst);
         match wait.millis.to_native() {
             0 => std::future::pending::<()>().await,
@@ -107,22 +76,7 @@ impl Handler<Wait> for Work {
                 node.sleep(Duration::from_millis(millis)).await;
             }
         }
-        Ok(0)
-    }
-}
-
-impl StreamHandler<Echo> for Work {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: View<Echo>,
-        mut incoming: Incoming<Raw>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<(), Status> {
-        while let Some(chunk) = incoming.next().await {
-            outgoing.send(&Raw(chunk?)).await?;
-        }
-        Ok(())
+        0
     }
 }
 
@@ -198,13 +152,15 @@ fn s5_12_10_a_node_calls_itself_to_any_depth() {
 fn s5_12_5_streams_from_both_ends_do_not_wait_for_each_other() {
     check(0..2, |world| async move {
         const STREAMS: usize = 17;
-        let (nodes, clients, _) = pair(&world).await;
+        let (nodes, _, _) = pair(&world).await;
+        nodes.iter().for_each(|node| node.add_service(Echo).expect("added"));
         let done = Arc::<AtomicUsize>::default();
-        for (node, client) in nodes.iter().zip(clients) {
+        for (node, peer) in nodes.iter().zip([2, 1]) {
+            let client = node.client::<Echo>(peer).without_timeout();
             for _ in 0..STREAMS {
                 let (client, inner) = (client.clone(), node.clone());
                 count(node, &done, async move {
-                    let (mut outgoing, mut reader) = client.open(&Echo).await?.split();
+                    let (mut outgoing, mut reader) = client.open(&Repeat).await?.split();
                     inner.spawn(async move {
                         for _ in 0..20 {
                             outgoing.send(&Raw(vec![1; 50_000].into())).await.expect("sent");

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Context, Handler, Message, Methods, Node, NodeId, Service, Status, View};
+use chinwag::{Node, NodeId, View, message, service};
 use chinwag_sim::history::{Completion, History, Register, RegisterOp};
 use chinwag_sim::{World, check, millis, secs};
 
@@ -21,7 +21,8 @@ const MAJORITY: usize = 3;
 const PATIENCE: Duration = millis(400);
 
 /// A value and its stamp: the number of the write, and whose. The zeroth is nobody's.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, rkyv::Archive, rkyv::Serialize)]
+#[message]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Stamped {
     count: u64,
     writer: u64,
@@ -35,47 +36,28 @@ impl From<&ArchivedStamped> for Stamped {
     }
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "look", reply = Stamped)]
 struct Look;
 
-impl Message for Look {
-    type Reply = Stamped;
-    const NAME: &'static str = "look";
-}
-
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "keep", reply = bool)]
 struct Keep(Stamped);
-
-impl Message for Keep {
-    type Reply = bool;
-    const NAME: &'static str = "keep";
-}
 
 /// One copy. It outlives its node's process, as a disk does.
 #[derive(Clone, Default)]
 struct Copy(Arc<Mutex<Stamped>>);
 
-impl Service for Copy {
-    const NAME: &'static str = "copy";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Look>();
-        methods.add::<Keep>();
+#[service(name = "copy")]
+impl Copy {
+    async fn look(&self, _: View<Look>) -> Stamped {
+        *self.0.lock().expect("whole")
     }
-}
 
-impl Handler<Look> for Copy {
-    async fn handle(&self, _: &Context, _: View<Look>) -> Result<Stamped, Status> {
-        Ok(*self.0.lock().expect("whole"))
-    }
-}
-
-impl Handler<Keep> for Copy {
-    async fn handle(&self, _: &Context, keep: View<Keep>) -> Result<bool, Status> {
+    async fn keep(&self, keep: View<Keep>) -> bool {
         let mut copy = self.0.lock().expect("whole");
         let given = Stamped::from(&keep.0);
         let is_newer = given > *copy;
         *copy = given.max(*copy);
-        Ok(is_newer)
+        is_newer
     }
 }
 

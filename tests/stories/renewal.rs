@@ -3,10 +3,7 @@
 
 use std::time::Duration;
 
-use chinwag::{
-    Certificates, Context, Incoming, Message, Methods, Never, Node, Outgoing, Raw, Service, Status,
-    StreamCall, StreamHandler, Streaming, View,
-};
+use chinwag::{Certificates, Node, Outgoing, Raw, Status, StreamCall, View, message, service};
 use chinwag_sim::{World, check, secs};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer,
@@ -14,7 +11,8 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::encrypted::{Adder, all_call_all, secret};
+use crate::echo::Echo;
+use crate::encrypted::{all_call_all, secret};
 use crate::rollout::config;
 
 /// A time that no story reaches.
@@ -92,7 +90,7 @@ impl Authority {
         let configure = move |builder: chinwag::Builder<_>, host: u32| {
             builder.secret(secret(0)).certificates(all[host as usize].clone())
         };
-        world.cluster_with(count, config(), configure, |node: &Node| node.add_service(Adder)).await
+        world.cluster_with(count, config(), configure, |node: &Node| node.add_service(Echo)).await
     }
 }
 
@@ -108,36 +106,18 @@ pub(crate) fn reload(nodes: &[Node]) {
     }
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "subscribe", outgoing = Raw)]
 struct Subscribe;
-
-impl Message for Subscribe {
-    type Reply = ();
-    const NAME: &'static str = "subscribe";
-}
-
-impl Streaming for Subscribe {
-    type In = Never;
-    type Out = Raw;
-}
 
 /// Sends a chunk a second.
 #[derive(Clone)]
 struct Ticker(World);
 
-impl Service for Ticker {
-    const NAME: &'static str = "ticker";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add_stream::<Subscribe>();
-    }
-}
-
-impl StreamHandler<Subscribe> for Ticker {
-    async fn handle(
+#[service(name = "ticker")]
+impl Ticker {
+    async fn subscribe(
         &self,
-        _: &Context,
         _: View<Subscribe>,
-        _: Incoming<Never>,
         mut outgoing: Outgoing<Raw>,
     ) -> Result<(), Status> {
         loop {

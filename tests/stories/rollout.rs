@@ -13,7 +13,8 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::encrypted::{Add, Adder, secret};
+use crate::echo::{Add, Echo};
+use crate::encrypted::secret;
 
 const NODES: u32 = 5;
 
@@ -93,7 +94,7 @@ impl Plan {
 
     /// The node calls whoever is there, from its start to its end.
     async fn call_on(&self, world: World, node: Node, host: u32) {
-        let client = node.balanced::<Adder>();
+        let client = node.balanced::<Echo>();
         loop {
             world.run_for(Duration::from_millis(40)).await;
             if node.members().members().is_empty() {
@@ -124,7 +125,7 @@ async fn begin(world: &World, start: Start) -> (Arc<Plan>, Vec<Node>) {
         let (plan, world, own) = (booted.clone(), inside.clone(), node.clone());
         let host = u32::try_from(node.id().get() - 1).expect("small");
         node.spawn(async move { plan.call_on(world, own, host).await });
-        node.add_service(Adder)
+        node.add_service(Echo)
     };
     let nodes = world.cluster_with(NODES as usize, config(), configure, boot).await;
     (plan, nodes)

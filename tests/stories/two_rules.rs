@@ -4,36 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
-use chinwag::{
-    Bytes, Context, Handler, Incoming, Method, Methods, Node, Outgoing, Raw, Service, Status,
-    StreamHandler, Streaming,
-};
+use chinwag::{Context, Node, Raw, Status, service};
 use chinwag_sim::{World, check, millis, secs};
 
-/// Takes the lock of its node and asks the other one, which asks back for what the lock protects.
-struct Outer;
-/// Asks its caller for `Inner`.
-struct Between;
-/// Needs the lock.
-struct Inner;
-/// Gives every chunk back.
-struct Echo;
-
-macro_rules! methods {
-    ($($name:ident: $text:literal),*) => {$(
-        impl Method for $name {
-            type Request = Raw;
-            type Reply = Raw;
-            const NAME: &'static str = $text;
-        }
-    )*};
-}
-methods!(Outer: "outer", Between: "between", Inner: "inner", Echo: "echo");
-
-impl Streaming for Echo {
-    type In = Raw;
-    type Out = Raw;
-}
+use crate::echo::{Echo, Repeat};
 
 /// What one task at a time may have, across awaits.
 #[derive(Clone, Default)]
@@ -63,47 +37,26 @@ struct Work {
     is_held: bool,
 }
 
-impl Service for Work {
-    const NAME: &'static str = "work";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Outer>().add::<Between>().add::<Inner>().add_stream::<Echo>();
-    }
-}
-
-impl Handler<Outer> for Work {
-    async fn handle(&self, cx: &Context, _: Bytes) -> Result<Raw, Status> {
+#[service(name = "work")]
+impl Work {
+    /// Takes the lock of its node and asks the other one, which asks back for what the lock
+    /// protects.
+    #[method(name = "outer")]
+    async fn outer(&self, cx: &Context) -> Result<(), Status> {
         let locked = self.lock.lock(cx).await;
         // Given back here, unless the mistake is made.
         let _held = self.is_held.then_some(locked);
-        cx.client::<Self>(2).without_timeout().call_raw::<Between>(Bytes::new()).await.map(Raw)
+        WorkClient(cx.client(2).without_timeout()).between().await.map(drop)
     }
-}
 
-impl Handler<Between> for Work {
-    async fn handle(&self, cx: &Context, _: Bytes) -> Result<Raw, Status> {
-        cx.client::<Self>(1).without_timeout().call_raw::<Inner>(Bytes::new()).await.map(Raw)
+    #[method(name = "between")]
+    async fn between(&self, cx: &Context) -> Result<(), Status> {
+        WorkClient(cx.client(1).without_timeout()).inner().await.map(drop)
     }
-}
 
-impl Handler<Inner> for Work {
-    async fn handle(&self, cx: &Context, _: Bytes) -> Result<Raw, Status> {
+    #[method(name = "inner")]
+    async fn inner(&self, cx: &Context) {
         drop(self.lock.lock(cx).await);
-        Ok(Raw::default())
-    }
-}
-
-impl StreamHandler<Echo> for Work {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: Bytes,
-        mut incoming: Incoming<Raw>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<Raw, Status> {
-        while let Some(chunk) = incoming.next().await {
-            outgoing.send(&Raw(chunk?)).await?;
-        }
-        Ok(Raw::default())
     }
 }
 
@@ -117,6 +70,7 @@ fn ended<F: Future<Output = ()> + Send>(
     check(0..2, |world| async move {
         let work = Work { lock: Lock::default(), is_held };
         let nodes = world.cluster(2, move |node: &Node| node.add_service(work.clone())).await;
+        nodes[1].add_service(Echo).expect("added");
         let count = Arc::new(AtomicUsize::new(0));
         begin(world.clone(), nodes, count.clone()).await;
         world.run_for(secs(600)).await;
@@ -133,7 +87,7 @@ fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
             |_, nodes, count| async move {
                 let client = nodes[1].client::<Work>(1).without_timeout();
                 nodes[1].spawn(async move {
-                    client.call_raw::<Outer>(Bytes::new()).await.expect("answered");
+                    WorkClient(client).outer().await.expect("answered");
                     count.fetch_add(1, SeqCst);
                 });
             },
@@ -144,8 +98,8 @@ fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
 
 /// Opens an echoing stream, sends 10 MB and reads them: after all is sent, or while it is.
 async fn echo(node: Node, reads_later: bool, count: Arc<AtomicUsize>) -> Result<(), Status> {
-    let client = node.client::<Work>(2).without_timeout();
-    let (mut outgoing, mut reader) = client.open_with::<Echo>(&Raw::default(), &[]).await?.split();
+    let client = node.client::<Echo>(2).without_timeout();
+    let (mut outgoing, mut reader) = client.open(&Repeat).await?.split();
     let send = async move {
         for _ in 0..200 {
             outgoing.send(&Raw(vec![1; 50_000].into())).await?;
@@ -188,8 +142,8 @@ fn chunks_that_are_kept_unread_stop_their_sender_and_a_dropped_call_ends_it() {
         ended(
             false,
             |world, nodes, count| async move {
-                let client = nodes[0].client::<Work>(2).without_timeout();
-                let call = client.open_with::<Echo>(&Raw::default(), &[]).await.expect("opened");
+                let client = nodes[0].client::<Echo>(2).without_timeout();
+                let call = client.open(&Repeat).await.expect("opened");
                 let (mut outgoing, reader) = call.split();
                 nodes[0].spawn(async move {
                     while outgoing.send(&Raw(vec![1; 50_000].into())).await.is_ok() {}

@@ -3,55 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chinwag::{
-    Balanced, Builder, Code, Config, Context, Guest, Handler, Message, Methods, Node, Rendezvous,
-    Service, Status, View,
-};
+use chinwag::{Balanced, Builder, Code, Config, Guest, Node, Rendezvous};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Who;
-
-impl Message for Who {
-    type Reply = u64;
-    const NAME: &'static str = "who";
-}
-
-/// Never answered.
-#[derive(rkyv::Archive, rkyv::Serialize)]
-struct Hang;
-
-impl Message for Hang {
-    type Reply = ();
-    const NAME: &'static str = "hang";
-    const IDEMPOTENT: bool = true;
-}
-
-struct Named;
-
-impl Service for Named {
-    const NAME: &'static str = "named";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Who>();
-        methods.add::<Hang>();
-    }
-}
-
-impl Handler<Who> for Named {
-    async fn handle(&self, cx: &Context, _: View<Who>) -> Result<u64, Status> {
-        Ok(cx.node().map_or(0, |node| node.id().get()))
-    }
-}
-
-impl Handler<Hang> for Named {
-    async fn handle(&self, _: &Context, _: View<Hang>) -> Result<(), Status> {
-        std::future::pending().await
-    }
-}
+use crate::echo::{Echo, Hang, Who};
 
 /// Calls every 10 ms for `seconds`, and returns the number of answers of each member.
-async fn answers(world: &World, client: &Balanced<Named>, seconds: u64) -> BTreeMap<u64, u32> {
+async fn answers(world: &World, client: &Balanced<Echo>, seconds: u64) -> BTreeMap<u64, u32> {
     let (mut counts, until) = (BTreeMap::new(), world.now() + secs(seconds));
     while world.now() < until {
         let who = client.call(&Who).await.expect("some member is well");
@@ -71,7 +30,7 @@ fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
     for quality in closed_ways() {
         check(0..1, |world| async move {
             let configure = |builder: Builder<_>, _| builder.data_center("eu");
-            let boot = |node: &Node| node.add_service(Named);
+            let boot = |node: &Node| node.add_service(Echo);
             let nodes = world.cluster_with(4, Config::lan(), configure, boot).await;
             // The resets end the connections that are open.
             let quality = Quality { reset: 1_000_000, ..quality };
@@ -79,8 +38,8 @@ fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
                 world.now_goes_wrong().lasting(secs(14)).fault(Fault::Link { from, to, quality });
             }
             world.run_for(millis(1)).await;
-            nodes[0].client::<Named>(4).timeout(secs(1)).call(&Who).await.expect_err("reset");
-            let client = nodes[0].balanced::<Named>().attempts(1);
+            nodes[0].client::<Echo>(4).timeout(secs(1)).call(&Who).await.expect_err("reset");
+            let client = nodes[0].balanced::<Echo>().attempts(1);
             let counts = answers(&world, &client, 12).await;
             assert!(counts[&2] > 400 && counts[&2].abs_diff(counts[&3]) < 5, "{counts:?}");
             assert!(!counts.contains_key(&4), "{counts:?}");
@@ -97,7 +56,7 @@ fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
 fn a_guest_calls_the_members_that_it_can_reach() {
     for quality in closed_ways() {
         check(0..2, |world| async move {
-            let nodes = world.cluster(6, |node| node.add_service(Named)).await;
+            let nodes = world.cluster(6, |node| node.add_service(Echo)).await;
             let to = vec![0, 1, 3, 4, 5];
             world.now_goes_wrong().fault(Fault::Link { from: vec![5], to, quality });
             world.run_for(millis(1)).await;
@@ -106,7 +65,7 @@ fn a_guest_calls_the_members_that_it_can_reach() {
             let counts = answers(&world, &guest.balanced().attempts(1), 8).await;
             assert!(counts.keys().eq(&[3, 6]) && counts[&3] + counts[&6] > 400, "{counts:?}");
             for key in 0..20_u8 {
-                let by_key = guest.balanced::<Named>().selector(Rendezvous::new(&[key]));
+                let by_key = guest.balanced::<Echo>().selector(Rendezvous::new(&[key]));
                 by_key.timeout(millis(100)).call(&Who).await.expect("the next owner answers");
             }
         });
@@ -116,11 +75,11 @@ fn a_guest_calls_the_members_that_it_can_reach() {
 #[test]
 fn a_balanced_call_with_nobody_to_reach_says_why() {
     check(0..2, |world| async move {
-        let nodes = world.cluster(2, |node| node.add_service(Named)).await;
+        let nodes = world.cluster(2, |node| node.add_service(Echo)).await;
         world.now_goes_wrong().links(Quality { reset: 1_000_000, ..closed_ways()[1] });
         world.run_for(millis(1)).await;
-        nodes[0].client::<Named>(2).call(&Who).await.expect_err("reset");
-        let status = nodes[0].balanced::<Named>().call(&Who).await.expect_err("refused");
+        nodes[0].client::<Echo>(2).call(&Who).await.expect_err("reset");
+        let status = nodes[0].balanced::<Echo>().call(&Who).await.expect_err("refused");
         assert!(status.never_sent() && status.message.contains("cannot connect"), "{status}");
     });
 }
@@ -128,7 +87,7 @@ fn a_balanced_call_with_nobody_to_reach_says_why() {
 #[test]
 fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
     check(0..2, |world| async move {
-        let nodes = world.cluster(3, |node| node.add_service(Named)).await;
+        let nodes = world.cluster(3, |node| node.add_service(Echo)).await;
         let owner = |key: &u8| {
             let mut picks = chinwag::Picks::new();
             let (on, one) = (nodes[0].topology(), chinwag::Consistency::One);
@@ -136,9 +95,9 @@ fn a_balanced_call_may_have_run_if_any_attempt_may_have() {
             picks[0] == nodes[1].id()
         };
         let key = (0..).find(owner).expect("node 2 owns some key");
-        assert!(nodes[2].remove_service::<Named>());
+        assert!(nodes[2].remove_service::<Echo>());
         world.at(world.now() + secs(1)).crash(1);
-        let client = nodes[0].balanced::<Named>().selector(Rendezvous::new(&[key]));
+        let client = nodes[0].balanced::<Echo>().selector(Rendezvous::new(&[key]));
         let status = client.timeout(secs(60)).call(&Hang).await.expect_err("nobody answers");
         assert_eq!((status.code, status.may_have_run()), (Code::UnknownService, true));
     });
@@ -168,7 +127,7 @@ fn s5_7_8_the_longest_idle_stranger_gives_way_to_a_newcomer() {
     for hosts in [&[5_u32][..], &[1, 2, 3, 4]] {
         check(0..1, |world| async move {
             let configure = |builder: Builder<_>, _| builder.connections_max(64);
-            let boot = |node: &Node| node.add_service(Named);
+            let boot = |node: &Node| node.add_service(Echo);
             let nodes = world.cluster_with(6, Config::lan(), configure, boot).await;
             let mut held = Vec::new();
             for (id, &host) in (100..).zip(hosts.iter().flat_map(|host| [host; 8])) {

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::{
-    Bytes, CallInfo, Code, Consistency, Context, Handler, Interceptor, Message, Method, Methods,
-    Node, Raw, Role, Service, Status, TRACEPARENT, TraceContext, View,
+    Bytes, CallInfo, Code, Consistency, Context, Interceptor, Node, Raw, Role, Status, TRACEPARENT,
+    TraceContext, View, message, service,
 };
 use futures_lite::future::{or, zip};
 
@@ -20,63 +20,35 @@ struct Mixed {
     handled: Arc<Tally>,
 }
 
-/// Raw both ways.
-struct Reverse;
-
-impl Method for Reverse {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "reverse";
-}
-
 /// Typed in, raw out.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "repeat", reply = Raw, idempotent)]
 struct Repeat {
     byte: u8,
     times: u32,
 }
 
-impl Message for Repeat {
-    type Reply = Raw;
-    const NAME: &'static str = "repeat";
-    const IDEMPOTENT: bool = true;
-}
-
 /// Answers with the header that it was asked with, in a header, and fails if asked to.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "tell", reply = String)]
 struct EchoHeader {
     fails: bool,
 }
 
-impl Message for EchoHeader {
-    type Reply = String;
-    const NAME: &'static str = "tell";
-}
-
-impl Service for Mixed {
-    const NAME: &'static str = "mixed";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Reverse>().add::<Repeat>().add::<EchoHeader>();
-    }
-}
-
-impl Handler<Reverse> for Mixed {
-    async fn handle(&self, _: &Context, bytes: Bytes) -> Result<Raw, Status> {
+#[service(name = "mixed")]
+impl Mixed {
+    /// Raw both ways.
+    #[method(name = "reverse", marker = Reverse)]
+    async fn reverse(&self, bytes: Bytes) -> Raw {
         let mut bytes = bytes.to_vec();
         bytes.reverse();
-        Ok(bytes.into())
+        bytes.into()
     }
-}
 
-impl Handler<Repeat> for Mixed {
-    async fn handle(&self, _: &Context, repeat: View<Repeat>) -> Result<Raw, Status> {
+    async fn repeat(&self, repeat: View<Repeat>) -> Raw {
         self.handled.add();
-        Ok(vec![repeat.byte; repeat.times.to_native() as usize].into())
+        vec![repeat.byte; repeat.times.to_native() as usize].into()
     }
-}
 
-impl Handler<EchoHeader> for Mixed {
-    async fn handle(&self, cx: &Context, request: View<EchoHeader>) -> Result<String, Status> {
+    async fn echo_header(&self, cx: &Context, request: View<EchoHeader>) -> Result<String, Status> {
         let asked = cx.headers().get("asked").unwrap_or_default();
         let too_large = |error| Status::new(Code::TooLarge, format!("{error}"));
         cx.set_header("answered", asked).map_err(too_large)?;
@@ -373,27 +345,16 @@ pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
 }
 
 /// Passes the context of its call on to another member.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "relay", reply = (String, u64))]
 struct Relay {
     to: u64,
 }
 
-impl Message for Relay {
-    type Reply = (String, u64);
-    const NAME: &'static str = "relay";
-}
-
 struct Relays;
 
-impl Service for Relays {
-    const NAME: &'static str = "relays";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Relay>();
-    }
-}
-
-impl Handler<Relay> for Relays {
-    async fn handle(&self, cx: &Context, relay: View<Relay>) -> Result<(String, u64), Status> {
+#[service(name = "relays")]
+impl Relays {
+    async fn relay(&self, cx: &Context, relay: View<Relay>) -> Result<(String, u64), Status> {
         if relay.to == 0 {
             let trace = String::from_utf8_lossy(cx.headers().get(TRACEPARENT).unwrap_or_default());
             let millis = cx

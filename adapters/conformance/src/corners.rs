@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chinwag::protocol::rpc;
 use chinwag::{
-    CallInfo, Client, Code, Context, Handler, Incoming, Interceptor, Message, Methods, Node,
-    Outgoing, Raw, Role, Service, Status, StreamHandler, Streaming, View,
+    CallInfo, Client, Code, Context, Incoming, Interceptor, Node, Outgoing, Raw, Role, Status,
+    View, message, service,
 };
 use futures_lite::future::zip;
 
@@ -17,13 +17,15 @@ use crate::probe::{Hang, PATIENCE, Probe, cluster, echo};
 use crate::tools::Tally;
 
 /// Passes on whatever becomes of a call of its own.
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy)]
+#[message(name = "pass on")]
+#[derive(Clone, Copy)]
 struct PassOn {
     of: Nested,
 }
 
 /// Calls of which it is certain that nobody has handled them.
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[message]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rkyv(compare(PartialEq))]
 enum Nested {
     ToNoService,
@@ -39,70 +41,34 @@ const NESTED: [(Nested, Code); 4] = [
     (Nested::TooLarge, Code::TooLarge),
 ];
 
-impl Message for PassOn {
-    type Reply = ();
-    const NAME: &'static str = "pass on";
-}
-
 /// The same, of a method that streams.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "pass on late", incoming = Raw, outgoing = Raw)]
 struct PassOnLate {
     of: Nested,
 }
 
-impl Message for PassOnLate {
-    type Reply = ();
-    const NAME: &'static str = "pass on late";
-}
-
-impl Streaming for PassOnLate {
-    type In = Raw;
-    type Out = Raw;
-}
-
 /// Calls itself on the next of two members, so many times; the last one says how much time it has
 /// left, or panics.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "dive", reply = u64)]
 struct Dive {
     depth: u32,
     members: [u64; 2],
     panics: bool,
 }
 
-impl Message for Dive {
-    type Reply = u64;
-    const NAME: &'static str = "dive";
-}
-
 /// Answers with a header of this length.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "headed")]
 struct Headed {
     len: u32,
 }
 
-impl Message for Headed {
-    type Reply = ();
-    const NAME: &'static str = "headed";
-}
-
 /// The first one to be handled on any member waits for ever, the others answer.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "once")]
 struct Once;
 
-impl Message for Once {
-    type Reply = ();
-    const NAME: &'static str = "once";
-}
-
 /// The same, which may be handled twice.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "again", idempotent)]
 struct Again;
-
-impl Message for Again {
-    type Reply = ();
-    const NAME: &'static str = "again";
-    const IDEMPOTENT: bool = true;
-}
 
 /// The service: its clones are one.
 #[derive(Clone, Default)]
@@ -113,11 +79,49 @@ struct Corners {
     at: Arc<std::sync::Mutex<Vec<u64>>>,
 }
 
-impl Service for Corners {
-    const NAME: &'static str = "corners";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<PassOn>().add_stream::<PassOnLate>().add::<Dive>().add::<Headed>();
-        methods.add::<Once>().add::<Again>();
+#[service(name = "corners")]
+impl Corners {
+    async fn pass_on(&self, cx: &Context, pass_on: View<PassOn>) -> Result<(), Status> {
+        self.nested(cx, nested(&pass_on.of)).await
+    }
+
+    async fn pass_on_late(
+        &self,
+        cx: &Context,
+        pass_on: View<PassOnLate>,
+        mut incoming: Incoming<Raw>,
+        mut outgoing: Outgoing<Raw>,
+    ) -> Result<(), Status> {
+        if let Some(chunk) = incoming.next().await {
+            outgoing.send(&Raw(chunk?)).await?;
+        }
+        self.nested(cx, nested(&pass_on.of)).await
+    }
+
+    async fn dive(&self, cx: &Context, dive: View<Dive>) -> Result<u64, Status> {
+        self.begin(cx);
+        let members = [dive.members[1].to_native(), dive.members[0].to_native()];
+        let (depth, panics) = (dive.depth.to_native(), dive.panics);
+        if depth == 0 {
+            assert!(!panics, "on purpose");
+            let left = cx.remaining().map_or(u128::MAX, |left| left.as_millis());
+            return Ok(u64::try_from(left).unwrap_or(u64::MAX));
+        }
+        let next: Client<Self> = cx.client(members[0]).without_timeout();
+        next.call(&Dive { depth: depth - 1, members, panics }).await.map(|left| left.to_native())
+    }
+
+    async fn headed(&self, cx: &Context, headed: View<Headed>) -> Result<(), Status> {
+        let value = vec![1; headed.len.to_native() as usize];
+        cx.set_header("k", &value).map_err(|error| Status::new(Code::Internal, format!("{error}")))
+    }
+
+    async fn once(&self, cx: &Context, _: View<Once>) -> Result<(), Status> {
+        self.first_waits(cx).await
+    }
+
+    async fn again(&self, cx: &Context, _: View<Again>) -> Result<(), Status> {
+        self.first_waits(cx).await
     }
 }
 
@@ -159,61 +163,6 @@ impl Corners {
 /// As it was archived.
 fn nested(of: &ArchivedNested) -> Nested {
     NESTED.into_iter().map(|(nested, _)| nested).find(|nested| of == nested).expect("all are there")
-}
-
-impl Handler<PassOn> for Corners {
-    async fn handle(&self, cx: &Context, pass_on: View<PassOn>) -> Result<(), Status> {
-        self.nested(cx, nested(&pass_on.of)).await
-    }
-}
-
-impl StreamHandler<PassOnLate> for Corners {
-    async fn handle(
-        &self,
-        cx: &Context,
-        pass_on: View<PassOnLate>,
-        mut incoming: Incoming<Raw>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<(), Status> {
-        if let Some(chunk) = incoming.next().await {
-            outgoing.send(&Raw(chunk?)).await?;
-        }
-        self.nested(cx, nested(&pass_on.of)).await
-    }
-}
-
-impl Handler<Dive> for Corners {
-    async fn handle(&self, cx: &Context, dive: View<Dive>) -> Result<u64, Status> {
-        self.begin(cx);
-        let members = [dive.members[1].to_native(), dive.members[0].to_native()];
-        let (depth, panics) = (dive.depth.to_native(), dive.panics);
-        if depth == 0 {
-            assert!(!panics, "on purpose");
-            let left = cx.remaining().map_or(u128::MAX, |left| left.as_millis());
-            return Ok(u64::try_from(left).unwrap_or(u64::MAX));
-        }
-        let next: Client<Self> = cx.client(members[0]).without_timeout();
-        next.call(&Dive { depth: depth - 1, members, panics }).await.map(|left| left.to_native())
-    }
-}
-
-impl Handler<Headed> for Corners {
-    async fn handle(&self, cx: &Context, headed: View<Headed>) -> Result<(), Status> {
-        let value = vec![1; headed.len.to_native() as usize];
-        cx.set_header("k", &value).map_err(|error| Status::new(Code::Internal, format!("{error}")))
-    }
-}
-
-impl Handler<Once> for Corners {
-    async fn handle(&self, cx: &Context, _: View<Once>) -> Result<(), Status> {
-        self.first_waits(cx).await
-    }
-}
-
-impl Handler<Again> for Corners {
-    async fn handle(&self, cx: &Context, _: View<Again>) -> Result<(), Status> {
-        self.first_waits(cx).await
-    }
 }
 
 async fn cluster_with_corners(host: &dyn Host, count: u64) -> (Vec<(Node, Probe)>, Corners) {

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chinwag::{
-    Client, Code, Context, Handler, Incoming, Message, Methods, Never, Node, Outgoing, Raw,
-    Service, Status, StreamHandler, Streaming, View,
+    Client, Code, Context, Incoming, Node, Outgoing, Raw, Status, View, message, service,
 };
 
 use crate::Host;
@@ -13,31 +12,23 @@ use crate::probe::{PATIENCE, Probe, cluster};
 use crate::tools::Tally;
 
 /// Client-streaming: the sum of what is sent, times the factor.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "sum", reply = u64, incoming = u64)]
 pub(crate) struct Sum {
     pub(crate) times: u64,
 }
 
-impl Message for Sum {
-    type Reply = u64;
-    const NAME: &'static str = "sum";
-}
-
-impl Streaming for Sum {
-    type In = u64;
-    type Out = Never;
-}
-
 /// Server-streaming: raw chunks of the given length, so many of them, and then what the last field
 /// says.
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy)]
+#[message(name = "count", reply = String, outgoing = Raw)]
+#[derive(Clone, Copy)]
 pub(crate) struct Count {
     pub(crate) to: u64,
     pub(crate) chunk_len: u32,
     pub(crate) then: Then,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize, Clone, Copy, PartialEq, Eq)]
+#[message]
+#[derive(Clone, Copy, PartialEq, Eq)]
 #[rkyv(compare(PartialEq))]
 pub(crate) enum Then {
     Answer,
@@ -46,55 +37,19 @@ pub(crate) enum Then {
     Hang,
 }
 
-impl Message for Count {
-    type Reply = String;
-    const NAME: &'static str = "count";
-}
-
-impl Streaming for Count {
-    type In = Never;
-    type Out = Raw;
-}
-
 /// Bidirectional: each chunk comes back, with its attachments, until there were as many as wanted.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "repeat", reply = u64, incoming = Raw, outgoing = Raw, chunk_len_max = 1 << 20)]
 pub(crate) struct Repeat {
     pub(crate) chunks_max: u64,
 }
 
-impl Message for Repeat {
-    type Reply = u64;
-    const NAME: &'static str = "repeat";
-}
-
-impl Streaming for Repeat {
-    type In = Raw;
-    type Out = Raw;
-    const CHUNK_LEN_MAX: u32 = 1 << 20;
-}
-
 /// Takes chunks only when it is let: one for each count of the gate.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "swallow", reply = u64, incoming = Raw)]
 pub(crate) struct Swallow;
 
-impl Message for Swallow {
-    type Reply = u64;
-    const NAME: &'static str = "swallow";
-}
-
-impl Streaming for Swallow {
-    type In = Raw;
-    type Out = Never;
-}
-
 /// Unary, with attachments: what came beside the request goes back beside the answer.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "carry", reply = u64)]
 pub(crate) struct Carry;
-
-impl Message for Carry {
-    type Reply = u64;
-    const NAME: &'static str = "carry";
-}
 
 #[derive(Clone, Default)]
 pub(crate) struct Flows {
@@ -123,26 +78,9 @@ impl Flows {
     }
 }
 
-impl Service for Flows {
-    const NAME: &'static str = "flows";
-    fn methods(methods: &mut Methods<Self>) {
-        methods
-            .add_stream::<Sum>()
-            .add_stream::<Count>()
-            .add_stream::<Repeat>()
-            .add_stream::<Swallow>();
-        methods.add::<Carry>();
-    }
-}
-
-impl StreamHandler<Sum> for Flows {
-    async fn handle(
-        &self,
-        _: &Context,
-        sum: View<Sum>,
-        mut incoming: Incoming<u64>,
-        _: Outgoing<Never>,
-    ) -> Result<u64, Status> {
+#[service(name = "flows")]
+impl Flows {
+    async fn sum(&self, sum: View<Sum>, mut incoming: Incoming<u64>) -> Result<u64, Status> {
         let _gone = self.begin();
         let mut total = 0;
         while let Some(number) = incoming.next().await {
@@ -150,14 +88,11 @@ impl StreamHandler<Sum> for Flows {
         }
         Ok(total * sum.times.to_native())
     }
-}
 
-impl StreamHandler<Count> for Flows {
-    async fn handle(
+    async fn count(
         &self,
         cx: &Context,
         count: View<Count>,
-        _: Incoming<Never>,
         mut outgoing: Outgoing<Raw>,
     ) -> Result<String, Status> {
         let _gone = self.begin();
@@ -180,12 +115,9 @@ impl StreamHandler<Count> for Flows {
         }
         Ok(format!("{} chunks", count.to))
     }
-}
 
-impl StreamHandler<Repeat> for Flows {
-    async fn handle(
+    async fn repeat(
         &self,
-        _: &Context,
         repeat: View<Repeat>,
         mut incoming: Incoming<Raw>,
         mut outgoing: Outgoing<Raw>,
@@ -200,16 +132,8 @@ impl StreamHandler<Repeat> for Flows {
         }
         Ok(count)
     }
-}
 
-impl StreamHandler<Swallow> for Flows {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: View<Swallow>,
-        mut incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<u64, Status> {
+    async fn swallow(&self, _: View<Swallow>, mut incoming: Incoming<Raw>) -> Result<u64, Status> {
         let _gone = self.begin();
         let mut count = 0;
         loop {
@@ -221,12 +145,10 @@ impl StreamHandler<Swallow> for Flows {
             count += 1;
         }
     }
-}
 
-impl Handler<Carry> for Flows {
-    async fn handle(&self, cx: &Context, _: View<Carry>) -> Result<u64, Status> {
+    async fn carry(&self, cx: &Context, _: View<Carry>) -> u64 {
         cx.attachments().iter().for_each(|bytes| cx.attach(bytes.clone()));
-        Ok(cx.attachments().iter().map(|bytes| bytes.len() as u64).sum())
+        cx.attachments().iter().map(|bytes| bytes.len() as u64).sum()
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chinwag::protocol::rpc;
 use chinwag::{
-    CallInfo, Code, ConnectError, Consistency, Context, Event, Guest, Handler, Interceptor,
-    Message, Methods, Node, Role, Service, Status, View,
+    CallInfo, Code, ConnectError, Consistency, Context, Event, Guest, Interceptor, Node, Role,
+    Service, Status, View, message, service,
 };
 
 use crate::Host;
@@ -13,29 +13,18 @@ use crate::flows::{Count, Flows, Then};
 use crate::probe::{Echo, PATIENCE, Probe, cluster, echo, sees, start};
 
 /// Says who asks.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "who am i", reply = (u64, bool))]
 struct WhoAmI;
-
-impl Message for WhoAmI {
-    type Reply = (u64, bool);
-    const NAME: &'static str = "who am i";
-}
 
 /// For members alone.
 struct Door;
 
-impl Service for Door {
-    const NAME: &'static str = "door";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<WhoAmI>();
-    }
-}
-
-impl Handler<WhoAmI> for Door {
-    async fn handle(&self, cx: &Context, _: View<WhoAmI>) -> Result<(u64, bool), Status> {
+#[service(name = "door")]
+impl Door {
+    async fn who_am_i(&self, cx: &Context, _: View<WhoAmI>) -> (u64, bool) {
         let caller = cx.caller();
         assert_ne!(caller.addr.port(), 0, "it comes from somewhere");
-        Ok((caller.id.get(), caller.is_guest))
+        (caller.id.get(), caller.is_guest)
     }
 }
 

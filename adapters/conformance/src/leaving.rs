@@ -8,8 +8,7 @@ use std::time::Duration;
 use chinwag::protocol::membership::Planes;
 use chinwag::protocol::rpc;
 use chinwag::{
-    Client, Code, Config, Context, Handler, Message, Methods, Node, Raw, Service, Status,
-    StreamCall, View,
+    Client, Code, Config, Context, Node, Raw, Status, StreamCall, View, message, service,
 };
 use futures_lite::future::zip;
 
@@ -19,14 +18,9 @@ use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, cluster_with, echo, see
 use crate::tools::{Tally, poll_and_drop, spawn};
 
 /// Answered once the gate is open, after a call of its own to another member.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "wait", reply = String)]
 struct Wait {
     then_asks: u64,
-}
-
-impl Message for Wait {
-    type Reply = String;
-    const NAME: &'static str = "wait";
 }
 
 #[derive(Clone, Default)]
@@ -35,15 +29,9 @@ struct Gate {
     open: Arc<Tally>,
 }
 
-impl Service for Gate {
-    const NAME: &'static str = "gate";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Wait>();
-    }
-}
-
-impl Handler<Wait> for Gate {
-    async fn handle(&self, cx: &Context, wait: View<Wait>) -> Result<String, Status> {
+#[service(name = "gate")]
+impl Gate {
+    async fn wait(&self, cx: &Context, wait: View<Wait>) -> Result<String, Status> {
         self.begun.add();
         self.open.reaches(1).await;
         let other: Client<Probe> = cx.client(wait.then_asks.to_native());

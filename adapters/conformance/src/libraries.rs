@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::node_runtime::JoinError;
-use chinwag::{
-    ClusterExtension, Context, Guest, Handler, Message, Methods, Node, NodeRuntime, Service,
-    Status, View,
-};
+use chinwag::{ClusterExtension, Guest, Node, NodeRuntime, View, message, service};
 use futures_lite::future::yield_now;
 
 use crate::Host;
@@ -21,31 +18,19 @@ fn current() -> [u64; 2] {
     ids.map(|id| id.map_or(0, |id| id.get()))
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "where")]
 struct Where;
-
-impl Message for Where {
-    type Reply = ();
-    const NAME: &'static str = "where";
-}
 
 /// Counts the handlers that found the node with this id, before and after a wait.
 struct Library(u64, Arc<Tally>);
 
-impl Service for Library {
-    const NAME: &'static str = "library";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Where>();
-    }
-}
-
-impl Handler<Where> for Library {
-    async fn handle(&self, _: &Context, _: View<Where>) -> Result<(), Status> {
+#[service(name = "library")]
+impl Library {
+    async fn place(&self, _: View<Where>) {
         assert_eq!(current(), [self.0; 2]);
         yield_now().await;
         assert_eq!(current(), [self.0; 2]);
         self.1.add();
-        Ok(())
     }
 }
 

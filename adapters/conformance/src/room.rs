@@ -3,38 +3,11 @@
 use std::sync::Arc;
 
 use chinwag::protocol::rpc;
-use chinwag::{
-    Bytes, Context, Handler, Incoming, Method, Methods, Never, Node, Outgoing, Raw, Service,
-    Status, StreamHandler, Streaming,
-};
+use chinwag::{Bytes, Node, Outgoing, Raw, Status, service};
 
 use crate::Host;
 use crate::probe::{PATIENCE, builder, sees, start};
 use crate::tools::{Tally, spawn};
-
-/// Server-streaming: one chunk with the length of the request, then another one when the gate lets
-/// it.
-struct Watch;
-
-impl Method for Watch {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "watch";
-}
-
-impl Streaming for Watch {
-    type In = Never;
-    type Out = Raw;
-}
-
-/// Unary, with as much to send.
-struct Weigh;
-
-impl Method for Weigh {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "weigh";
-}
 
 #[derive(Clone, Default)]
 struct Watches {
@@ -42,25 +15,11 @@ struct Watches {
     gate: Arc<Tally>,
 }
 
-impl Service for Watches {
-    const NAME: &'static str = "watches";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add_stream::<Watch>().add::<Weigh>();
-    }
-}
-
-fn len_of(bytes: &Bytes) -> Raw {
-    bytes.len().to_string().into_bytes().into()
-}
-
-impl StreamHandler<Watch> for Watches {
-    async fn handle(
-        &self,
-        _: &Context,
-        request: Bytes,
-        _: Incoming<Never>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<Raw, Status> {
+#[service(name = "watches")]
+impl Watches {
+    /// Sends the length of the request, and again once the gate is open.
+    #[method(name = "watch", marker = Watch)]
+    async fn watch(&self, request: Bytes, mut outgoing: Outgoing<Raw>) -> Result<Raw, Status> {
         self.begun.add();
         let len = len_of(&request);
         drop(request);
@@ -69,12 +28,16 @@ impl StreamHandler<Watch> for Watches {
         outgoing.send(&len).await?;
         Ok(len)
     }
+
+    /// Answers with the length of the request.
+    #[method(name = "weigh", marker = Weigh)]
+    async fn weigh(&self, request: Bytes) -> Raw {
+        len_of(&request)
+    }
 }
 
-impl Handler<Weigh> for Watches {
-    async fn handle(&self, _: &Context, request: Bytes) -> Result<Raw, Status> {
-        Ok(len_of(&request))
-    }
+fn len_of(bytes: &Bytes) -> Raw {
+    bytes.len().to_string().into_bytes().into()
 }
 
 /// Two nodes that have never called each other, and the second one's service.

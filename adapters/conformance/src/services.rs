@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chinwag::{
     AddServiceError, Code, Context, Fingerprint, Handler, Message, Methods, Service, Status, View,
+    message, service,
 };
 use futures_lite::future::{or, zip};
 
@@ -25,27 +26,16 @@ impl Message for OtherEcho {
     const NAME: &'static str = "echo";
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "missing")]
 struct Missing;
 
-impl Message for Missing {
-    type Reply = ();
-    const NAME: &'static str = "missing";
-}
-
-impl Service for Stranger {
-    const NAME: &'static str = "probe";
-    fn methods(_: &mut Methods<Self>) {}
-}
-
-impl Handler<OtherEcho> for Stranger {
-    async fn handle(&self, _: &Context, _: View<OtherEcho>) -> Result<Echoed, Status> {
+#[service(name = "probe")]
+impl Stranger {
+    async fn other_echo(&self, _: View<OtherEcho>) -> Result<Echoed, Status> {
         Err(Status::new(Code::AppError, "not called"))
     }
-}
 
-impl Handler<Missing> for Stranger {
-    async fn handle(&self, _: &Context, _: View<Missing>) -> Result<(), Status> {
+    async fn missing(&self, _: View<Missing>) -> Result<(), Status> {
         Err(Status::new(Code::AppError, "not called"))
     }
 }
@@ -112,26 +102,15 @@ struct Gate {
     open: Arc<Tally>,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "pass", reply = u64)]
 struct Pass;
 
-impl Message for Pass {
-    type Reply = u64;
-    const NAME: &'static str = "pass";
-}
-
-impl Service for Gate {
-    const NAME: &'static str = "gate";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Pass>();
-    }
-}
-
-impl Handler<Pass> for Gate {
-    async fn handle(&self, _: &Context, _: View<Pass>) -> Result<u64, Status> {
+#[service(name = "gate")]
+impl Gate {
+    async fn pass(&self, _: View<Pass>) -> u64 {
         self.begun.add();
         self.open.reaches(1).await;
-        Ok(7)
+        7
     }
 }
 
@@ -227,26 +206,15 @@ pub async fn mistakes_in_a_service_are_refused(host: &dyn Host) {
 mod old {
     use super::*;
 
-    #[derive(rkyv::Archive, rkyv::Serialize)]
+    #[message(name = "add", reply = u64)]
     pub(super) struct Add;
-
-    impl Message for Add {
-        type Reply = u64;
-        const NAME: &'static str = "add";
-    }
 
     pub(super) struct Counter;
 
-    impl Service for Counter {
-        const NAME: &'static str = "counter";
-        fn methods(methods: &mut Methods<Self>) {
-            methods.add::<Add>();
-        }
-    }
-
-    impl Handler<Add> for Counter {
-        async fn handle(&self, _: &Context, _: View<Add>) -> Result<u64, Status> {
-            Ok(1)
+    #[service(name = "counter")]
+    impl Counter {
+        async fn add(&self, _: View<Add>) -> u64 {
+            1
         }
     }
 }
@@ -256,34 +224,21 @@ mod new {
     use super::*;
     use chinwag::Client;
 
-    #[derive(rkyv::Archive, rkyv::Serialize)]
+    #[message(name = "add/2", reply = u64)]
     pub(super) struct Add {
         pub(super) by: u64,
     }
 
-    impl Message for Add {
-        type Reply = u64;
-        const NAME: &'static str = "add/2";
-    }
-
     pub(super) struct Counter;
 
-    impl Service for Counter {
-        const NAME: &'static str = "counter";
-        fn methods(methods: &mut Methods<Self>) {
-            methods.add::<old::Add>().add::<Add>();
+    #[service(name = "counter")]
+    impl Counter {
+        async fn add_one(&self, _: View<old::Add>) -> u64 {
+            1
         }
-    }
 
-    impl Handler<old::Add> for Counter {
-        async fn handle(&self, _: &Context, _: View<old::Add>) -> Result<u64, Status> {
-            Ok(1)
-        }
-    }
-
-    impl Handler<Add> for Counter {
-        async fn handle(&self, _: &Context, add: View<Add>) -> Result<u64, Status> {
-            Ok(add.by.to_native())
+        async fn add(&self, add: View<Add>) -> u64 {
+            add.by.to_native()
         }
     }
 

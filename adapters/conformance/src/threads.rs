@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Config, Context, Handler, Methods, Runtime, Service, Status, View};
+use chinwag::{Config, Runtime, View, service};
 use futures_lite::future::yield_now;
 
 use crate::Host;
@@ -131,19 +131,12 @@ impl Homebody {
     }
 }
 
-impl Service for Homebody {
-    const NAME: &'static str = "homebody";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Hang>();
-    }
-}
-
-impl Handler<Hang> for Homebody {
-    async fn handle(&self, _: &Context, _: View<Hang>) -> Result<(), Status> {
+#[service(name = "homebody")]
+impl Homebody {
+    async fn hang(&self, _: View<Hang>) {
         self.record("poll");
         yield_now().await;
         self.record("poll");
-        Ok(())
     }
 }
 

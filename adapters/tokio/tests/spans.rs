@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use chinwag_tokio::{Config, Context, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag_tokio::{Config, Context, Node, Status, View, message, service};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -98,28 +98,17 @@ impl Subscriber for Global {
 
 /// Handled by a nested call to the node it names, or by a fan-out to it, unless that is 0: then it
 /// fails.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "hop")]
 struct Hop {
     to: u64,
     fans_out: bool,
 }
 
-impl Message for Hop {
-    type Reply = ();
-    const NAME: &'static str = "hop";
-}
-
 struct Hops;
 
-impl Service for Hops {
-    const NAME: &'static str = "hops";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Hop>();
-    }
-}
-
-impl Handler<Hop> for Hops {
-    async fn handle(&self, cx: &Context, hop: View<Hop>) -> Result<(), Status> {
+#[service(name = "hops")]
+impl Hops {
+    async fn hop(&self, cx: &Context, hop: View<Hop>) -> Result<(), Status> {
         // So that it runs as a task, too.
         tokio::task::yield_now().await;
         tracing::info!(target: "spans", "handled");

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Read as _, Write as _};
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::rng::mix;
-use chinwag::{Code, Context, Handler, Message, Methods, Node, Service, Status, View};
+use chinwag::{Code, Node, Status, View, message, service};
 use chinwag_sim::disk::{Disk, File};
 use chinwag_sim::fault::HostFault;
 use chinwag_sim::{World, millis, secs};
@@ -61,40 +61,21 @@ impl Log {
 
 struct Wal(Mutex<Log>);
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "append")]
 struct Append(u64);
 
-impl Message for Append {
-    type Reply = ();
-    const NAME: &'static str = "append";
-}
-
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "entries", reply = Vec<u64>)]
 struct Entries;
 
-impl Message for Entries {
-    type Reply = Vec<u64>;
-    const NAME: &'static str = "entries";
-}
-
-impl Service for Wal {
-    const NAME: &'static str = "wal";
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Append>().add::<Entries>();
-    }
-}
-
-impl Handler<Append> for Wal {
-    async fn handle(&self, _: &Context, append: View<Append>) -> Result<(), Status> {
+#[service(name = "wal")]
+impl Wal {
+    async fn append(&self, append: View<Append>) -> Result<(), Status> {
         let appended = self.0.lock().expect("no handler panics").append(append.0.to_native());
         appended.map_err(|error| Status::new(Code::Internal, error.to_string()))
     }
-}
 
-impl Handler<Entries> for Wal {
-    async fn handle(&self, _: &Context, _: View<Entries>) -> Result<Vec<u64>, Status> {
-        Ok(self.0.lock().expect("no handler panics").entries.clone())
+    async fn entries(&self, _: View<Entries>) -> Vec<u64> {
+        self.0.lock().expect("no handler panics").entries.clone()
     }
 }
 

@@ -8,7 +8,8 @@ use chinwag::{Builder, Config, Event, Guest, Health, KeyId, Node, OnRuntime, Sec
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 
-use crate::encrypted::{Add, Adder, all_call_all, cluster, secret, total};
+use crate::echo::{Add, Echo};
+use crate::encrypted::{all_call_all, cluster, secret, total};
 use crate::renewal::{Authority, reload};
 
 const NODES: u32 = 4;
@@ -47,7 +48,7 @@ impl Rotation {
         let configure = move |builder: Builder<OnRuntime>, _| {
             builder.secret(secret(*read.lock().expect("not poisoned")))
         };
-        let boot = |node: &Node| node.add_service(Adder);
+        let boot = |node: &Node| node.add_service(Echo);
         world.cluster_with(NODES as usize, Config::lan(), configure, boot).await;
         Self { world, on_disk, guests: Vec::new() }
     }
@@ -102,7 +103,7 @@ impl Rotation {
         all_call_all(&nodes).await;
         for node in &nodes {
             let guest = self.guests.last().expect("one has come");
-            guest.client::<Adder>(node.id()).call(&Add(1)).await.expect("answered");
+            guest.client::<Echo>(node.id()).call(&Add(1)).await.expect("answered");
         }
     }
 }
@@ -148,7 +149,7 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
         for node in rotation.nodes() {
             assert!(!keys(&node).keys().contains(&old));
             for guest in &rotation.guests {
-                guest.client::<Adder>(node.id()).call(&Add(1)).await.expect("answered");
+                guest.client::<Echo>(node.id()).call(&Add(1)).await.expect("answered");
             }
         }
     });

@@ -3,7 +3,7 @@
 use std::io::{BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::sync::Mutex;
 
-use chinwag::{Context, Handler, Methods, Node, Service, Status, View};
+use chinwag::{Node, View, service};
 use chinwag_conformance::probe::Hang;
 use chinwag_sim::disk::Disk;
 use chinwag_sim::fault::{DiskFault, HostFault};
@@ -181,18 +181,11 @@ fn a_sync_that_succeeds_after_a_failed_one_has_not_saved_the_writes() {
 /// Syncs its disk twice for each call, on the node's thread or beside it.
 struct Syncs(Disk, bool);
 
-impl Service for Syncs {
-    const NAME: &'static str = "syncs";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Hang>();
-    }
-}
-
-impl Handler<Hang> for Syncs {
-    async fn handle(&self, _: &Context, _: View<Hang>) -> Result<(), Status> {
+#[service(name = "syncs")]
+impl Syncs {
+    async fn sync(&self, _: View<Hang>) {
         let work = || (0..2).try_for_each(|_| self.0.sync_dir(""));
         if self.1 { work() } else { self.0.unblock(work).await }.expect("synced");
-        Ok(())
     }
 }
 

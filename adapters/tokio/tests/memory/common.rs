@@ -8,8 +8,7 @@ use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{
-    Bytes, Config, Context, Handler, Incoming, Message, Method, Methods, Never, Outgoing, Raw,
-    Runtime, Service, Status, StreamHandler, Streaming, Tokio, View,
+    Bytes, Config, Incoming, Outgoing, Raw, Runtime, Status, Tokio, View, message, service,
 };
 use peak_alloc::PeakAlloc;
 
@@ -53,67 +52,14 @@ pub(crate) async fn start(id: u64, seeds: &[&Node]) -> (Node, Flow) {
 }
 
 /// Counts the bytes that come in chunks.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "drain", reply = u64, incoming = Raw, chunk_len_max = 256 << 10)]
 pub(crate) struct Drain;
-
-impl Message for Drain {
-    type Reply = u64;
-    const NAME: &'static str = "drain";
-}
-
-impl Streaming for Drain {
-    type In = Raw;
-    type Out = Never;
-    const CHUNK_LEN_MAX: u32 = 256 << 10;
-}
-
-/// Sends chunks of 64 KiB for ever. Its request is raw, so that a peer written by hand can make it.
-pub(crate) struct Pour;
-
-impl Method for Pour {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "pour";
-}
-
-impl Streaming for Pour {
-    type In = Never;
-    type Out = Raw;
-}
 
 pub(crate) const CHUNK_LEN: usize = 64 * KIB;
 
-/// Keeps its request, and never answers.
-pub(crate) struct Hold;
-
-impl Method for Hold {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "hold";
-}
-
 /// Drops its request, and never answers.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "ponder")]
 pub(crate) struct Ponder(pub(crate) String);
-
-impl Message for Ponder {
-    type Reply = ();
-    const NAME: &'static str = "ponder";
-}
-
-/// Keeps its stream, and takes no chunk of it.
-pub(crate) struct Stall;
-
-impl Method for Stall {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "stall";
-}
-
-impl Streaming for Stall {
-    type In = Raw;
-    type Out = Never;
-}
 
 /// The service: its clones are one.
 #[derive(Clone, Default)]
@@ -124,66 +70,39 @@ pub(crate) struct Flow {
     pub(crate) held: Arc<Tally>,
 }
 
-impl Service for Flow {
-    const NAME: &'static str = "flow";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add_stream::<Drain>().add_stream::<Pour>();
-        methods.add::<Hold>().add::<Ponder>().add_stream::<Stall>();
-    }
-}
-
-impl Handler<Hold> for Flow {
-    async fn handle(&self, _: &Context, _held: Bytes) -> Result<Raw, Status> {
+#[service(name = "flow")]
+impl Flow {
+    /// Keeps its request, and never answers.
+    #[method(name = "hold", marker = Hold)]
+    pub(crate) async fn hold(&self, _held: Bytes) -> Raw {
         self.held.add();
         std::future::pending().await
     }
-}
 
-impl Handler<Ponder> for Flow {
-    async fn handle(&self, _: &Context, request: View<Ponder>) -> Result<(), Status> {
+    async fn ponder(&self, request: View<Ponder>) {
         drop(request);
         self.held.add();
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
-}
 
-impl StreamHandler<Stall> for Flow {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: Bytes,
-        _untaken: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<Raw, Status> {
+    /// Keeps its stream, and takes no chunk of it.
+    #[method(name = "stall", marker = Stall)]
+    pub(crate) async fn stall(&self, _: Bytes, _untaken: Incoming<Raw>) -> Raw {
         self.held.add();
         std::future::pending().await
     }
-}
 
-impl StreamHandler<Drain> for Flow {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: View<Drain>,
-        mut incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<u64, Status> {
+    async fn drain(&self, _: View<Drain>, mut incoming: Incoming<Raw>) -> Result<u64, Status> {
         let mut len = 0;
         while let Some(chunk) = incoming.next().await {
             len += chunk?.len() as u64;
         }
         Ok(len)
     }
-}
 
-impl StreamHandler<Pour> for Flow {
-    async fn handle(
-        &self,
-        _: &Context,
-        _: Bytes,
-        _: Incoming<Never>,
-        mut outgoing: Outgoing<Raw>,
-    ) -> Result<Raw, Status> {
+    /// Sends chunks of 64 KiB for ever. Its request is raw, for the hand-written peer.
+    #[method(name = "pour", marker = Pour)]
+    pub(crate) async fn pour(&self, _: Bytes, mut outgoing: Outgoing<Raw>) -> Result<Raw, Status> {
         loop {
             outgoing.send(&vec![7; CHUNK_LEN].into()).await?;
             self.sent.add();

@@ -6,39 +6,24 @@ use std::time::Duration;
 
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::{Client, Code, Context, Handler, Message, Methods, Service, Status, View};
+use chinwag_tokio::{Client, Code, Handler, Message, Status, View, message, service};
 
 use crate::common::{in_time, lock, start};
 
 /// Blocks its thread until so many handlers of it have begun.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "block")]
 struct Block(u64);
 
 /// The count with which a handler waits for nobody, but blocks its thread for 20 ms.
 const SLOW: u64 = u64::MAX;
 
-impl Message for Block {
-    type Reply = ();
-    const NAME: &'static str = "block";
-}
-
 /// The same; the program says that it is long.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "long")]
 struct Long(u64);
 
-impl Message for Long {
-    type Reply = ();
-    const NAME: &'static str = "long";
-}
-
 /// Lets one of them go on.
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "pass")]
 struct Pass;
-
-impl Message for Pass {
-    type Reply = ();
-    const NAME: &'static str = "pass";
-}
 
 #[derive(Clone, Default)]
 struct Gate(Arc<(Mutex<u64>, Condvar)>);
@@ -65,33 +50,21 @@ impl Gate {
     }
 }
 
-impl Service for Gate {
-    const NAME: &'static str = "gate";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Block>().add::<Long>().add::<Pass>();
-    }
-}
-
-impl Handler<Block> for Gate {
-    async fn handle(&self, _: &Context, block: View<Block>) -> Result<(), Status> {
+#[service(name = "gate")]
+impl Gate {
+    async fn block(&self, block: View<Block>) -> Result<(), Status> {
         self.add();
         self.wait_for(block.0.to_native())
     }
-}
 
-impl Handler<Long> for Gate {
-    const IS_LONG: bool = true;
-
-    async fn handle(&self, _: &Context, block: View<Long>) -> Result<(), Status> {
+    #[method(long)]
+    async fn long(&self, block: View<Long>) -> Result<(), Status> {
         self.add();
         self.wait_for(block.0.to_native())
     }
-}
 
-impl Handler<Pass> for Gate {
-    async fn handle(&self, _: &Context, _: View<Pass>) -> Result<(), Status> {
+    async fn pass(&self, _: View<Pass>) {
         self.add();
-        Ok(())
     }
 }
 

@@ -16,9 +16,8 @@ use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::protocol::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 use chinwag_tokio::runtime::BoxFuture;
 use chinwag_tokio::{
-    Bytes, Client, Config, Context, Handler, Incoming, Interceptor, Message, Method, Methods,
-    Outgoing, Raw, Role, Runtime, SeedProvider, Service, Status, StreamHandler, Streaming, Tokio,
-    View,
+    Bytes, Client, Config, Context, Incoming, Interceptor, Outgoing, Raw, Role, Runtime,
+    SeedProvider, Status, Tokio, View, message, service,
 };
 
 /// Both nodes, weakly, and how many values have called them.
@@ -118,85 +117,44 @@ fn poked<F: Future>(nodes: &Nodes, future: F) -> Poked<F> {
     Poked(Box::pin(future), nodes.clone())
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "note", reply = u64)]
 struct Note(u64);
-
-impl Message for Note {
-    type Reply = u64;
-    const NAME: &'static str = "note";
-}
-
-/// Answers with as many bytes, which have an owner; or never, of none.
-struct Blob;
-
-impl Method for Blob {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "blob";
-}
-
-/// The handler gives chunks back, which have an owner; or takes none, of an empty request.
-struct Echo;
-
-impl Method for Echo {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "echo";
-}
-
-impl Streaming for Echo {
-    type In = Raw;
-    type Out = Raw;
-}
 
 /// What the values call.
 #[derive(Clone)]
 struct Plain;
 
-impl Service for Plain {
-    const NAME: &'static str = "plain";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Note>();
-    }
-}
-
-impl Handler<Note> for Plain {
-    async fn handle(&self, _: &Context, note: View<Note>) -> Result<u64, Status> {
-        Ok(note.0.to_native())
+#[service(name = "plain")]
+impl Plain {
+    async fn note(&self, note: View<Note>) -> u64 {
+        note.0.to_native()
     }
 }
 
 struct Absent;
 
-impl Service for Absent {
-    const NAME: &'static str = "absent";
-    fn methods(_: &mut Methods<Self>) {}
-}
+#[service(name = "absent")]
+impl Absent {}
 
 /// A service that calls the nodes when it is dropped.
 struct Owning(Poker);
 
-impl Service for Owning {
-    const NAME: &'static str = "owning";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Blob>().add_stream::<Echo>();
-    }
-}
-
-impl Handler<Blob> for Owning {
-    async fn handle(&self, cx: &Context, request: Bytes) -> Result<Raw, Status> {
+#[service(name = "owning")]
+impl Owning {
+    /// Answers with as many bytes, which have an owner; or never, of none.
+    #[method(name = "blob", marker = Blob)]
+    async fn blob(&self, cx: &Context, request: Bytes) -> Raw {
         if request.len() == 1 {
             std::future::pending::<()>().await;
         }
         cx.attach(self.0.0.bytes(20_000));
-        Ok(Raw(self.0.0.bytes(request.len())))
+        Raw(self.0.0.bytes(request.len()))
     }
-}
 
-impl StreamHandler<Echo> for Owning {
-    async fn handle(
+    /// The handler gives chunks back, which have an owner; or takes none, of an empty request.
+    #[method(name = "echo", marker = Echo)]
+    async fn echo(
         &self,
-        _: &Context,
         request: Bytes,
         mut incoming: Incoming<Raw>,
         mut outgoing: Outgoing<Raw>,

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use chinwag_tokio::rkyv::{Archive, Deserialize, Serialize};
 use chinwag_tokio::{
-    AppError, Code, Config, Consistency, Context, Handler, Message, Methods, Node, Service, Status,
-    View,
+    AppError, Code, Config, Consistency, Context, Node, Status, View, message, service,
 };
 
 #[derive(Archive, Serialize, Deserialize, Debug, PartialEq)]
@@ -26,29 +25,17 @@ impl fmt::Display for ShopError {
     }
 }
 
-#[derive(Archive, Serialize)]
+#[message(name = "buy", reply = u64)]
 struct Buy {
     articles: u32,
-}
-
-impl Message for Buy {
-    type Reply = u64;
-    const NAME: &'static str = "buy";
 }
 
 /// Has nothing for whoever wants something.
 struct Shop;
 
-impl Service for Shop {
-    const NAME: &'static str = "shop";
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Buy>();
-    }
-}
-
-impl Handler<Buy> for Shop {
-    async fn handle(&self, cx: &Context, buy: View<Buy>) -> Result<u64, Status> {
+#[service(name = "shop")]
+impl Shop {
+    async fn buy(&self, cx: &Context, buy: View<Buy>) -> Result<u64, Status> {
         let _ = cx.set_header("till", b"3");
         match buy.articles.to_native() {
             0 => Ok(cx.node().map_or(0, |node| node.id().get())),
@@ -60,16 +47,9 @@ impl Handler<Buy> for Shop {
 /// Buys for others.
 struct Agent;
 
-impl Service for Agent {
-    const NAME: &'static str = "agent";
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Buy>();
-    }
-}
-
-impl Handler<Buy> for Agent {
-    async fn handle(&self, cx: &Context, buy: View<Buy>) -> Result<u64, Status> {
+#[service(name = "agent")]
+impl Agent {
+    async fn buy(&self, cx: &Context, buy: View<Buy>) -> Result<u64, Status> {
         let buy = Buy { articles: buy.articles.to_native() };
         Ok(cx.client::<Shop>(2).call(&buy).await?.to_native())
     }

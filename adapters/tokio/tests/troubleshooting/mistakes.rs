@@ -7,8 +7,8 @@ use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::Duration;
 
 use chinwag_tokio::{
-    Builder, Code, Consistency, Context, Handler, Message, Methods, Node, Secret, SecretError,
-    Service, StartError, Status, Tokio, View, rkyv,
+    Builder, Code, Consistency, Node, Secret, SecretError, StartError, Tokio, View, message,
+    service,
 };
 
 use crate::Lines;
@@ -201,29 +201,17 @@ pub(crate) async fn while_joining_with_secrets(lines: &mut Lines) {
     assert!(said.starts_with("WARN no connection with 127.0.0.1:"), "{said}");
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
-#[rkyv(crate = rkyv)]
+#[message(name = "hello", reply = String)]
 struct Hello {
     name: String,
 }
 
-impl Message for Hello {
-    type Reply = String;
-    const NAME: &'static str = "hello";
-}
-
 struct Greeter;
 
-impl Service for Greeter {
-    const NAME: &'static str = "greeter";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Hello>();
-    }
-}
-
-impl Handler<Hello> for Greeter {
-    async fn handle(&self, _: &Context, hello: View<Hello>) -> Result<String, Status> {
-        Ok(format!("Hello, {}!", hello.name))
+#[service(name = "greeter")]
+impl Greeter {
+    async fn hello(&self, hello: View<Hello>) -> String {
+        format!("Hello, {}!", hello.name)
     }
 }
 
@@ -285,29 +273,18 @@ mod versions {
             pub(super) mod $module {
                 use super::*;
 
-                #[derive(Default, rkyv::Archive, rkyv::Serialize)]
-                #[rkyv(crate = rkyv)]
+                #[message(name = $name, reply = $reply)]
+                #[derive(Default)]
                 pub(crate) struct Hello {
                     $(pub(crate) $field: $type),*
                 }
 
-                impl Message for Hello {
-                    type Reply = $reply;
-                    const NAME: &'static str = $name;
-                }
-
                 pub(crate) struct Greeter;
 
-                impl Service for Greeter {
-                    const NAME: &'static str = "greeter";
-                    fn methods(methods: &mut Methods<Self>) {
-                        methods.add::<Hello>();
-                    }
-                }
-
-                impl Handler<Hello> for Greeter {
-                    async fn handle(&self, _: &Context, _: View<Hello>) -> Result<$reply, Status> {
-                        Ok(Default::default())
+                #[service(name = "greeter")]
+                impl Greeter {
+                    async fn hello(&self, _: View<Hello>) -> $reply {
+                        Default::default()
                     }
                 }
             }

@@ -1,7 +1,7 @@
 //! [`Echo`]: the one service of an agent. It returns the text that it receives, and the time of
 //! receipt.
 
-use chinwag::{Clock, Context, Handler, Message, Methods, Service, Status, View};
+use chinwag::{Clock, View, message, service};
 
 pub(super) struct Echo {
     clock: Clock,
@@ -13,32 +13,21 @@ impl Echo {
     }
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message(name = "say", reply = SayReply)]
 pub(super) struct Say {
     pub(super) text: String,
 }
 
-#[derive(rkyv::Archive, rkyv::Serialize)]
+#[message]
 pub(super) struct SayReply {
     pub(super) text: String,
     /// A [`Timestamp`](chinwag::Timestamp) of the member that was called.
     pub(super) stamp: u64,
 }
 
-impl Message for Say {
-    type Reply = SayReply;
-    const NAME: &'static str = "say";
-}
-
-impl Service for Echo {
-    const NAME: &'static str = "echo";
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Say>();
-    }
-}
-
-impl Handler<Say> for Echo {
-    async fn handle(&self, _: &Context, say: View<Say>) -> Result<SayReply, Status> {
-        Ok(SayReply { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() })
+#[service(name = "echo")]
+impl Echo {
+    async fn say(&self, say: View<Say>) -> SayReply {
+        SayReply { text: say.text.as_str().to_owned(), stamp: self.clock.now().get() }
     }
 }

@@ -5,9 +5,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use chinwag_admin::Admin;
-use chinwag_tokio::{
-    Bytes, Config, Context, Handler, Method, Methods, Node, Raw, Secret, Service, Status,
-};
+use chinwag_tokio::{Bytes, Config, Node, Raw, Secret, service};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -136,24 +134,10 @@ fn texts(output: &Output) -> (String, String) {
 
 /// What is called by its names alone.
 pub(crate) struct Echo;
-pub(crate) struct Back;
-
-impl Method for Back {
-    type Request = Raw;
-    type Reply = Raw;
-    const NAME: &'static str = "back";
-}
-
-impl Service for Echo {
-    const NAME: &'static str = "echo";
-
-    fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Back>();
-    }
-}
-
-impl Handler<Back> for Echo {
-    async fn handle(&self, _: &Context, body: Bytes) -> Result<Raw, Status> {
-        Ok(Raw(body))
+#[service(name = "echo")]
+impl Echo {
+    #[method(name = "back", marker = Back)]
+    pub(crate) async fn back(&self, body: Bytes) -> Raw {
+        Raw(body)
     }
 }
