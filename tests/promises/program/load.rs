@@ -91,10 +91,20 @@ impl Load {
         calls.into_iter().for_each(Attempt::give_up);
     }
 
-    /// Sends jobs of half a second each to the slow service, and flushes.
-    pub(super) async fn backlog(self, jobs: usize) {
-        let (clients, hold) = (self.clients(Timeout::Default), millis(500));
-        for _ in 0..jobs {
+    /// Queues two windows of jobs, which take the slow service four seconds.
+    pub(super) async fn queue(self) {
+        let (clients, kind) = (self.clients(Timeout::Long), Kind::OneWay(Letter::Job));
+        for _ in 0..260 {
+            let job = Order { len: 8_000, hold: millis(15), ..Order::new(kind, self.to) };
+            clients.attempt(job, Manner::Await).await;
+        }
+    }
+
+    /// Sends two jobs to the slow service, and flushes. One job of each caller together outlasts
+    /// the default timeout.
+    pub(super) async fn backlog(self) {
+        let (clients, hold) = (self.clients(Timeout::Default), millis(1_600));
+        for _ in 0..2 {
             let job = Order { hold, ..Order::new(Kind::Send(Letter::Job), self.to) };
             if !self.party.is_leaving() {
                 clients.attempt(job, Manner::Await).await;

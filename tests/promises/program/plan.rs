@@ -80,6 +80,10 @@ pub(super) enum Incident {
     Leave {
         host: Host,
     },
+    /// The same, while more messages are queued for the node than its window holds.
+    LeaveWithQueue {
+        host: Host,
+    },
     Thin {
         link: (Host, Host),
         bytes_per_second: u32,
@@ -148,7 +152,9 @@ pub(super) struct Burst {
 
 impl Burst {
     pub(super) fn has_backlog(&self) -> bool {
-        self.incidents.iter().any(|(_, it)| matches!(it, Incident::Backlog { .. }))
+        let is_backlog =
+            |it| matches!(it, Incident::Backlog { .. } | Incident::LeaveWithQueue { .. });
+        self.incidents.iter().any(|&(_, it)| is_backlog(it))
     }
 }
 
@@ -242,6 +248,7 @@ impl Plan {
     fn ordinary(&self, dice: &mut Dice) -> Incident {
         match dice.below(13) {
             0..3 => Incident::Rotation,
+            3 if dice.percent(50) => Incident::LeaveWithQueue { host: dice.mortal() },
             3..6 => Incident::Leave { host: dice.mortal() },
             6..8 => Incident::Thin {
                 link: dice.link(),
@@ -284,6 +291,7 @@ fn fault(dice: &mut Dice) -> Incident {
 fn clash(one: &Incident, other: &Incident) -> bool {
     let changed = |incident: &Incident| match *incident {
         Incident::Leave { host }
+        | Incident::LeaveWithQueue { host }
         | Incident::Crash { host, .. }
         | Incident::Replacement { host, .. } => Some(host),
         _ => None,

@@ -24,6 +24,11 @@ impl<S: Stage> Story<'_, S> {
             Incident::Rotation => self.rotate().await?,
             Incident::Replacement { host, service, gap } => self.replace(host, service, gap).await,
             Incident::Leave { host } => self.leave(host).await,
+            Incident::LeaveWithQueue { host } => {
+                join_all(self.spawn((0, host), Load::queue)).await;
+                self.stage.sleep(millis(1_100)).await;
+                self.leave(host).await;
+            }
             Incident::Crash { host, down } => self.crash(host, down).await,
             Incident::Flood { pair, percent } => {
                 let per_second = u32::try_from(slots).expect("few") * percent / 100;
@@ -36,8 +41,7 @@ impl<S: Stage> Story<'_, S> {
                 join_all((0..POLLS).filter_map(|_| self.spawn(pair, Load::poll))).await;
             }
             Incident::Backlog { to } => {
-                let senders =
-                    (0..=GUEST).filter_map(|from| self.spawn((from, to), |it| it.backlog(6)));
+                let senders = (0..=GUEST).filter_map(|from| self.spawn((from, to), Load::backlog));
                 join_all(senders).await;
             }
             Incident::Thin { link: (one, other), bytes_per_second, lasts } => {
