@@ -10,12 +10,14 @@ use crate::base::trace::Story;
 
 /// The oracles of a cluster, with the defect that they are to catch and the last lines of its run.
 /// Times are true nanoseconds.
-pub(crate) struct Oracles {
+pub struct Oracles {
     nodes: usize,
     /// Whether the level shows them anything. Runs that only measure do not.
     pub(crate) are_on: bool,
-    pub(crate) views: Views,
-    pub(crate) deaths: Deaths,
+    /// The views that the nodes have of each other.
+    pub views: Views,
+    /// The nodes that run, and those that were declared dead.
+    pub deaths: Deaths,
     pub(crate) mutation: Mutation,
     pub(crate) story: Story,
     /// No fault is left and all agree: nobody who is well may be doubted from now on.

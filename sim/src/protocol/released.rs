@@ -1,6 +1,7 @@
 //! Names that programs of earlier releases use, and the simulator itself does not.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 
 use super::{DeclaredDeath, EVENT_NAMES, World};
 use crate::base::choices::Tape;
@@ -8,6 +9,7 @@ use crate::checker::Violation;
 use crate::checker::agreement::HostView as _;
 use crate::checker::calm::Simulation;
 use crate::checker::groups::groups;
+use crate::checker::oracles::Oracles;
 use crate::checker::views::id;
 
 /// Another name of [`DeclaredDeath`].
@@ -17,6 +19,29 @@ pub type Burial = DeclaredDeath;
 /// Another name of [`EVENT_NAMES`].
 #[deprecated(note = "use `EVENT_NAMES`")]
 pub const TOLD: [&str; 8] = EVENT_NAMES;
+
+/// Keeps the fields `views` and `deaths`.
+///
+/// ```
+/// use chinwag_sim::checker::{deaths::Deaths, views::Views};
+///
+/// fn fields(world: &mut chinwag_sim::world::World) -> (&Views, &Deaths) {
+///     (&world.views, &world.deaths)
+/// }
+/// ```
+impl Deref for World {
+    type Target = Oracles;
+
+    fn deref(&self) -> &Oracles {
+        &self.oracles
+    }
+}
+
+impl DerefMut for World {
+    fn deref_mut(&mut self) -> &mut Oracles {
+        &mut self.oracles
+    }
+}
 
 impl World {
     /// Whether the plan has no fault.
