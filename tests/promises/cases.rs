@@ -126,6 +126,21 @@ impl Worker {
         Ok(())
     }
 
+    /// Sends a chunk of each length, a second apart.
+    #[method(name = "trickle")]
+    async fn trickle(
+        &self,
+        cx: &Context,
+        lens: View<[u32; 3]>,
+        mut out: Outgoing<Raw>,
+    ) -> Result<(), Status> {
+        for len in lens.iter() {
+            out.send(&vec![7; len.to_native() as usize].into()).await?;
+            cx.runtime().sleep(secs(1)).await;
+        }
+        Ok(())
+    }
+
     /// Waits until the gate is opened.
     #[method(name = "poll")]
     async fn poll(&self) {

@@ -100,3 +100,17 @@ fn ten_thousand_idle_subscriptions_to_one_peer_work() {
         wake(&Pair::start(&world).await, 10_000, subscribe).await;
     });
 }
+
+#[test]
+fn a_stream_sends_its_largest_chunk_after_small_ones() {
+    check(0..1, |world| async move {
+        let pair = Pair::start(&world).await;
+        for lens in [[1, 65_536, 65_536], [10_000, 10_000, 50_000], [30_000, 40_000, 65_536]] {
+            let mut call = pair.worker().trickle(&lens).await.expect("it opens");
+            for len in lens {
+                let chunk = call.next().await.expect("a chunk or a failure");
+                assert_eq!(chunk.map(|bytes| bytes.len()), Ok(len as usize), "of {lens:?}");
+            }
+        }
+    });
+}

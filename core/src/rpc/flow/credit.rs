@@ -13,6 +13,8 @@ use crate::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Inflow {
     window: u64,
+    /// The charge of the largest chunk.
+    largest: u64,
     received: u64,
     released: u64,
     granted: u64,
@@ -26,9 +28,17 @@ pub(crate) struct Inflow {
 pub(crate) struct Overdrawn;
 
 impl Inflow {
-    pub(crate) fn new(window: u32, now: Instant) -> Self {
-        let window = u64::from(window);
-        Self { window, received: 0, released: 0, granted: window, weighed_at: now, weighed: 0 }
+    pub(crate) fn new(window: u32, largest: u32, now: Instant) -> Self {
+        let (window, largest) = (u64::from(window), u64::from(largest));
+        Self {
+            window,
+            largest,
+            received: 0,
+            released: 0,
+            granted: window,
+            weighed_at: now,
+            weighed: 0,
+        }
     }
 
     /// A message begins, all of whose charge must fit.
@@ -73,9 +83,11 @@ impl Inflow {
         self.received - self.released
     }
 
-    /// Whether a grant is worth a frame (§5.12.8).
+    /// Whether a grant is worth a frame: it has risen by half the window, or the sender may be
+    /// waiting with a chunk that does not fit the last one (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
-        self.released + self.window >= self.granted + (self.window / 2).max(1)
+        let may_wait = self.granted < self.released + self.largest;
+        may_wait || self.released + self.window >= self.granted + (self.window / 2).max(1)
     }
 
     /// The total to grant now.

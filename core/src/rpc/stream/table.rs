@@ -19,7 +19,7 @@ use crate::rpc::types::config::{Config, STREAM_RESERVE_DEFAULT};
 use crate::rpc::types::errors::StreamError;
 use crate::rpc::types::ids::{CallId, InboundId, StreamRef};
 use crate::rpc::types::shape::Shape;
-use crate::rpc::types::sizes::LANES;
+use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::outbox::Outbox;
@@ -154,7 +154,8 @@ impl Streams {
         stream.number = number;
         let Some(reserve) = stream.reserved.take() else { return };
         let Some(pool) = self.pool.draw(0, ALL_OF_IT) else { return };
-        let inflow = Inflow::new(stream.first_window(), now);
+        let inflow =
+            Inflow::new(stream.first_window(), charge_of(stream.chunk_len_max as usize), now);
         let overflow = self.overflow.as_ref().and_then(|overflow| overflow.draw(0, ALL_OF_IT));
         let window = Arc::new(WindowCharge { _reserve: reserve, pool, overflow });
         stream.reader = Some(Reader { inflow, state: Reading::Open, window, is_due: false });

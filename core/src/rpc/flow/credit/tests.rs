@@ -32,7 +32,7 @@ fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
 
 #[test]
 fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
-    let (mut out, mut into) = (Outflow::new(1_000), Inflow::new(1_000, at(0)));
+    let (mut out, mut into) = (Outflow::new(1_000), Inflow::new(1_000, 100, at(0)));
     assert!(out.has_room(1_000) && !out.has_room(1_001));
     out.begin(900);
     assert!(out.has_room(100) && !out.has_room(101));
@@ -55,7 +55,7 @@ fn s5_12_8_totals_never_go_back_and_the_largest_is_no_overflow() {
 
 #[test]
 fn s5_12_8_grants_come_in_halves_of_the_window() {
-    let mut into = Inflow::new(1_000, at(0));
+    let mut into = Inflow::new(1_000, 100, at(0));
     let mut grants = 0;
     for _ in 0..100 {
         into.begin_within(100).expect("what is released is granted in time");
@@ -69,9 +69,22 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
 }
 
 #[test]
+fn s5_12_8_the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
+    for (largest, small) in [(1_000, 1), (1_000, 499), (900, 101), (600, 450)] {
+        let mut into = Inflow::new(1_000, largest, at(0));
+        into.begin_within(small).expect("it is the first");
+        into.release(at(0), small, None);
+        assert!(into.is_grant_due(), "{largest} after {small}");
+        into.grant();
+        assert!(!into.is_grant_due());
+        assert_eq!(into.begin_within(largest), Ok(()));
+    }
+}
+
+#[test]
 fn s5_12_6_a_window_that_is_used_up_fast_would_double() {
     let fast = |ms: u32, round_trip: Option<Duration>| {
-        let mut into = Inflow::new(1_000, at(0));
+        let mut into = Inflow::new(1_000, 100, at(0));
         into.begin_within(1_000).expect("credit");
         assert!(!into.release(at(ms), 999, round_trip), "less than a window");
         into.release(at(ms), 1, round_trip)
@@ -80,7 +93,7 @@ fn s5_12_6_a_window_that_is_used_up_fast_would_double() {
     assert!(!fast(21, Some(10 * MS)), "slower than two round trips");
     assert!(!fast(0, None), "before the first answer no window grows");
 
-    let mut into = Inflow::new(1_000, at(0));
+    let mut into = Inflow::new(1_000, 100, at(0));
     into.widen(2_000);
     into.widen(500);
     assert_eq!((into.window(), into.grant()), (2_000, 2_000));
