@@ -99,6 +99,7 @@ impl Court<'_> {
         let is_short = matches!(op.via.timeout, Timeout::Short(_));
         let is_impatient = is_short || op.via.timeout == Timeout::Default && self.was_slow(life);
         let was_gone = self.was_gone(op, life);
+        let has_chunks = op.order.kind == Kind::Upload && op.order.chunks > 0;
         match status.code {
             Code::UnknownService | Code::AppError => never_ran && self.may_be_refused(op, life),
             Code::DeadlineExceeded => is_impatient && self.has_timed_out(op),
@@ -106,6 +107,8 @@ impl Court<'_> {
                 never_ran && (is_impatient || self.fills_the_queue(op)) || self.needs_memory(op)
             }
             Code::Unavailable if self.has_dial_failed(op, status) => true,
+            // A stream that has sent a chunk does not move, even if none of its bytes have left.
+            Code::Unavailable if has_chunks && self.was_broken(op, life) => true,
             Code::Unavailable | Code::PeerGone => {
                 was_gone || never_ran && self.has_peer_left(op, life) || self.has_own_node_left(op)
             }
