@@ -10,6 +10,7 @@
 //!   --bench secure        what encryption costs beside none                `secure`
 //!   --bench sim           how fast virtual clusters run
 //!   --bench store         writes to three replicas, beside datacake's      `store`
+//!   --bench leases        how soon slots have new holders
 //!   --bench instructions  instructions of single cases, by callgrind
 //!
 //!   args                  the options of every bench

@@ -15,6 +15,7 @@
 //!   store_merge         one history of writes and purges, in any order, on replicas of the store
 //!                       and on a naive model
 //!   store_lies          honest replicas of the store, and one whose every word is drawn
+//!   leases              voters and holders under late messages, restarts and wrong clocks
 //!   view                any bytes as an archive
 //!   hlc                 both clocks against one in wide integers
 //!   wire_roundtrip      any bytes as a payload, against a second codec
@@ -36,6 +37,7 @@ pub mod endpoint;
 pub mod forge;
 pub mod hlc;
 pub mod input;
+pub mod leases;
 pub mod membership_ops;
 pub mod model;
 pub mod packet;
@@ -61,13 +63,14 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
     ("datagram", datagram::run),
     ("endpoint", |data| _ = endpoint::run(data)),
     ("hlc", hlc::run),
+    ("leases", |data| _ = leases::run(data)),
     ("membership_ops", |data| _ = membership_ops::run(data)),
     ("schedule", |data| _ = schedule::run(data)),
     ("seal", seal::run),

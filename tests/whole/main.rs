@@ -2,6 +2,7 @@
 
 mod endings;
 mod fleet;
+mod leases;
 #[path = "../promises/log.rs"]
 mod log;
 mod mutants;

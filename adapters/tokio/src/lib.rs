@@ -29,11 +29,6 @@ struct Examples;
 #[doc = include_str!("../../../docs/security.md")]
 struct SecurityGuide;
 
-/// The example of the guide to sharding, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/sharding.md")]
-struct ShardingGuide;
-
 /// The example of the guide to extensions, compiled.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/extensions.md")]

@@ -3,6 +3,7 @@
 mod channel;
 mod claims;
 mod endpoint;
+mod leases;
 mod own_service;
 mod replay;
 mod tls_stream;

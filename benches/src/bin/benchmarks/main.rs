@@ -40,7 +40,7 @@ struct Args {
 }
 
 /// Benches in the order of the page, and what is said of them.
-const BENCHES: [(&str, &str); 9] = [
+const BENCHES: [(&str, &str); 10] = [
     ("clock", "Clocks"),
     ("membership", "Membership"),
     ("detection", "Failure detection"),
@@ -48,6 +48,7 @@ const BENCHES: [(&str, &str); 9] = [
     ("secure", "Encryption"),
     ("sim", "The simulator"),
     ("store", "The store"),
+    ("leases", "Leases"),
     ("core", "Operations of the core"),
     ("instructions", "Instructions"),
 ];

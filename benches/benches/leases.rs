@@ -1,0 +1,89 @@
+//! `cargo bench -p chinwag-benches --bench leases`: how soon the slots of a node that leaves, is
+//! killed or loses its host have new holders, in the simulator. `-- --json FILE` for every value.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::{Node, NodeRuntime};
+use chinwag_benches::args::Common;
+use chinwag_benches::table::{Better, Role, Table, median};
+use chinwag_leases::{Leases, Slots};
+use chinwag_sim::{World, check, millis, secs};
+use clap::Parser;
+
+const NODES: u32 = 5;
+const SLOTS: u32 = 64;
+const ENDS: [&str; 3] = ["a leave", "a kill", "a lost host"];
+
+const ABOUT: &str = "Five simulated nodes with the default settings share 64 slots, and three of \
+    them vote. The seed picks a node and a moment. The time runs until the others hold all slots. \
+    A leaver hands over 1 KiB with each slot. Each cell has 20 seeds.";
+
+#[derive(Parser)]
+#[command(about = "How soon slots have new holders")]
+struct Args {
+    #[command(flatten)]
+    common: Common,
+}
+
+fn main() {
+    let Args { common } = Args::parse();
+    let seeds = if common.quick || common.test { 1 } else { 20 };
+    let title = "Until all slots have new holders";
+    let mut table = Table::new("leases-failover", title, "ms", Better::Lower).about(ABOUT);
+    for end in ENDS {
+        // By seed, because some seeds run twice.
+        let times = Arc::new(Mutex::new(BTreeMap::new()));
+        check(0..seeds, |world| {
+            let times = times.clone();
+            async move {
+                let time = failover(&world, end).await.as_secs_f64() * 1e3;
+                times.lock().expect("no panic").insert(world.seed(), time);
+            }
+        });
+        let times: Vec<f64> = times.lock().expect("no panic").values().copied().collect();
+        let slowest = times.iter().copied().reduce(f64::max);
+        for (name, time) in [("p50", median(times)), ("slowest", slowest)] {
+            table.add(Role::Main, "chinwag", &format!("{end}, {name}"), Vec::from_iter(time));
+        }
+    }
+    common.report(vec![table]);
+}
+
+async fn boot(node: Node) -> Result<Slots, Box<dyn Error>> {
+    let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
+    let slots = leases.spread("slots", SLOTS)?;
+    let own = slots.clone();
+    node.spawn(async move {
+        while let Some(lease) = own.next().await {
+            NodeRuntime::current().spawn(async move {
+                lease.ending().await;
+                _ = lease.hand_over(&vec![0_u8; 1_024]).await;
+            });
+        }
+    });
+    Ok(slots)
+}
+
+async fn failover(world: &World, end: &str) -> Duration {
+    world.cluster_of(NODES as usize, boot).await;
+    world.run_for(secs(10) + millis(world.choose(1_000).into())).await;
+    let gone = world.choose(NODES);
+    let held = |host| world.node(host)?.stats().extension("chinwag_leases_held");
+    let is_done =
+        || (0..NODES).filter(|it| *it != gone).filter_map(held).sum::<u64>() == u64::from(SLOTS);
+    assert!(!is_done(), "the node holds slots");
+    let (began, fault) = (world.now(), world.now_goes_wrong());
+    match end {
+        "a leave" => fault.leave(gone),
+        "a kill" => fault.kill(gone),
+        _ => fault.power_off(gone),
+    }
+    while !is_done() {
+        // The result is at most 1 % too long.
+        world.run_for(((world.now() - began) / 100).max(Duration::from_micros(100))).await;
+    }
+    world.now() - began
+}

@@ -1,0 +1,110 @@
+//! [`SlotClient`]: calls to the holder of a key.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use chinwag::{CallOptions, Code, Handler, Message, Method, Received, Service, Status};
+
+use crate::error::NotHolder;
+use crate::slots::Slots;
+
+/// Calls to the service `S` of the node that holds one slot; see [`Slots::client`].
+///
+/// A call follows the slot: it is repeated while the handler answers [`NotHolder`], or its node is
+/// gone or leaving. A call that may have run is repeated only if its method is idempotent.
+#[derive(Debug)]
+pub struct SlotClient<S> {
+    slots: Slots,
+    slot: u32,
+    timeout: Duration,
+    options: CallOptions,
+    service: PhantomData<fn() -> S>,
+}
+
+impl<S: Service> SlotClient<S> {
+    pub(crate) fn new(slots: Slots, slot: u32) -> Self {
+        let timeout = (slots.set().shared.term.0 * 5 / 2).max(Duration::from_secs(10));
+        let options = CallOptions::new().without_timeout();
+        Self { slots, slot, timeout, options, service: PhantomData }
+    }
+
+    /// Sets how long a call may take with all its attempts. The default outlasts the death of a
+    /// holder: 10 s, or 2.5 terms if that is longer.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Sets the headers and the time limits of each attempt.
+    #[must_use]
+    pub fn with_options(self, options: CallOptions) -> Self {
+        Self { options, ..self }
+    }
+
+    /// Calls the holder, and waits for the answer.
+    ///
+    /// # Errors
+    /// The status of the last attempt, or `Unavailable` if no holder was found in time.
+    /// [`Status::may_have_run`] is `true` if that holds for any attempt.
+    pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        self.call_method::<M>(message).await
+    }
+
+    /// [`SlotClient::call`] of any [`Method`].
+    ///
+    /// # Errors
+    /// As [`SlotClient::call`].
+    pub async fn call_method<M: Method>(
+        &self,
+        request: &M::Request,
+    ) -> Result<Received<M::Reply>, Status>
+    where
+        S: Handler<M>,
+    {
+        let (set, slot) = (self.slots.set(), self.slot);
+        let (runtime, pause_max) = (&set.shared.runtime, set.shared.term.window() / 8);
+        let deadline = runtime.now().mono + self.timeout;
+        let (mut hint, mut pause, mut has_run) = (None, Duration::from_millis(1), false);
+        let mut why = "no node competes for it with this count and these voters".to_owned();
+        let failure = loop {
+            let own = set.held(slot).map(|_| runtime.id());
+            // Only the first owner's hint is followed, so that stale views cannot form a circle.
+            let (hinted, first) = (hint.take(), self.slots.holder(slot));
+            if let Some(peer) = own.or(hinted).or(first) {
+                let Some(client) = set.shared.node.upgrade().map(|node| node.client::<S>(peer))
+                else {
+                    break Status::never_ran(Code::Unavailable, "the node has ended");
+                };
+                let client = client.with_options(self.options.clone()).until(deadline);
+                let status = match client.call_method::<M>(request).await {
+                    Ok(reply) => return Ok(reply),
+                    Err(status) => status,
+                };
+                match status.app_error::<NotHolder>() {
+                    Some(not_holder) => hint = not_holder.hint.filter(|_| hinted.is_none()),
+                    None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
+                    None => break status,
+                }
+                why = format!("node {peer}: {status}");
+            }
+            // An attempt needs time for its answer, or nobody knows whether it has run.
+            if runtime.now().mono + pause + pause_max.min(self.timeout / 4) >= deadline {
+                let message =
+                    format!("no holder of slot {slot} of {:?} was found; {why}", set.name);
+                break Status::never_ran(Code::Unavailable, message);
+            }
+            runtime.sleep(pause).await;
+            pause = (pause * 2).min(pause_max);
+        };
+        Err(if has_run { failure.having_run() } else { failure })
+    }
+}
+
+fn is_repeated<M: Method>(status: &Status) -> bool {
+    let is_lost = matches!(status.code, Code::PeerGone | Code::ConnectionLost);
+    let is_absent = matches!(status.code, Code::Unavailable | Code::UnknownService);
+    if status.may_have_run() { is_lost && M::IDEMPOTENT } else { is_lost || is_absent }
+}

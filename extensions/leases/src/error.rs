@@ -1,0 +1,106 @@
+//! The errors of leases.
+
+use std::fmt;
+use std::time::Duration;
+
+use chinwag::body::EncodeError;
+use chinwag::{AddServiceError, Malformed, MetadataError, MetricError, NodeId, Status, message};
+
+use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
+
+/// The reason why the extension, or a name, was not added. Nothing has changed then.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum LeasesError {
+    /// The list of voters is empty or too long, or has an id twice.
+    #[error("leases need 1 to {VOTERS_MAX} different voters, not {0:?}")]
+    Voters(Vec<u64>),
+    /// The term is too short or too long.
+    #[error("the term of leases must be within {TERM_RANGE:?}, not {0:?}")]
+    Term(Duration),
+    /// The node has the extension already.
+    #[error("leases cannot be added: {0}")]
+    Service(#[from] AddServiceError),
+    /// The node has another metric under a name of the extension.
+    #[error("leases cannot be added: {0}")]
+    Metric(#[from] MetricError),
+    /// The name has this many bytes, which are none or too many.
+    #[error("the name of a lease has 1 to {NAME_LEN_MAX} bytes, not {0}")]
+    Name(usize),
+    /// The number of slots is 0 or too large.
+    #[error("a name has 1 to {SLOTS_MAX} slots, not {0}")]
+    Count(u32),
+    /// The node uses the name already, with this number of slots.
+    #[error("this node uses the name already, with {0} slots")]
+    CountDiffers(u32),
+    /// The node competes for too many names.
+    #[error("a node competes for at most {NAMES_MAX} names; use more slots under one name")]
+    TooManyNames,
+    /// The node's metadata has no room for the announcement.
+    #[error("the name cannot be announced: {0}")]
+    Metadata(#[from] MetadataError),
+    /// The node is leaving, or has ended.
+    #[error("it is too late for leases: the node is leaving, or has ended")]
+    Leaving,
+}
+
+/// The reason why [`Lease::hand_over`](crate::Lease::hand_over) did not move the state. The lease
+/// is released all the same.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum HandOverError {
+    /// The state cannot be encoded.
+    #[error("the state was not handed over: {0}")]
+    Encode(#[from] EncodeError),
+    /// No node competes for the slot any more.
+    #[error("the state was not handed over: no node is left to take the slot")]
+    NoSuccessor,
+    /// The lease was over first, so another node may have held the slot since.
+    #[error("the state was not handed over: the lease was over first")]
+    Lapsed,
+    /// The last call to a successor has failed. If it may have run, the state may have arrived.
+    #[error("the hand-over to node {0} has failed: {1}")]
+    Failed(NodeId, #[source] Status),
+}
+
+/// The reason why [`Lease::inherit`](crate::Lease::inherit) cannot read the state. The lease keeps
+/// the state, so that another type can be tried.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum InheritError {
+    /// The state was sent as a type with another layout than the one named here.
+    #[error("the inherited state has another layout than `{0}`")]
+    Layout(&'static str),
+    /// The state's bytes are not valid.
+    #[error("the inherited state is invalid: {0}")]
+    Malformed(#[from] Malformed),
+}
+
+/// A handler's answer that its node does not hold the key's slot, and that it has done nothing.
+/// A [`SlotClient`](crate::SlotClient) then calls again.
+#[message(app_error = "chinwag.leases.not_holder")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
+#[error("the node does not hold the slot of this key")]
+pub struct NotHolder {
+    /// Another node that may hold the slot.
+    pub(crate) hint: Option<NodeId>,
+}
+
+/// Lets `?` return these errors from a handler, and from `main`, which prints them with `Debug`.
+macro_rules! returnable {
+    ($($error:ty),*) => {$(
+        impl fmt::Debug for $error {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(self, f)
+            }
+        }
+
+        impl From<$error> for Status {
+            fn from(error: $error) -> Self {
+                Self::from_error(error)
+            }
+        }
+    )*};
+}
+
+returnable!(LeasesError, HandOverError, InheritError);

@@ -1,0 +1,93 @@
+//! [`Passing`]: a lease on its way to the next holder.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{Code, NodeId};
+
+use crate::error::HandOverError;
+use crate::machine::Ticket;
+use crate::service::{Cargo, Offer, Voting};
+use crate::set::Set;
+
+/// A lease that is no longer held, and whose slot is kept for an heir until this is dropped.
+pub(crate) struct Passing {
+    set: Arc<Set>,
+    ticket: Ticket,
+}
+
+impl Passing {
+    pub(crate) fn new(set: Arc<Set>, ticket: Ticket) -> Self {
+        let signal = set.update(|state, _| {
+            state.holder.pass(ticket);
+            state.signals.remove(&ticket)
+        });
+        signal.inspect(|signal| signal.raise(None));
+        Self { set, ticket }
+    }
+
+    /// Gives the slot up without state. It is offered to `told`, the next owner that the user
+    /// knows, or else to the first owner. That is faster than waiting for the node to ask.
+    pub(crate) fn finish(self, told: Option<NodeId>) {
+        let next = told.or_else(|| self.set.next_owner(&self.set.state(), self.ticket.slot));
+        let cargo = if told.is_some() { Cargo::Pushed } else { Cargo::Nothing };
+        if next.is_some() {
+            self.set.shared.runtime.clone().spawn(async move { _ = self.offer(next, cargo).await });
+        }
+    }
+
+    /// Offers the slot to `first` and then to the candidates in their order, this node among them.
+    /// Returns the one that holds it now.
+    pub(crate) async fn offer(
+        &self,
+        mut first: Option<NodeId>,
+        cargo: Cargo,
+    ) -> Result<NodeId, HandOverError> {
+        let (Self { set, ticket }, shared) = (self, &*self.set.shared);
+        let len = if let Cargo::State { bytes, .. } = &cargo { bytes.len() as u64 } else { 0 };
+        // An heir tries for two windows. The state gets a second for each megabyte.
+        let timeout = (shared.term.window() * 4).max(Duration::from_secs(2));
+        let timeout = timeout + Duration::from_micros(len);
+        let deadline = shared.runtime.now().mono + shared.term.ending_max();
+        let offer =
+            Offer { name: set.name.clone(), mark: set.mark.clone(), ticket: *ticket, cargo };
+        let (mut declined, mut failed, mut error) = (Vec::new(), Vec::new(), None);
+        while shared.runtime.now().mono < deadline {
+            let (is_granted, mut owners) = set.read(|state, now| {
+                (state.holder.is_granted(now, *ticket), set.owners(state, ticket.slot, usize::MAX))
+            });
+            if !is_granted {
+                break;
+            }
+            owners.retain(|id| !declined.contains(id));
+            let Some(heir) = first.take().or(owners.into_iter().find(|id| !failed.contains(id)))
+            else {
+                if failed.is_empty() {
+                    return Err(error.unwrap_or(HandOverError::NoSuccessor));
+                }
+                failed.clear();
+                shared.runtime.sleep(shared.term.window() / 8).await;
+                continue;
+            };
+            let client = shared.node.upgrade().map(|node| node.client::<Voting>(heir));
+            match client.ok_or(HandOverError::Lapsed)?.timeout(timeout).call(&offer).await {
+                Ok(is_taken) if *is_taken => return Ok(heir),
+                Ok(_) => declined.push(heir),
+                Err(status) if status.code == Code::TooLarge => {
+                    return Err(HandOverError::Failed(heir, status));
+                }
+                Err(status) => {
+                    failed.push(heir);
+                    error = Some(HandOverError::Failed(heir, status));
+                }
+            }
+        }
+        Err(error.unwrap_or(HandOverError::Lapsed))
+    }
+}
+
+impl Drop for Passing {
+    fn drop(&mut self) {
+        self.set.update(|state, now| state.holder.release(now, self.ticket));
+    }
+}

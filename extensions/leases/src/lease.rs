@@ -1,0 +1,129 @@
+//! [`Lease`]: the right to act for one slot.
+
+use std::any::type_name;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use chinwag::{Described, NodeId, Received, body};
+
+use crate::error::{HandOverError, InheritError};
+use crate::hand_over::Passing;
+use crate::machine::Ticket;
+use crate::service::Cargo;
+use crate::set::Signal;
+use crate::shared::LOG;
+use crate::slots::Slots;
+
+/// The right to act for one slot. It is renewed until it is dropped or handed over.
+#[must_use = "dropping a lease releases it"]
+pub struct Lease {
+    slots: Slots,
+    ticket: Ticket,
+    cargo: Cargo,
+    signal: Arc<Signal>,
+    /// Whether `ending` has returned the next owner.
+    is_told: Arc<AtomicBool>,
+    is_handed_over: bool,
+}
+
+impl Lease {
+    pub(crate) fn new(slots: Slots, ticket: Ticket, cargo: Cargo, signal: Arc<Signal>) -> Self {
+        Self { slots, ticket, cargo, signal, is_told: Arc::default(), is_handed_over: false }
+    }
+
+    /// Returns the number of the slot.
+    pub fn slot(&self) -> u32 {
+        self.ticket.slot
+    }
+
+    /// Returns the fencing token, which is higher than that of every earlier lease of the slot. A
+    /// resource that refuses lower tokens than it has seen is safe from a paused holder.
+    pub fn token(&self) -> u64 {
+        self.ticket.token
+    }
+
+    /// Returns whether the lease is held now, by the clock. That is never true for two leases of
+    /// one slot, and once it is false it stays false.
+    pub fn is_held(&self) -> bool {
+        self.slots.set().held(self.ticket.slot) == Some(self.ticket)
+    }
+
+    /// Waits until the lease should be given up: the slot has another first owner, the node leaves
+    /// or withdraws, or renewals fail and under a quarter of the term remains.
+    ///
+    /// Returns the next owner, if that is another node. Dropping the lease then offers the slot to
+    /// that node first, so you can send it state of any size before. The lease is renewed for at
+    /// most 5 s more, or for 1.25 terms if that is longer.
+    pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
+        let (signal, is_told) = (self.signal.clone(), self.is_told.clone());
+        async move {
+            let raised = signal.notify.notified();
+            if signal.next.get().is_none() {
+                raised.await;
+            }
+            is_told.store(true, Relaxed);
+            signal.next.get().copied().flatten()
+        }
+    }
+
+    /// Takes the state that the lease directly before this one has handed over. Returns `None` if
+    /// there is none, as after a crash, or if it was taken.
+    ///
+    /// # Errors
+    /// [`InheritError`] if the state is no `B`.
+    pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
+        let Cargo::State { fingerprint, bytes } = &self.cargo else { return Ok(None) };
+        if *fingerprint != body::fingerprint::<B>() {
+            return Err(InheritError::Layout(type_name::<B>()));
+        }
+        let state = body::decode::<B>(bytes.clone())?;
+        self.cargo = Cargo::Nothing;
+        Ok(Some(state))
+    }
+
+    /// Stops holding the slot, and gives it to the next owner with `state`, which must fit into one
+    /// message. Returns the node that then holds it. No other lease comes between the two.
+    ///
+    /// If that node fails or is leaving, the following owners are tried, also this node. A leave
+    /// waits for the hand-over. New offers stop after 5 s, or 1.25 terms if that is longer.
+    ///
+    /// # Errors
+    /// See [`HandOverError`]. A failure is also counted, and logged if another node competes.
+    pub async fn hand_over<B: Described>(mut self, state: &B) -> Result<NodeId, HandOverError> {
+        let (set, fingerprint) = (self.slots.set().clone(), body::fingerprint::<B>());
+        self.is_handed_over = true;
+        let passing = Passing::new(set.clone(), self.ticket);
+        let result = match body::encode(state) {
+            Ok(bytes) => passing.offer(None, Cargo::State { fingerprint, bytes }).await,
+            Err(error) => Err(error.into()),
+        };
+        let (local, name, slot) = (set.shared.runtime.id(), &set.name, self.ticket.slot);
+        result.inspect(|_| set.shared.handed_over.add(1)).inspect_err(|error| {
+            set.shared.hand_overs_failed.add(1);
+            if !matches!(error, HandOverError::NoSuccessor) {
+                tracing::warn!(target: LOG, %local, name, slot, "{error}");
+            }
+        })
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if !self.is_handed_over {
+            let told = self.signal.next.get().filter(|_| self.is_told.load(Relaxed));
+            Passing::new(self.slots.set().clone(), self.ticket).finish(told.copied().flatten());
+        }
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, Ticket { slot, token, .. }) = (&self.slots.set().name, &self.ticket);
+        f.debug_struct("Lease")
+            .field("name", name)
+            .field("slot", slot)
+            .field("token", token)
+            .finish()
+    }
+}

@@ -1,0 +1,42 @@
+#![doc = include_str!("../README.md")]
+//!
+//! ```text
+//!   Leases ---- Slots ---- Lease, SlotClient      what a program holds
+//!      |          |
+//!   service      set, task, hand_over             calls, timers and the view
+//!      |          |
+//!    Voter      Holder                            the rules, without I/O
+//! ```
+//!
+//! The view decides which node asks for a slot, and only the voters decide which one holds it.
+//! Nothing is stored or copied: state survives a hand-over, but not the death of its holder.
+#![forbid(unsafe_code)]
+
+mod client;
+mod error;
+mod extension;
+mod hand_over;
+mod lease;
+pub mod limits;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub mod machine;
+#[cfg(not(feature = "fuzzing"))]
+#[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
+mod machine;
+mod service;
+mod set;
+mod shared;
+mod slots;
+mod task;
+
+pub use client::SlotClient;
+pub use error::{HandOverError, InheritError, LeasesError, NotHolder};
+pub use extension::{Leases, LeasesExtension};
+pub use lease::Lease;
+pub use slots::{Held, Slots};
+
+/// The examples of the guide to sharding, compiled and run.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/sharding.md")]
+struct ShardingGuide;

@@ -1,0 +1,182 @@
+//! [`Holder`]: the machine that asks for slots, and keeps them.
+
+use std::collections::VecDeque;
+
+use chinwag::protocol::rng::Rng;
+use chinwag::protocol::time::{Instant, Now};
+
+use super::line::Line;
+use super::slot::{Common, Slot};
+use super::tenure::{Phase, Reply, Tenure};
+use super::{Answer, Ask, Event, Term, Ticket, majority};
+
+/// One node's leases of one name.
+///
+/// After any input or verb, and at [`Holder::poll_timeout`], call [`Holder::handle_timeout`]. Then
+/// take the events, and send what [`Holder::poll_asks`] returns for each voter. Voters are numbered
+/// from 0.
+#[derive(Debug)]
+pub struct Holder {
+    slots: Vec<Slot>,
+    common: Common,
+    /// The time of the last [`Holder::handle_timeout`].
+    advanced: Instant,
+}
+
+impl Holder {
+    /// Returns a holder of `count` slots that does not compete yet.
+    pub fn new(term: Term, voters: usize, count: u32, seed: u64) -> Self {
+        let common = Common {
+            term,
+            rng: Rng::new(seed),
+            lines: (0..voters).map(|_| Line::default()).collect(),
+            events: VecDeque::new(),
+            is_competing: false,
+            pause_until: Instant::ZERO,
+        };
+        let slots = (0..count).map(|_| Slot::default()).collect();
+        Self { slots, common, advanced: Instant::ZERO }
+    }
+
+    /// Competes from now on, and asks for the slots whose first owner this node is.
+    pub fn compete(&mut self, mut is_first_owner: impl FnMut(u32) -> bool) {
+        self.common.is_competing = true;
+        (0..).zip(&mut self.slots).for_each(|(at, slot)| slot.is_wanted = is_first_owner(at));
+    }
+
+    /// Asks for nothing more, and ends all leases.
+    pub fn withdraw(&mut self) {
+        self.compete(|_| false);
+        self.common.is_competing = false;
+    }
+
+    /// Tries for 2 `W` to take the place of the lease `before` (rule 8). Returns `false` if the
+    /// slot is in use here.
+    pub fn inherit(&mut self, now: Instant, before: Ticket) -> bool {
+        let Some(slot) = self.slots.get_mut(before.slot as usize) else { return false };
+        if slot.heir_of.is_some() || slot.leases.iter().any(|it| it.phase != Phase::Passing) {
+            return false;
+        }
+        slot.undo(now, &mut self.common);
+        (slot.heir_of, slot.ask_at) = (Some((before, now + self.common.term.window() * 2)), now);
+        true
+    }
+
+    /// Stops holding a lease, and keeps its slot for an heir until [`Holder::release`].
+    pub fn pass(&mut self, ticket: Ticket) {
+        let leases = self.slots[ticket.slot as usize].leases.iter_mut();
+        leases.filter(|it| it.ticket == ticket).for_each(|it| it.phase = Phase::Passing);
+    }
+
+    /// Ends a lease, unless it has ended.
+    pub fn release(&mut self, now: Instant, ticket: Ticket) {
+        let slot = &mut self.slots[ticket.slot as usize];
+        if let Some(at) = slot.leases.iter().position(|it| it.ticket == ticket) {
+            slot.leases.remove(at);
+            self.common.ask_all(Ask::Release, ticket); // rule 4
+            if slot.heir_of.is_none() {
+                slot.ask_at = self.common.pause(now);
+            }
+        }
+    }
+
+    /// Takes a voter's answer to its last message, or `None` if the call has failed.
+    pub fn handle_answer(&mut self, now: Instant, voter: usize, answer: Option<&Answer>) {
+        let Common { term, lines, events, .. } = &mut self.common;
+        let Some((sent, asks)) = lines[voter].sent.take() else { return };
+        let answer = answer.filter(|answer| answer.verdicts.len() == asks.len());
+        lines[voter].is_ready = answer.is_some_and(|answer| answer.is_ready);
+        for (at, (ask, ticket)) in asks.into_iter().enumerate() {
+            let slot = &mut self.slots[ticket.slot as usize];
+            let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
+            let tenure = tenures.find(|it| it.ticket == ticket);
+            let (Some(tenure), Ask::Renew | Ask::Attempt | Ask::Inherit(_)) = (tenure, ask) else {
+                continue;
+            };
+            let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
+            tenure.count(now, *term, (voter, sent), reply);
+            if let Some(lease) = slot.attempt.take_if(|it| it.phase == Phase::Held) {
+                slot.leases.push(lease);
+                let is_heir = slot.heir_of.take().is_some();
+                events.push_back(if is_heir {
+                    Event::Inherited(ticket)
+                } else {
+                    Event::Won(ticket)
+                });
+            }
+        }
+    }
+
+    /// Does what is due at `now`.
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.advanced = now.mono;
+        let can_move = self.has_majority(|line| line.is_ready);
+        for (number, slot) in (0..).zip(&mut self.slots) {
+            slot.advance(now, number, can_move, &mut self.common);
+        }
+    }
+
+    /// Returns the next message for `voter`. Another follows only after [`Holder::handle_answer`].
+    pub fn poll_asks(&mut self, now: Instant, voter: usize) -> Option<Vec<(Ask, Ticket)>> {
+        let line = &mut self.common.lines[voter];
+        if line.sent.is_some() {
+            return None;
+        }
+        if now >= line.renew_at {
+            let leases = self.slots.iter().flat_map(|slot| &slot.leases);
+            for lease in leases.filter(|lease| now < lease.until) {
+                line.queued.entry(lease.ticket).or_insert(Ask::Renew);
+                line.renew_at = now + self.common.term.window(); // rule 3
+            }
+        }
+        line.send(now)
+    }
+
+    /// Returns the next event.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        self.common.events.pop_front()
+    }
+
+    /// Returns when [`Holder::handle_timeout`] is due.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let renewals = self.common.lines.iter().map(|line| line.renew_at);
+        let slots = self.slots.iter().flat_map(|slot| slot.deadlines(self.common.term));
+        renewals.chain(slots).filter(|at| *at > self.advanced).min()
+    }
+
+    /// Returns the lease that this node holds on `slot`.
+    pub fn held(&self, now: Instant, slot: u32) -> Option<Ticket> {
+        let leases = &self.slots.get(slot as usize)?.leases;
+        leases.iter().find(|lease| lease.is_held(now)).map(|lease| lease.ticket)
+    }
+
+    /// Returns whether the voters still keep the slot for this lease, or for its heir.
+    pub fn is_granted(&self, now: Instant, ticket: Ticket) -> bool {
+        let is_granted = |lease: &Tenure| lease.ticket == ticket && now < lease.until;
+        self.slots[ticket.slot as usize].leases.iter().any(is_granted)
+    }
+
+    /// Returns whether the lease is ending or over.
+    pub fn is_ending(&self, now: Instant, ticket: Ticket) -> bool {
+        let lasts = |it: &Tenure| it.ticket == ticket && it.phase == Phase::Held && now < it.until;
+        !self.slots[ticket.slot as usize].leases.iter().any(lasts)
+    }
+
+    /// Returns the number of slots that this node holds, and of those that it asks for.
+    pub fn counts(&self, now: Instant) -> (usize, usize) {
+        let leases = self.slots.iter().flat_map(|slot| &slot.leases);
+        let asking = self.slots.iter().filter(|slot| slot.is_asking());
+        (leases.filter(|lease| lease.is_held(now)).count(), asking.count())
+    }
+
+    /// Returns whether no lease is left, and a majority of the voters has been told.
+    pub fn is_settled(&self) -> bool {
+        let is_free = |slot: &Slot| slot.leases.is_empty() && !slot.is_asking();
+        self.slots.iter().all(is_free) && self.has_majority(Line::is_idle)
+    }
+
+    fn has_majority(&self, is_so: impl Fn(&Line) -> bool) -> bool {
+        let lines = &self.common.lines;
+        lines.iter().filter(|line| is_so(line)).count() >= majority(lines.len())
+    }
+}

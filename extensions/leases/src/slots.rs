@@ -1,0 +1,127 @@
+//! [`Slots`]: a program's handle for the slots of one name.
+
+use std::fmt;
+use std::sync::Arc;
+
+use chinwag::protocol::id::fnv1a;
+use chinwag::protocol::rng::mix;
+use chinwag::{NodeId, Service};
+
+use crate::client::SlotClient;
+use crate::error::NotHolder;
+use crate::lease::Lease;
+use crate::set::{Set, Signal};
+
+/// The slots of one name, from [`Leases::spread`](crate::Leases::spread). It is cheap to clone, and
+/// does not keep the node alive. The node withdraws when all clones and leases are dropped.
+#[derive(Clone)]
+pub struct Slots {
+    user: Arc<User>,
+}
+
+struct User(Arc<Set>);
+
+/// A slot that this node held when [`Slots::check`] was called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Held {
+    /// The number of the slot.
+    pub slot: u32,
+    /// The [token](Lease::token) of its lease.
+    pub token: u64,
+}
+
+impl Slots {
+    pub(crate) fn new(set: Arc<Set>) -> Self {
+        set.state().users += 1;
+        Self { user: Arc::new(User(set)) }
+    }
+
+    pub(crate) fn set(&self) -> &Arc<Set> {
+        &self.user.0
+    }
+
+    /// Waits for this node's next lease. Returns `None` once the node does not compete: it leaves,
+    /// has withdrawn or ended, or only observes. Dropping the future loses nothing.
+    ///
+    /// Leases are won and renewed whether or not anybody waits here. A slot comes again only after
+    /// its last lease was given up, or has been [ending](Lease::ending) for too long.
+    pub async fn next(&self) -> Option<Lease> {
+        let set = self.set();
+        loop {
+            let arrival = set.arrivals.notified();
+            let taken = set.read(|state, now| {
+                let Some((ticket, cargo)) = state.untaken.pop_first() else {
+                    return (!state.is_open).then_some(None);
+                };
+                let signal = Arc::<Signal>::default();
+                if state.holder.is_ending(now, ticket) {
+                    signal.raise(set.next_owner(state, ticket.slot));
+                } else {
+                    state.signals.insert(ticket, signal.clone());
+                }
+                Some(Some(Lease::new(self.clone(), ticket, cargo, signal)))
+            });
+            match taken {
+                Some(lease) => return lease,
+                None => arrival.await,
+            }
+        }
+    }
+
+    /// Returns the number of slots. They are numbered from 0.
+    pub fn count(&self) -> u32 {
+        self.set().count
+    }
+
+    /// Returns the slot of `key`. It depends only on the key and the count, in every version.
+    pub fn slot_of(&self, key: impl AsRef<[u8]>) -> u32 {
+        u32::try_from(mix(fnv1a(key.as_ref())) % u64::from(self.count())).expect("below the count")
+    }
+
+    /// Returns the node that should hold `slot` by this node's view, if any competes. This is a
+    /// hint for routing: the slot may be vacant, or on its way there.
+    pub fn holder(&self, slot: u32) -> Option<NodeId> {
+        let set = self.set();
+        set.owners(&set.state(), slot, 1).pop().filter(|_| slot < set.count)
+    }
+
+    /// Checks that this node holds the slot of `key`. A handler calls it first, with `?`.
+    ///
+    /// # Errors
+    /// [`NotHolder`], which makes a [`SlotClient`] call again.
+    pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
+        let (set, slot) = (self.set(), self.slot_of(key));
+        set.held(slot).map(|ticket| Held { slot, token: ticket.token }).ok_or_else(|| {
+            // The second owner usually has a slot that the first still waits for.
+            let mut owners = set.owners(&set.state(), slot, 2).into_iter();
+            NotHolder { hint: owners.find(|id| *id != set.shared.runtime.id()) }
+        })
+    }
+
+    /// Returns a client for the service `S` of whichever node holds the slot of `key`.
+    pub fn client<S: Service>(&self, key: impl AsRef<[u8]>) -> SlotClient<S> {
+        SlotClient::new(self.clone(), self.slot_of(key))
+    }
+
+    /// Stops competing, as a leave does: all leases of this name on this node are ending.
+    pub fn withdraw(&self) {
+        self.set().withdraw_if(|_| true);
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        self.0.withdraw_if(|state| {
+            state.users -= 1;
+            state.users == 0
+        });
+    }
+}
+
+impl fmt::Debug for Slots {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Set { name, count, .. } = &**self.set();
+        f.debug_struct("Slots").field("name", name).field("count", count).finish()
+    }
+}

@@ -1,0 +1,222 @@
+//! The task of a [`Set`]: it drives the holder, calls the voters, and delays a leave.
+
+use std::mem;
+use std::sync::{Arc, Mutex};
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Client, Code, LeaveGuard, Node, NodeId, Status, Watch};
+use futures_lite::future::or;
+use tracing::warn;
+
+use crate::hand_over::Passing;
+use crate::machine::{Answer, Event, Ticket, Verdict};
+use crate::service::{Cargo, Vote, Voting, vote};
+use crate::set::{Set, Signal, State};
+use crate::shared::{LOG, lock};
+
+struct Task {
+    set: Arc<Set>,
+    voters: Vec<Client<Voting>>,
+    /// What each voter said last, for the log.
+    news: Arc<Mutex<Vec<String>>>,
+    /// This set's part of the gauge.
+    held: usize,
+    /// Since when the node asks for slots without winning one.
+    asking_since: Option<Instant>,
+}
+
+/// What is done after the state is unlocked.
+#[derive(Default)]
+struct Effects {
+    signals: Vec<(Arc<Signal>, Option<NodeId>)>,
+    /// Ending leases that nobody has taken.
+    unused: Vec<Ticket>,
+    lapsed: Vec<u32>,
+    overdue: Vec<u32>,
+    votes: Vec<(usize, Vote)>,
+}
+
+/// Returns the task. It ends when the set has no user and no lease.
+pub(crate) fn run(
+    node: &Node,
+    set: Arc<Set>,
+    mut watch: Watch,
+    guard: LeaveGuard,
+) -> impl Future<Output = ()> + use<> {
+    let voters: Vec<_> = set.shared.voters.iter().map(|id| node.client(*id)).collect();
+    let news = Arc::new(Mutex::new(vec!["has not answered".to_owned(); voters.len()]));
+    let mut task = Task { set: set.clone(), voters, news, held: 0, asking_since: None };
+    async move {
+        let (mut leaving, mut guard) = (Some(guard.leaving()), Some(guard));
+        let mut alarm = set.shared.runtime.sleep_until(Instant::FAR_FUTURE);
+        loop {
+            alarm.reset(task.step().unwrap_or(Instant::FAR_FUTURE));
+            if set.read(|state, _| !state.is_open && state.holder.is_settled()) {
+                guard.take_if(|_| leaving.is_none());
+                let mut sets = lock(&set.shared.sets);
+                if set.state().users == 0 {
+                    sets.remove(&set.name);
+                    return;
+                }
+            }
+            let leave = async {
+                let Some(begun) = &mut leaving else { return std::future::pending().await };
+                begun.await;
+                leaving = None;
+                set.withdraw_if(|_| true);
+                true
+            };
+            let view = async {
+                let is_alive = watch.next().await.is_some();
+                while watch.try_next().is_some() {}
+                is_alive && set.shared.node.upgrade().map(|node| set.follow(&node)).is_some()
+            };
+            let work = async {
+                or(set.bell.notified(), &mut alarm).await;
+                true
+            };
+            if !or(leave, or(view, work)).await {
+                return;
+            }
+        }
+    }
+}
+
+impl Task {
+    /// Advances the holder, and returns when that is due again.
+    fn step(&mut self) -> Option<Instant> {
+        let (set, mut effects) = (self.set.clone(), Effects::default());
+        let mut state = set.state();
+        let now = set.shared.runtime.now();
+        state.holder.handle_timeout(now);
+        state.is_open = state.is_competing;
+        while let Some(event) = state.holder.poll_event() {
+            self.apply(&mut state, event, &mut effects);
+        }
+        for voter in 0..self.voters.len() {
+            let Some(asks) = state.holder.poll_asks(now.mono, voter) else { continue };
+            let (settings, name) = (set.shared.settings, set.name.clone());
+            effects.votes.push((voter, Vote { settings, name, count: set.count, asks }));
+        }
+        let (deadline, (held, asking)) =
+            (state.holder.poll_timeout(), state.holder.counts(now.mono));
+        drop(state);
+        self.set_held(held);
+        self.warn_of_vacancies(now.mono, asking);
+        self.perform(effects);
+        deadline
+    }
+
+    fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
+        match event {
+            Event::Won(ticket) | Event::Inherited(ticket) => {
+                let is_heir = matches!(event, Event::Inherited(_));
+                let offer = is_heir.then(|| state.offers.remove(&ticket.slot)).flatten();
+                let (cargo, won) = offer.unzip();
+                state.untaken.insert(ticket, cargo.unwrap_or(Cargo::Nothing));
+                won.map(|won| won.send(()));
+                self.set.shared.won.add(1);
+                self.asking_since = None;
+            }
+            Event::NotInherited(slot) => _ = state.offers.remove(&slot),
+            Event::Ending(ticket) => {
+                let next = self.set.next_owner(state, ticket.slot);
+                effects.signals.extend(state.signals.remove(&ticket).map(|signal| (signal, next)));
+                // A lease with state waits for its user, who hands the state on.
+                if matches!(state.untaken.get(&ticket), Some(Cargo::Nothing)) {
+                    state.untaken.remove(&ticket);
+                    effects.unused.push(ticket);
+                }
+            }
+            Event::Lapsed(ticket) => {
+                effects.lapsed.push(ticket.slot);
+                effects.unused.extend(state.untaken.remove(&ticket).map(|_| ticket));
+            }
+            Event::Overdue(ticket) => {
+                effects.overdue.push(ticket.slot);
+                state.untaken.remove(&ticket);
+            }
+        }
+    }
+
+    fn perform(&self, effects: Effects) {
+        let Set { shared, name, arrivals, .. } = &*self.set;
+        arrivals.notify_waiters();
+        effects.signals.into_iter().for_each(|(signal, next)| signal.raise(next));
+        for ticket in effects.unused {
+            Passing::new(self.set.clone(), ticket).finish(None);
+        }
+        for (voter, request) in effects.votes {
+            let (set, news) = (self.set.clone(), self.news.clone());
+            let call = vote(self.voters[voter].clone(), shared.term, request);
+            shared.runtime.spawn(async move {
+                let answer = call.await;
+                set.update(|state, now| {
+                    state.holder.handle_answer(now, voter, answer.as_ref().ok());
+                });
+                note(&set, &news, voter, &answer);
+            });
+        }
+        for (slots, how) in [
+            (effects.lapsed, "no majority of the voters has renewed them"),
+            (effects.overdue, "they were ending, and were neither dropped nor handed over in time"),
+        ] {
+            let Some(first) = slots.first() else { continue };
+            let (local, count) = (shared.runtime.id(), slots.len());
+            shared.lost.add(count as u64);
+            warn!(target: LOG, %local, name, count, first, "leases are lost: {how}");
+        }
+    }
+
+    fn set_held(&mut self, held: usize) {
+        let gauge = lock(&self.set.shared.held);
+        gauge.set(gauge.get() + held as u64 - mem::replace(&mut self.held, held) as u64);
+    }
+
+    /// Warns after three terms of asking in vain, and then once in fifteen.
+    fn warn_of_vacancies(&mut self, now: Instant, count: usize) {
+        let Set { shared, name, .. } = &*self.set;
+        self.asking_since = self.asking_since.or(Some(now)).filter(|_| count > 0);
+        if self.asking_since.is_some_and(|since| now.since(since) >= shared.term.0 * 3) {
+            self.asking_since = Some(now + shared.term.0 * 12);
+            let (local, news) = (shared.runtime.id(), lock(&self.news).clone());
+            let voters = shared.voters.iter().zip(news).map(|(id, it)| format!("voter {id} {it}"));
+            let why = voters.collect::<Vec<_>>().join("; ");
+            warn!(target: LOG, %local, name, count, "no lease is granted: {why}");
+        }
+    }
+}
+
+impl Drop for Task {
+    /// Ends the waits of users, whose tasks can outlive the node.
+    fn drop(&mut self) {
+        lock(&self.set.shared.sets).retain(|_, set| !Arc::ptr_eq(set, &self.set));
+        let signals = self.set.read(|state, _| {
+            (state.is_competing, state.is_open) = (false, false);
+            state.untaken.clear();
+            mem::take(&mut state.signals)
+        });
+        signals.values().for_each(|signal| signal.raise(None));
+        self.set.arrivals.notify_waiters();
+        self.set_held(0);
+    }
+}
+
+/// Remembers what a voter said, and logs a new refusal of this node's settings.
+fn note(set: &Set, news: &Mutex<Vec<String>>, voter: usize, answer: &Result<Answer, Status>) {
+    let has = |answer: &Answer, is_so: fn(&Verdict) -> bool| answer.verdicts.iter().any(is_so);
+    let said = match answer {
+        Err(status) => format!("fails: {status}"),
+        Ok(answer) if !answer.is_ready => "has just started".to_owned(),
+        Ok(answer) if has(answer, |it| matches!(it, Verdict::Token(_))) => {
+            "refuses the token, so compare the wall clocks".to_owned()
+        }
+        Ok(answer) if has(answer, |it| *it == Verdict::Refused) => "has another holder".to_owned(),
+        Ok(_) => "answers".to_owned(),
+    };
+    let is_new = mem::replace(&mut lock(news)[voter], said.clone()) != said;
+    if is_new && answer.as_ref().is_err_and(|status| status.code == Code::AppError) {
+        let (local, id) = (set.shared.runtime.id(), set.shared.voters[voter]);
+        warn!(target: LOG, %local, name = set.name, "voter {id} {said}");
+    }
+}

@@ -1,0 +1,150 @@
+//! [`Ledger`]: every lease of a cluster, and a register for each slot that checks tokens.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chinwag::NodeRuntime;
+use chinwag_leases::Lease;
+use chinwag_sim::history::{History, KeyValue, KeyValueOp};
+use chinwag_sim::millis;
+use futures_lite::future::or;
+
+pub(super) const SLOTS: u32 = 8;
+
+#[derive(Clone, Default)]
+pub(super) struct Ledger {
+    book: Arc<Mutex<Book>>,
+    history: History<KeyValue>,
+}
+
+#[derive(Default)]
+pub(super) struct Book {
+    /// The number of the secret that a starting node gets.
+    pub(super) key: u8,
+    /// Whether hosts are suspended, which the promise does not cover.
+    pub(super) clocks_stop: bool,
+    pub(super) is_idle: bool,
+    /// The writes that a register has refused.
+    pub(super) fenced: u64,
+    /// Whether a voter has restarted on a clock that was set back, so that tokens may fall.
+    is_set_back: bool,
+    /// The latest wall time of each node, in milliseconds.
+    walls: BTreeMap<u64, u64>,
+    /// The leases that users have, with their nodes, by a number of their own.
+    leases: BTreeMap<u64, (Lease, u64)>,
+    count: u64,
+    /// The token of each slot's latest lease.
+    tokens: BTreeMap<u32, u64>,
+    /// The highest token and the value of each slot's register.
+    registers: BTreeMap<u32, (u64, Option<String>)>,
+}
+
+/// Takes a lease out of the book when its task ends, also by a crash.
+struct Entry(Ledger, u64);
+
+impl Entry {
+    fn take(&self) -> Option<Lease> {
+        self.0.book().leases.remove(&self.1).map(|(lease, _)| lease)
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.take();
+    }
+}
+
+impl Ledger {
+    pub(super) fn book(&self) -> MutexGuard<'_, Book> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the slot, the token and the node of each lease that is held.
+    pub(super) fn held(&self) -> Vec<(u32, u64, u64)> {
+        let book = self.book();
+        let held = book.leases.values().filter(|(lease, _)| lease.is_held());
+        held.map(|(lease, id)| (lease.slot(), lease.token(), *id)).collect()
+    }
+
+    pub(super) fn assert_linearizable(&self) {
+        assert!(self.history.operations().len() >= SLOTS as usize);
+        self.history.check().expect("the registers are linearizable");
+    }
+
+    pub(super) async fn watch_wall_clock(self) {
+        let runtime = NodeRuntime::current();
+        let (id, started) = (runtime.id().get(), runtime.now().wall.as_millis());
+        let before = self.book().walls.get(&id).copied().unwrap_or(0);
+        self.book().is_set_back |= id <= 3 && started + 1_500 < before;
+        loop {
+            let now = runtime.now().wall.as_millis();
+            self.book().walls.entry(id).and_modify(|wall| *wall = now.max(*wall)).or_insert(now);
+            runtime.sleep(millis(250)).await;
+        }
+    }
+
+    /// Uses a lease until it is ending, and then drops it, hands it over, or keeps it too long.
+    pub(super) async fn hold(self, lease: Lease) {
+        let runtime = NodeRuntime::current();
+        let (slot, token, ending) = (lease.slot(), lease.token(), lease.ending());
+        let entry = self.enter(lease, runtime.id().get());
+        or(self.write(slot, token), async { _ = ending.await }).await;
+        match runtime.rng().below(4) {
+            0 => {}
+            1 => runtime.sleep(millis(runtime.rng().below_u64(7_000))).await,
+            _ => _ = entry.take().expect("it was entered").hand_over(&token).await,
+        }
+    }
+
+    /// Judges a lease at its start, where an overlap with an earlier one must begin.
+    fn enter(&self, mut lease: Lease, id: u64) -> Entry {
+        let (slot, token, mut book) = (lease.slot(), lease.token(), self.book());
+        let giver = lease.inherit::<u64>().expect("a token").map(|token| token.to_native());
+        // A node can pause between winning a lease and taking it.
+        if lease.is_held() {
+            let rival = book.leases.values().find(|(it, _)| it.slot() == slot && it.is_held());
+            assert!(rival.is_none() || book.clocks_stop, "{lease:?} is held twice: {rival:?}");
+            let before = book.tokens.insert(slot, token).unwrap_or(0);
+            if !book.is_set_back && !book.clocks_stop {
+                assert!(token > before, "the token of {lease:?} is not above {before}");
+                assert!(giver.is_none_or(|it| it == before), "{lease:?} has inherited stale state");
+            }
+        }
+        book.count += 1;
+        let number = book.count;
+        book.leases.insert(number, (lease, id));
+        Entry(self.clone(), number)
+    }
+
+    /// Reads the slot's register once, and then writes it as its only user until it is refused.
+    async fn write(&self, slot: u32, token: u64) {
+        let runtime = NodeRuntime::current();
+        let Some(mut known) = self.access(slot, token, None) else { return };
+        for count in 0_u64.. {
+            let value = format!("{token}.{count}");
+            let write = self.history.begin(KeyValueOp::Put(slot.to_string(), value.clone()));
+            if self.access(slot, token, Some(value.clone())).is_none() {
+                return write.fail();
+            }
+            write.ok(known.replace(value));
+            // A host that wakes must write before it learns of its successor.
+            let pause_max = if self.book().clocks_stop { 400 } else { 2_000 };
+            runtime.sleep(millis(runtime.rng().below_u64(pause_max))).await;
+            if self.book().is_idle {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Writes or reads a register, and returns its value unless it has seen a higher token.
+    fn access(&self, slot: u32, token: u64, write: Option<String>) -> Option<Option<String>> {
+        let book = &mut *self.book();
+        let (highest, value) = book.registers.entry(slot).or_default();
+        if token < *highest {
+            book.fenced += 1;
+            return None;
+        }
+        (*highest, *value) = (token, write.or(value.take()));
+        Some(value.clone())
+    }
+}
