@@ -38,6 +38,13 @@ jobs:
         run: "cargo test --locked --release -p chinwag-tests --test stories pressure::programs::"
       - name: A write-ahead log under power cuts
         run: cargo run --locked --release -p chinwag-sim --example wal
+      - name: Raft, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+          CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: true
+        run: >
+          cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
+          -p raft-kv --test raft -- clients_see admission:: failover:: acknowledged_entries
       - name: Without any one rule of credit, a story gets stuck
         run: fuzz/planted/without
       - name: The promises of calls and messages, on fresh seeds
@@ -94,5 +101,5 @@ jobs:
           RUSTDOCFLAGS: -D warnings
         run: |
           for folder in adapters/compio integrations; do
-            cargo doc --locked --workspace --no-deps --manifest-path "$folder/Cargo.toml"
+            cargo doc --locked --workspace --all-features --no-deps --manifest-path "$folder/Cargo.toml"
           done

@@ -1,53 +1,56 @@
-//! Early elections. When chinwag reports the leader dead, a follower does two things:
+//! Early elections. When the leader's process is known to have ended, a follower does two things:
 //!
 //! 1. It ends the leader's lease, during which it would refuse every candidate.
 //! 2. It asks for pre-votes, in turns with the other voters, until somebody stands for election.
 //!
-//! The election itself is Raft's own, so a wrong report cannot harm the log. A pre-vote changes no
-//! term, and only voters that have ended the lease grant it. So a leader that is alive is replaced
-//! only if a majority takes it for dead.
+//! The election itself is Raft's own, so a wrong report cannot harm the log. But openraft never
+//! renews an ended lease within its term. So a leader that is only silent is left to Raft's
+//! timeouts: otherwise two followers that were cut off on different days would depose it.
 
 use std::time::Duration;
 
-use chinwag::{Event, NodeRuntime, Watch};
-use openraft::Raft;
+use chinwag::{Cause, Event, Watch};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;
 
 use crate::group::RaftGroup;
-use crate::service::Machine;
+use crate::member::{Machine, Member};
 
 /// The time between the first attempts of two voters. Turns avoid split votes, and the next voter
 /// steps in if a log is too short to win. They double with each round, for slow links.
 const TURN: Duration = Duration::from_millis(5);
 
-/// Runs until openraft or the node ends.
-pub(crate) async fn watch<C: RaftGroup, M: Machine<C>>(
-    raft: Raft<C, M>,
-    mut events: Watch,
-    runtime: NodeRuntime,
-) {
-    let mut metrics = raft.server_metrics();
-    let stopped = async { while metrics.changed().await.is_ok() {} };
-    let watching = async {
-        while let Some(event) = events.next().await {
-            if let Event::Died(member) | Event::Left(member) = event
-                && replace(&raft, member.id.get(), &runtime).await.is_err()
-            {
-                break;
-            }
+/// Runs until the node ends, or a call of openraft fails.
+pub(crate) async fn watch<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, mut events: Watch) {
+    while let Some(event) = events.next().await {
+        if let Some(gone) = ended_process(&event)
+            && replace(member, gone).await.is_err()
+        {
+            break;
         }
-    };
-    futures_lite::future::or(stopped, watching).await;
+    }
+}
+
+/// Returns the id of the node whose process has ended, if `event` is evidence of that.
+fn ended_process(event: &Event) -> Option<u64> {
+    match event {
+        Event::Left(member) => Some(member.id.get()),
+        Event::Died(member) => {
+            let cause = member.death.as_ref()?.cause;
+            let has_ended = matches!(cause, Cause::Refused | Cause::Superseded | Cause::Evicted);
+            has_ended.then_some(member.id.get())
+        }
+        _ => None,
+    }
 }
 
 /// Hastens the election if `gone` is the leader.
 async fn replace<C: RaftGroup, M: Machine<C>>(
-    raft: &Raft<C, M>,
+    member: &Member<C, M>,
     gone: u64,
-    runtime: &NodeRuntime,
 ) -> Result<(), Fatal<C>> {
+    let (raft, runtime) = (&member.raft, member.node.runtime());
     let current = || raft.server_metrics().borrow_watched().clone();
     let before = current();
     if before.current_leader != Some(gone) || before.id == gone {
@@ -65,7 +68,7 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     let until = runtime.now().mono + Duration::from_millis(raft.config().election_timeout_min);
     let mut round = TURN * u32::try_from(voters.len()).unwrap_or(u32::MAX);
     runtime.sleep(TURN * rank).await;
-    while current().vote == before.vote && runtime.now().mono < until {
+    while member.may_stand() && current().vote == before.vote && runtime.now().mono < until {
         raft.trigger().elect(true).await?;
         runtime.sleep(round).await;
         round *= 2;

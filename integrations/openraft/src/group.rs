@@ -8,15 +8,16 @@ pub trait RaftGroup: RaftTypeConfig<NodeId = u64> {
     /// The name of the service through which the group's members call each other.
     const SERVICE: &'static str;
 
-    /// Whether followers start an election as soon as chinwag reports the leader dead or gone.
-    /// Default `true`.
+    /// Whether followers start an election as soon as chinwag reports that the leader's process
+    /// has ended: it has left, refuses connections, has restarted or was evicted. Default `true`. A
+    /// member with `Config::enable_elect` off lets others stand early, and does not stand itself.
     ///
     /// The report may be wrong. The log and reads with `ReadPolicy::ReadIndex` are safe all the
     /// same. `ReadPolicy::LeaseRead` is not, because followers end the leader's lease early: set
     /// this to `false` to use it.
     const ELECTS_EARLY: bool = true;
 
-    /// Bytes of entries in one message; a larger entry travels alone. Default 1 MiB.
+    /// Bytes of entries in one message; a larger entry is streamed. Default 1 MiB.
     const BATCH_LEN_MAX: usize = 1 << 20;
 
     /// Bytes of the largest snapshot, or single entry, that a member accepts. Default 4 GiB.

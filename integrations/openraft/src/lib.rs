@@ -1,31 +1,36 @@
 #![doc = include_str!("../README.md")]
 //!
 //! ```text
-//!   openraft --> network --> Client ~~~~> service --> openraft of the peer
-//!      ^  ^
-//!      |  +-- runtime: the node's time, tasks and randomness
-//!      +----- failover: the node's events
+//!   Replicated --> the leader's replica --> openraft --> your StateMachine
+//!                                            |  |  |
+//!                    RedbLog <---------------+  |  +--> network ~~~> openraft of the peers
+//!                                               +-----> runtime: the node's time and tasks
 //! ```
 //!
-//! This crate stores nothing, and it does not change who votes: a death in chinwag's view never
-//! removes a voter.
+//! `Replicated`, `StateMachine` and `RedbLog` need the feature `redb`. [`start`] runs openraft with
+//! any log and state machine. A death in chinwag's view never removes a voter.
 #![forbid(unsafe_code)]
 
-/// The example of the guide, compiled.
+/// The examples of the guide, compiled.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/raft.md")]
 struct Guide;
 
 mod failover;
 mod group;
+mod handover;
+#[cfg(feature = "redb")]
+mod log;
+mod member;
 mod methods;
 mod network;
+#[cfg(feature = "redb")]
+mod replicated;
 pub mod runtime;
 mod service;
 mod transfer;
 
 use std::fmt;
-use std::sync::Arc;
 
 use chinwag::{AddServiceError, Node};
 pub use openraft;
@@ -34,25 +39,40 @@ use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, ConfigError, Raft};
 
 pub use crate::group::RaftGroup;
-use crate::network::Network;
+#[cfg(feature = "redb")]
+pub use crate::log::{LogError, LogFault, RedbLog};
+use crate::member::Member;
+#[cfg(feature = "redb")]
+pub use crate::replicated::{ReplicaError, Replicated, Report, Settings, StateMachine, bridge};
 pub use crate::runtime::OnNode;
-use crate::service::RaftService;
 pub use crate::transfer::{Chunks, SnapshotData};
 
-/// Starts this node's member of the group `C`. It runs until [`stop`], or until the node ends.
+/// Starts this node's member of the group `C`. It runs until [`stop`], or until the node ends. When
+/// the node leaves, a leader first hands over to another voter.
 ///
 /// With the runtime [`OnNode`], call the returned `Raft` from a handler or a task of the node.
-/// Elsewhere, wrap the call in `node.runtime().scope(..)`.
+/// Elsewhere, wrap the call in `node.runtime().scope(..)`. Its metrics work anywhere.
 ///
-/// `Config::enable_leader_restore` is off unless you set it. With it, a leader that restarts
-/// quickly leads on without an election, and gives stale reads unless its log saves the commit
-/// index.
+/// Three settings differ from openraft's defaults unless you set them:
+///
+/// | setting | here | why |
+/// |---|---|---|
+/// | `enable_pre_vote` | on | A follower that was cut off would depose the leader on its return. |
+/// | `enable_leader_restore` | off | A restarted leader could give stale reads. |
+/// | `allow_log_reversion` | on | A follower that has lost its log catches up. |
+///
+/// Such a follower votes at once, although it has forgotten what it acknowledged. If the leader
+/// fails before it has caught up, writes can be lost. To rule that out, remove it from the voters
+/// first, or use `Replicated`.
+///
+/// Propose only commands that CBOR carries, which `chinwag::codec::CborCodec` can check. Any other
+/// reaches no follower, and holds up all later ones. `Replicated` refuses them.
 ///
 /// # Errors
 /// See [`StartError`]. Nothing is left running.
 pub async fn start<C, M>(
     node: &Node,
-    mut config: Config,
+    config: Config,
     log: impl RaftLogStorage<C>,
     machine: M,
 ) -> Result<Raft<C, M>, StartError<C>>
@@ -60,17 +80,13 @@ where
     C: RaftGroup,
     M: RaftStateMachine<C, SnapshotData: SnapshotData>,
 {
-    config.enable_leader_restore.get_or_insert(false);
-    let config = Arc::new(config.validate().map_err(StartError::Config)?);
-    let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.downgrade()));
-    let raft = runtime.scope(Raft::new(node.id().get(), config, network, log, machine)).await;
-    let raft = raft.map_err(StartError::Raft)?;
-    if let Err(error) = node.add_service(RaftService(raft.clone())) {
-        let _already_stopped = runtime.scope(raft.shutdown()).await;
+    let config = member::complete(config).map_err(StartError::Config)?;
+    let member = Member::start(node.downgrade(), config, log, machine, None).await;
+    let member = member.map_err(StartError::Raft)?;
+    let raft = member.raft.clone();
+    if let Err(error) = node.add_service(member) {
+        let _already_stopped = node.runtime().scope(raft.shutdown()).await;
         return Err(StartError::Service(error));
-    }
-    if C::ELECTS_EARLY {
-        node.spawn(failover::watch(raft.clone(), node.watch(), runtime));
     }
     Ok(raft)
 }
@@ -81,7 +97,7 @@ where
     C: RaftGroup,
     M: RaftStateMachine<C, SnapshotData: SnapshotData>,
 {
-    node.remove_service::<RaftService<C, M>>();
+    node.remove_service::<Member<C, M>>();
     let _already_stopped = node.runtime().scope(raft.shutdown()).await;
 }
 

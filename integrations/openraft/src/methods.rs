@@ -27,13 +27,22 @@ macro_rules! methods {
 
 methods! {
     Append "append": AppendEntriesRequest<C> => AppendEntriesResponse<C>;
-    /// A request of [`Append`] that is too large for one message, as chunks.
+    /// A request of [`Append`] with one entry that exceeds a batch, as chunks.
     AppendLarge "append large": () => AppendEntriesResponse<C>;
     Vote "vote": VoteRequest<C> => VoteResponse<C>;
     PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
     Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
     /// The snapshot's data follows as chunks.
     Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
+}
+
+/// Asks a voter whether it would take the leadership over.
+pub(crate) struct MayStand;
+
+impl Method for MayStand {
+    type Request = Cbor<()>;
+    type Reply = Cbor<bool>;
+    const NAME: &'static str = "may stand";
 }
 
 impl<C: RaftGroup> Streaming for AppendLarge<C> {

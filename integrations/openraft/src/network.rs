@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
@@ -21,9 +22,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::group::RaftGroup;
+use crate::member::{Machine, Member};
 use crate::methods::{Append, AppendLarge, Install, PreVote, Transfer, Vote};
-use crate::service::{Machine, RaftService, owned};
+use crate::service::owned;
 use crate::transfer::SnapshotData;
+
+/// Bytes of entries that have the node's call timeout.
+const SHORT_LEN_MAX: usize = 64 << 10;
+/// A longer batch has this much time for each byte, which suits a link of 80 kbit/s. It needs some
+/// timeout, because openraft purges no entry that is on its way.
+const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 /// The node's service holds openraft, so openraft must not hold the node.
 pub(crate) struct Network<C, M> {
@@ -46,13 +54,13 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 }
 
 /// The calls to one member. It has no client if this node has ended.
-pub(crate) struct Peer<C: RaftGroup, M: Machine<C>>(Option<Client<RaftService<C, M>>>);
+pub(crate) struct Peer<C: RaftGroup, M: Machine<C>>(Option<Client<Member<C, M>>>);
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
 
     /// openraft limits a request by its number of entries, and chinwag by its bytes, so a request
-    /// may become several. Each has the node's call timeout: openraft's own is one heartbeat
+    /// may become several. openraft's timeout is ignored: it is one heartbeat
     /// interval, within which a slow disk or link would never finish a batch.
     async fn append_entries(
         &mut self,
@@ -62,7 +70,8 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
         let mut is_first = true;
         loop {
-            let rest = entries.split_off(batch_count(&entries, C::BATCH_LEN_MAX));
+            let (count, len) = first_batch(&entries, C::BATCH_LEN_MAX);
+            let rest = entries.split_off(count);
             let last = entries.last().map(RaftEntry::log_id);
             let batch = AppendEntriesRequest {
                 vote: vote.clone(),
@@ -70,7 +79,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
                 entries,
                 leader_commit: leader_commit.clone(),
             };
-            match self.append(batch).await {
+            match self.append(batch, len).await {
                 Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
                 // These would be taken as the answer to the whole request.
                 Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
@@ -123,7 +132,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
 }
 
 impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
-    fn client(&self) -> Result<&Client<RaftService<C, M>>, Status> {
+    fn client(&self) -> Result<&Client<Member<C, M>>, Status> {
         self.0.as_ref().ok_or_else(|| Status::unsent(Code::Unavailable, "this node has ended"))
     }
 
@@ -131,24 +140,31 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     where
         K: Method<Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
-        RaftService<C, M>: Handler<K>,
+        Member<C, M>: Handler<K>,
     {
         let client = self.client().map_err(unreachable)?.clone().timeout(option.hard_ttl());
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
     }
 
+    /// Sends a request whose entries have `len` bytes.
     async fn append(
         &self,
         batch: AppendEntriesRequest<C>,
+        len: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
         let batch = Cbor::new(batch);
-        match self.client()?.call_method::<Append<C>>(&batch).await {
-            Err(status) if status.code == Code::TooLarge => {
-                let bytes = Bytes::from(CborCodec::encode(&*batch).map_err(unsent)?);
-                self.stream::<AppendLarge<C>, _>(&Cbor::new(()), bytes).await
+        if len <= C::BATCH_LEN_MAX {
+            let client = self.client()?.clone();
+            let timeout = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
+            let client = if len > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
+            match client.call_method::<Append<C>>(&batch).await {
+                // The node's message limit is below a batch.
+                Err(status) if status.code == Code::TooLarge => {}
+                reply => return reply.map(owned),
             }
-            reply => reply.map(owned),
         }
+        let bytes = Bytes::from(CborCodec::encode(&*batch).map_err(unsent)?);
+        self.stream::<AppendLarge<C>, _>(&Cbor::new(()), bytes).await
     }
 
     /// No timeout fits every length. The call ends when the peer or the connection does.
@@ -160,7 +176,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     where
         K: Streaming<In = Raw, Reply = Cbor<R>>,
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
-        RaftService<C, M>: StreamHandler<K>,
+        Member<C, M>: StreamHandler<K>,
     {
         let client = self.client()?.clone().without_timeout();
         let mut call = client.open_with::<K>(request, &[]).await?;
@@ -175,18 +191,19 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 }
 
-/// How many of `entries` go into one message: as many as fit, and at least one.
-fn batch_count<E: Serialize + DeserializeOwned>(entries: &[E], len_max: usize) -> usize {
-    if entries.len() <= 1 {
-        return entries.len();
-    }
-    let mut len = 0;
-    let fitting = entries.iter().take_while(|entry| {
+/// Returns the number and the bytes of the entries that go into one request: as many as fit, and at
+/// least one.
+fn first_batch<E: Serialize + DeserializeOwned>(entries: &[E], len_max: usize) -> (usize, usize) {
+    let (mut count, mut len) = (0, 0);
+    for entry in entries {
         // An entry that cannot be encoded fails when it is sent.
-        len += CborCodec::encode(*entry).map_or(len_max, |bytes| bytes.len());
-        len <= len_max
-    });
-    fitting.count().max(1)
+        let entry_len = CborCodec::encode(entry).map_or(len_max, |bytes| bytes.len());
+        if count > 0 && len + entry_len > len_max {
+            break;
+        }
+        (count, len) = (count + 1, len + entry_len);
+    }
+    (count, len)
 }
 
 /// openraft waits before it retries after this error, and after no other.

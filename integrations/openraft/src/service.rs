@@ -1,4 +1,4 @@
-//! [`RaftService`]: hands the calls of other members to this node's openraft.
+//! The service of a [`Member`]: hands the calls of other members to this node's openraft.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -6,54 +6,59 @@ use std::sync::Arc;
 use chinwag::codec::CborCodec;
 use chinwag::{
     Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw, Received,
-    Service, Status, StreamHandler,
+    Service, State, Status, StreamHandler,
 };
-use openraft::storage::RaftStateMachine;
-use openraft::{Raft, Snapshot};
+use openraft::Snapshot;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteRequest;
 
 use crate::group::RaftGroup;
-use crate::methods::{Append, AppendLarge, Install, PreVote, Transfer, Vote};
+use crate::member::{Machine, Member};
+use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
 use crate::transfer::{Chunks, SnapshotData};
 
-/// A state machine whose snapshots can be sent.
-pub(crate) trait Machine<C: RaftGroup>:
-    RaftStateMachine<C, SnapshotData: SnapshotData>
-{
-}
-
-impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C> for M {}
-
-pub(crate) struct RaftService<C: RaftGroup, M: Machine<C>>(pub(crate) Raft<C, M>);
-
-impl<C: RaftGroup, M: Machine<C>> Service for RaftService<C, M> {
+impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     const NAME: &'static str = C::SERVICE;
 
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
-        methods.add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
+        methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
     }
 }
 
 macro_rules! handlers {
-    ($($method:ident => $function:ident),*) => {$(
-        impl<C: RaftGroup, M: Machine<C>> Handler<$method<C>> for RaftService<C, M> {
+    ($($method:ident => $function:ident $(if $check:ident)?,)*) => {$(
+        impl<C: RaftGroup, M: Machine<C>> Handler<$method<C>> for Member<C, M> {
             async fn handle(
                 &self,
                 cx: &Context,
                 request: Received<<$method<C> as Method>::Request>,
             ) -> Result<<$method<C> as Method>::Reply, Status> {
                 admit(cx)?;
-                self.0.$function(owned(request)).await.map(Cbor::new).map_err(failed)
+                $($check(self, &request)?;)?
+                self.raft.$function(owned(request)).await.map(Cbor::new).map_err(failed)
             }
         }
     )*};
 }
 
-handlers!(
-    Append => append_entries, Vote => vote, PreVote => pre_vote, Transfer => handle_transfer_leader
-);
+handlers! {
+    Append => append_entries,
+    Vote => vote if reaches_floor,
+    PreVote => pre_vote if reaches_floor,
+    Transfer => handle_transfer_leader,
+}
 
-impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for RaftService<C, M> {
+impl<C: RaftGroup, M: Machine<C>> Handler<MayStand> for Member<C, M> {
+    async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<bool>, Status> {
+        let (id, metrics) = (self.node.runtime().id().get(), self.raft.metrics());
+        let metrics = metrics.borrow_watched();
+        let votes = metrics.membership_config.voter_ids().any(|voter| voter == id);
+        Ok(Cbor::new(self.may_stand() && votes && metrics.running_state.is_ok()))
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M> {
     const IS_LONG: bool = true;
 
     async fn handle(
@@ -66,11 +71,11 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for RaftService<
         admit(cx)?;
         let bytes = Chunks::new(incoming, C::TRANSFER_LEN_MAX).collect().await.map_err(failed)?;
         let request = CborCodec::decode(bytes.into()).map_err(failed)?;
-        self.0.append_entries(request).await.map(Cbor::new).map_err(failed)
+        self.raft.append_entries(request).await.map(Cbor::new).map_err(failed)
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for RaftService<C, M> {
+impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
     async fn handle(
         &self,
         cx: &Context,
@@ -82,17 +87,34 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for RaftService<C, M
         let (vote, meta) = owned(request);
         let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
         let snapshot = M::SnapshotData::receive(&mut chunks).await.map_err(failed)?;
-        let installed = self.0.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+        let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         installed.map(Cbor::new).map_err(failed)
     }
 }
 
-/// A guest may have any id, and is never a member of a group.
 fn admit(cx: &Context) -> Result<(), Status> {
-    match cx.caller().is_guest {
-        true => Err(Status::new(Code::AppError, "a guest cannot take part in a Raft group")),
-        false => Ok(()),
+    let caller = cx.caller();
+    // A guest may have any id.
+    if caller.is_guest {
+        return Err(Status::new(Code::AppError, "a guest cannot take part in a Raft group"));
     }
+    // A leader that has left can still send while it drains, and would keep its followers.
+    let view = cx.node().map(|node| node.members()).filter(|view| view.get(caller.id).is_none());
+    let mut gone = view.iter().flat_map(|view| view.gone()).map(|gone| &gone.member);
+    if gone.any(|it| (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left)) {
+        return Err(Status::new(Code::AppError, "the caller has left the cluster"));
+    }
+    Ok(())
+}
+
+fn reaches_floor<C: RaftGroup, M: Machine<C>>(
+    member: &Member<C, M>,
+    request: &VoteRequest<C>,
+) -> Result<(), Status> {
+    if request.last_log_id < member.floor {
+        return Err(failed("the candidate lacks entries that this member may have lost"));
+    }
+    Ok(())
 }
 
 /// The value of a body that has just arrived. openraft's types need not be `Clone`.

@@ -1,16 +1,48 @@
-//! A linearizable key/value service on `chinwag-openraft` (`docs/raft.md`).
-//!
-//! ```text
-//!   Client --> Kv, on the leader --> openraft --> Storage: the log, and the map
-//! ```
+//! A linearizable key/value service on `chinwag-openraft` (`docs/raft.md`): its state machine.
 #![forbid(unsafe_code)]
 
-mod client;
-mod service;
-mod storage;
-mod types;
+use std::collections::BTreeMap;
 
-pub use client::Client;
-pub use service::{Kv, KvClient, NotLeader, config};
-pub use storage::Storage;
-pub use types::{Command, Types};
+use chinwag_openraft::StateMachine;
+use serde::{Deserialize, Serialize};
+
+/// The map that every replica holds.
+#[derive(Debug, Default)]
+pub struct Kv(BTreeMap<String, String>);
+
+/// A write. Its output is the key's earlier value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command {
+    /// The key that is written.
+    pub key: String,
+    /// The new value, or `None` to delete the key.
+    pub value: Option<String>,
+}
+
+impl StateMachine for Kv {
+    const NAME: &'static str = "kv.raft";
+    type Command = Command;
+    type Output = Option<String>;
+    type Query = String;
+    type Answer = Option<String>;
+    type Snapshot = BTreeMap<String, String>;
+
+    fn apply(&mut self, Command { key, value }: Command) -> Option<String> {
+        match value {
+            Some(value) => self.0.insert(key, value),
+            None => self.0.remove(&key),
+        }
+    }
+
+    fn query(&self, key: String) -> Option<String> {
+        self.0.get(&key).cloned()
+    }
+
+    fn snapshot(&self) -> Self::Snapshot {
+        self.0.clone()
+    }
+
+    fn restore(&mut self, snapshot: Self::Snapshot) {
+        self.0 = snapshot;
+    }
+}

@@ -1,17 +1,18 @@
-//! The replicas of `raft-kv`, its client, and a measurement of its failover (`docs/raft.md`).
+//! The command line of `raft-kv` (`docs/raft.md`).
 #![allow(clippy::print_stdout, reason = "it is a command")]
-#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
+
+mod measure;
+mod old_file;
 
 use std::error::Error;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chinwag_openraft::{LogFault, RedbLog, Replicated};
 use chinwag_tokio::{Config, Guest, Node};
 use clap::Parser;
-use raft_kv::{Client, Kv, Storage};
+use raft_kv::{Command, Kv};
 
 const CLUSTER: &str = "raft-kv";
 const VOTERS: [u64; 3] = [1, 2, 3];
@@ -31,7 +32,7 @@ enum Action {
         /// The address of another replica.
         #[arg(long)]
         seed: Vec<String>,
-        /// The replica's file. Without one, the replica must never start again.
+        /// The replica's file. Without one, its log is in memory.
         #[arg(long)]
         data: Option<PathBuf>,
         /// Does not take a refused connection for a death, so that Raft's timeouts come first.
@@ -47,91 +48,64 @@ enum Action {
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
         kills: u16,
     },
+    /// Measures writes a second for 1 and 64 clients, beside bare commits of redb.
+    Throughput {
+        /// A directory on the disk to measure.
+        #[arg(default_value = ".")]
+        folder: PathBuf,
+        /// The duration of each measurement.
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
+        seconds: u64,
+        #[arg(long, default_value_t = 5)]
+        rounds: u16,
+    },
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     match Action::parse() {
         Action::Serve { id, listen, seed, data, no_refusals } => {
+            let log = open(data).await?;
             let config = Config { refusals: !no_refusals, ..Config::lan() };
             let builder = Node::builder(id, listen).cluster(CLUSTER).config(config);
             let node = builder.seeds(seed).start().await?;
-            let storage = data.map(Storage::open).transpose()?.unwrap_or_default();
-            Kv::start(&node, VOTERS.into(), raft_kv::config(), storage).await?;
+            let kv = Replicated::start(&node, VOTERS, log, Kv::default()).await?;
             println!("{}", node.local_addr());
-            std::future::pending::<()>().await;
+            return Err(kv.stopped().await.into());
         }
         Action::Put { seed, key, value } => {
-            let (_guest, mut client) = connect([seed]).await?;
-            println!("{}", client.write(&key, Some(&value)).await?.unwrap_or_default());
+            let (_guest, kv) = connect([seed]).await?;
+            println!("{}", kv.write(put(&key, &value)).await?.unwrap_or_default());
         }
         Action::Get { seed, key } => {
-            let (_guest, mut client) = connect([seed]).await?;
-            println!("{}", client.read(&key).await?.ok_or("there is no such key")?);
+            let (_guest, kv) = connect([seed]).await?;
+            println!("{}", kv.read(key).await?.ok_or("there is no such key")?);
         }
-        Action::Failover { kills } => {
-            for (name, flags) in [("with", &[][..]), ("without", &["--no-refusals"])] {
-                let mut times = Vec::new();
-                for _ in 0..kills {
-                    times.push(failover(flags).await?.as_millis());
-                }
-                times.sort_unstable();
-                let median = (times[(times.len() - 1) / 2] + times[times.len() / 2]) / 2;
-                println!("{name} the death event: median {median} ms of {times:?}");
-            }
+        Action::Failover { kills } => measure::failover(kills).await?,
+        Action::Throughput { folder, seconds, rounds } => {
+            measure::throughput(&folder, Duration::from_secs(seconds), rounds).await?;
         }
     }
     Ok(())
 }
 
-async fn connect(seeds: impl IntoIterator<Item = String>) -> Result<(Guest, Client)> {
-    let guest = Guest::builder(seeds).cluster(CLUSTER).connect().await?;
-    let client = Client::new(VOTERS.map(|id| guest.client(id)), guest.runtime(), PATIENCE);
-    Ok((guest, client))
-}
-
-/// Starts three replicas in memory, kills their leader, and returns the time to the next write.
-async fn failover(flags: &[&str]) -> Result<Duration> {
-    let (mut replicas, mut addrs) = (Vec::new(), Vec::<String>::new());
-    for id in VOTERS {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["serve", &id.to_string(), "127.0.0.1:0"]).args(flags);
-        command.args(addrs.iter().flat_map(|addr| ["--seed", addr]));
-        let mut replica = Replica(command.stdout(Stdio::piped()).spawn()?);
-        let mut lines = BufReader::new(replica.0.stdout.take().ok_or("no output")?).lines();
-        addrs.push(lines.next().ok_or("a replica did not start")??);
-        replicas.push((id, replica));
-    }
-    let (guest, mut client) = connect(addrs).await?;
-    write(&mut client).await?;
-    // Every replica learns of the leader, and the kill falls anywhere between two heartbeats.
-    guest.sleep(Duration::from_millis(1_000 + guest.runtime().seed() % 100)).await;
-    write(&mut client).await?;
-    let leader = replicas.iter_mut().find(|(id, _)| Some(*id) == client.leader());
-    let killed = Instant::now();
-    leader.ok_or("there is no leader")?.1.0.kill()?;
-    write(&mut client).await?;
-    let time = killed.elapsed();
-    guest.shutdown().await;
-    Ok(time)
-}
-
-/// Writes until a write is confirmed. It is the same write each time, so it may run twice.
-async fn write(client: &mut Client) -> Result<()> {
-    let begun = Instant::now();
-    loop {
-        match client.write("key", Some("value")).await {
-            Err(status) if status.may_have_run() && begun.elapsed() < PATIENCE => {}
-            written => return Ok(written.map(drop)?),
+async fn open(data: Option<PathBuf>) -> Result<RedbLog> {
+    let Some(path) = data else { return Ok(RedbLog::in_memory()) };
+    match RedbLog::open(&path).await {
+        Err(error) if matches!(error.fault, LogFault::NotALog) => {
+            old_file::convert(&path).await?;
+            Ok(RedbLog::open(path).await?)
         }
+        opened => Ok(opened?),
     }
 }
 
-/// A process that ends with this value.
-struct Replica(Child);
+async fn connect(seeds: impl IntoIterator<Item = String>) -> Result<(Guest, Replicated<Kv>)> {
+    let guest = Guest::builder(seeds).cluster(CLUSTER).connect().await?;
+    let kv = Replicated::guest(&guest, VOTERS).timeout(PATIENCE);
+    Ok((guest, kv))
+}
 
-impl Drop for Replica {
-    fn drop(&mut self) {
-        let _may_have_ended = self.0.kill().and_then(|()| self.0.wait());
-    }
+fn put(key: &str, value: &str) -> Command {
+    Command { key: key.into(), value: Some(value.into()) }
 }

@@ -8,6 +8,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use openraft::async_runtime::watch::{self, RecvError, SendError, WatchReceiver, WatchSender};
 use tokio::sync::Notify;
 
+use super::home::Home;
+
 /// The watch channel of [`OnNode`](crate::OnNode).
 #[derive(Debug)]
 pub enum Watch {}
@@ -32,6 +34,7 @@ struct Shared<T> {
     senders: AtomicUsize,
     receivers: AtomicUsize,
     changed: Notify,
+    home: Home,
 }
 
 impl watch::Watch for Watch {
@@ -46,6 +49,7 @@ impl watch::Watch for Watch {
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(0),
             changed: Notify::new(),
+            home: Home::current(),
         }));
         let receiver = sender.subscribe();
         (sender, receiver)
@@ -113,12 +117,14 @@ impl<T: Send + Sync> WatchReceiver<Watch, T> for Receiver<T> {
 
 impl<T> Shared<T> {
     fn read(&self) -> RwLockReadGuard<'_, T> {
+        self.home.visit();
         self.value.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl<T> Receiver<T> {
     fn new(shared: &Arc<Shared<T>>, seen: u64) -> Self {
+        shared.home.visit();
         shared.receivers.fetch_add(1, SeqCst);
         Self { shared: shared.clone(), seen }
     }

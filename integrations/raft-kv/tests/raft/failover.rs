@@ -1,34 +1,26 @@
-//! Elections that a death event starts, whether the event is right or wrong.
+//! The leader dies, leaves, or only seems to be gone.
 
-use chinwag::Cbor;
+use chinwag_openraft::Settings;
 use chinwag_sim::{check, millis, secs};
-use openraft::Config;
-use raft_kv::KvClient;
 
-use crate::group::Group;
+use crate::group::{Group, drop_entries};
+use crate::machine::put;
 
 #[test]
 fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
-    check(0..6, |world| async move {
-        let group = Group::start(&world, raft_kv::config(), |_, _| {}).await;
-        let leader = group.leader().await;
+    check(0..4, |world| async move {
+        let (group, [leader, ..]) = Group::formed(&world).await;
         // In every other seed, the follower whose turn comes first has the shorter log.
         let first = u32::from(leader == 0);
         if world.seed() % 2 == 1 {
-            let node = world.node(first).expect("it runs");
-            let (kv, storage) = group.replicas.get(first).expect("it runs");
-            chinwag_openraft::stop(&node, &kv.raft).await;
-            node.remove_service::<raft_kv::Kv>();
-            group.client(leader, secs(5)).write("a", Some("1")).await.expect("two of three");
-            let voters = crate::group::VOTERS.into();
-            let config = raft_kv::config();
-            raft_kv::Kv::start(&node, voters, config, storage.restarted()).await.expect("starts");
+            drop_entries(&world, leader, first);
+            group.on(leader).write(put("a", "1")).await.expect("two of three");
+            assert_eq!(group.map(first).get("a"), None);
         }
-        let mut client = group.client(first, secs(10));
         world.now_goes_wrong().kill(leader);
         let killed = world.now();
         world.run_for(millis(1)).await;
-        while let Err(status) = client.write("a", Some("2")).await {
+        while let Err(status) = group.on(first).write(put("a", "2")).await {
             assert!(status.may_have_run(), "{status}");
         }
         let time = world.now() - killed;
@@ -36,32 +28,93 @@ fn a_killed_leader_is_replaced_long_before_the_election_timeout() {
     });
 }
 
-/// The election timeouts are so long that only the event can start an election.
+/// The second follower finds the first without a lease, if a silence has ended that.
 #[test]
-fn a_leader_that_is_wrongly_taken_for_dead_gives_no_stale_answer() {
+fn followers_that_were_cut_off_return_without_an_election() {
     check(0..1, |world| async move {
-        let config = Config {
-            election_timeout_min: 60_000,
-            election_timeout_max: 61_000,
-            ..raft_kv::config()
-        };
-        let group = Group::start(&world, config, |_, _| {}).await;
-        let old = group.leader().await;
-        let others = [(old + 1) % 3, (old + 2) % 3];
-        let mut client = group.client(others[0], secs(5));
-        client.write("a", Some("old")).await.expect("written");
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let before = group.on(leader).report().await.expect("a leader");
+        let writer = group.writer(leader, millis(900));
+        for (away, stays) in [(one, other), (other, one)] {
+            world.now_goes_wrong().lasting(secs(10)).partition([away], [leader, stays]);
+            world.run_for(secs(10)).await;
+            world.calm().converges_within(secs(60)).await;
+            world.run_for(secs(6)).await;
+        }
+        // Now it hears the other follower, and not the leader.
+        world.now_goes_wrong().lasting(secs(10)).partition([one], [leader]);
+        world.run_for(secs(14)).await;
+        writer.assert_undisturbed(&world).await;
+        let after = group.on(one).report().await.expect("a leader");
+        assert_eq!((after.leader, after.term), (before.leader, before.term));
+    });
+}
 
-        world.now_goes_wrong().partition([old], others);
-        world.run_for(secs(30)).await;
-        client.write("a", Some("new")).await.expect("the others have elected a leader");
-        let (kv, storage) = group.replicas.get(old).expect("it runs");
-        assert!(kv.raft.is_leader() && storage.get("a").as_deref() == Some("old"));
-        let node = world.node(old).expect("it runs");
-        let read = KvClient(node.client(node.id())).read(&Cbor::new("a".into())).await;
-        assert!(read.is_err(), "{read:?}");
+#[test]
+fn a_leader_that_leaves_or_stops_fails_no_write() {
+    check(0..4, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let writers = [one, other].map(|host| group.writer(host, millis(1)));
+        world.run_for(millis(5 + u64::from(world.choose(10)))).await;
+        match world.seed() % 4 {
+            3 => group.on(leader).stop().await,
+            _ => world.now_goes_wrong().leave(leader),
+        }
+        world.run_for(millis(30)).await;
+        writers.iter().for_each(|writer| writer.slow_down(millis(300)));
+        world.run_for(secs(2)).await;
+        for writer in &writers {
+            writer.assert_undisturbed(&world).await;
+        }
+        assert_ne!(group.hosts_from(one).await[0], leader);
+    });
+}
+
+#[test]
+fn a_leader_that_is_cut_off_gives_no_stale_answer() {
+    check(0..1, |world| async move {
+        let (group, [old, one, other]) = Group::formed(&world).await;
+        group.on(old).write(put("a", "old")).await.expect("written");
+        world.now_goes_wrong().partition([old], [one, other]);
+        world.run_for(millis(1)).await;
+        let unsure = group.on(old).timeout(secs(1)).write(put("b", "lost")).await;
+        assert!(unsure.expect_err("no majority").may_have_run());
+
+        group.on(one).write(put("a", "new")).await.expect("the others elect a leader");
+        assert_eq!(group.map(old).get("a").as_deref(), Some("old"));
+        group.on(old).timeout(secs(1)).read("a".into()).await.expect_err("no majority");
+        let refused = group.on(old).timeout(secs(1)).write(put("c", "never")).await;
+        let refused = refused.expect_err("no majority");
+        assert!(!refused.may_have_run() && refused.message.contains("no leader"), "{refused}");
 
         world.calm().converges_within(secs(120)).await;
-        let read = group.client(old, secs(10)).read("a").await;
-        assert_eq!(read.expect("healed").as_deref(), Some("new"));
+        let read = async |key: &str| group.on(old).read(key.into()).await.expect("healed");
+        assert_eq!((read("a").await.as_deref(), read("c").await), (Some("new"), None));
+    });
+}
+
+#[test]
+fn a_read_outlasts_the_loss_of_the_leaders_host() {
+    check(0..2, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        group.on(one).write(put("a", "1")).await.expect("written");
+        world.now_goes_wrong().power_off(leader);
+        let lost = world.now();
+        world.run_for(millis(1)).await;
+        assert_eq!(group.on(one).read("a".into()).await.expect("read").as_deref(), Some("1"));
+        assert!(world.now() - lost < secs(5), "{:?}", world.now() - lost);
+    });
+}
+
+#[test]
+fn a_group_works_across_an_ocean() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 3, Settings::default()).await;
+        let [leader, one, _] = group.hosts().await;
+        world.now_goes_wrong().delay(millis(100), millis(10));
+        world.run_for(secs(10)).await;
+        group.on(one).write(put("a", "1")).await.expect("written");
+        assert_eq!(group.on(one).read("a".into()).await.expect("read").as_deref(), Some("1"));
+        assert_eq!(group.hosts().await[0], leader);
     });
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag_openraft::bridge::Proposal;
 use openraft::Membership;
 use openraft::entry::RaftEntry;
 use openraft::raft::{
@@ -14,7 +15,9 @@ use openraft::raft::{
 };
 use openraft::testing::log_id;
 use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
-use raft_kv::{Command, Types};
+use raft_kv::{Command, Kv};
+
+type Types = chinwag_openraft::bridge::Types<Kv>;
 
 #[track_caller]
 fn assert_golden<T>(name: &str, message: &T)
@@ -35,7 +38,10 @@ fn messages_keep_their_bytes() {
     let voters = Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3])], [4]);
     let entries = vec![
         EntryOf::<Types>::new_blank(at(8)),
-        EntryOf::<Types>::new_normal(at(9), Command { key: "k".into(), value: Some("v".into()) }),
+        EntryOf::<Types>::new_normal(
+            at(9),
+            Proposal(Command { key: "k".into(), value: Some("v".into()) }),
+        ),
         EntryOf::<Types>::new_membership(at(10), voters),
     ];
     let last = Some(at(7));

@@ -1,116 +1,135 @@
-//! Three replicas in the simulator, and the tests of starting and stopping one.
+//! Replicas in the simulator, on its disks.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::Node;
-use chinwag_openraft::{OnNode, StartError};
-use chinwag_sim::{Handles, World, check, millis, secs};
-use openraft::Config;
-use raft_kv::{Client, Kv, Storage};
+use chinwag::{CallInfo, Code, Interceptor, Node, NodeId, Role, Status};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_sim::{Handles, World, millis, secs};
+
+use crate::machine::{Map, put};
 
 pub(crate) const VOTERS: [u64; 3] = [1, 2, 3];
+pub(crate) const FILE: &str = "data/raft";
 
-/// The replicas, by host. Each finds its log again after a crash.
+/// A replica on each host, of which the first three vote.
 pub(crate) struct Group {
     world: World,
-    pub(crate) replicas: Handles<(Kv, Storage)>,
+    replicas: Handles<(Replicated<Map>, Map)>,
 }
 
 impl Group {
-    /// `beside` runs at every start of a replica.
-    pub(crate) async fn start(
-        world: &World,
-        config: Config,
-        beside: impl Fn(&Node, &Storage) + Send + Sync + 'static,
-    ) -> Self {
-        let disks = Mutex::new(BTreeMap::<u64, Storage>::new());
+    pub(crate) async fn start(world: &World, hosts: usize, settings: Settings) -> Self {
+        let own = world.clone();
         let boot = move |node: Node| {
-            let id = node.id().get();
-            let storage = disks.lock().expect("whole").entry(id).or_default().restarted();
-            let config = config.clone();
-            beside(&node, &storage);
+            let log = RedbLog::open_simulated(&own.disk_of(&node), FILE).expect("it opens");
             async move {
-                let started = Kv::start(&node, VOTERS.into(), config, storage.clone()).await;
-                started.map(|kv| (kv, storage))
+                let map = Map::default();
+                let started = Replicated::start_with(&node, VOTERS, log, map.clone(), settings);
+                started.await.map(|handle| (handle, map))
             }
         };
-        Self { world: world.clone(), replicas: world.cluster_of(VOTERS.len(), boot).await.1 }
+        Self { world: world.clone(), replicas: world.cluster_of(hosts, boot).await.1 }
     }
 
-    /// Waits until a replica leads and all follow it. Returns its host.
-    pub(crate) async fn leader(&self) -> u32 {
-        let leads = |&host: &u32| self.replicas.get(host).is_some_and(|it| it.0.raft.is_leader());
-        loop {
-            if let Some(host) = (0..3).find(leads) {
-                self.world.run_for(secs(2)).await;
-                if leads(&host) {
-                    return host;
-                }
+    /// Three replicas that have formed their group. Returns the hosts too, the leader's first.
+    pub(crate) async fn formed(world: &World) -> (Self, [u32; 3]) {
+        let group = Self::start(world, 3, Settings::default()).await;
+        let hosts = group.hosts().await;
+        (group, hosts)
+    }
+
+    /// Waits until a replica leads and the others have heard of it. Returns their hosts.
+    pub(crate) async fn hosts(&self) -> [u32; 3] {
+        self.hosts_from(0).await
+    }
+
+    /// [`Group::hosts`], as the handle on the host `asking` finds them.
+    pub(crate) async fn hosts_from(&self, asking: u32) -> [u32; 3] {
+        let leader = host(self.on(asking).report().await.expect("a leader").leader);
+        self.world.run_for(secs(1)).await;
+        [leader, (leader + 1) % 3, (leader + 2) % 3]
+    }
+
+    pub(crate) fn on(&self, host: u32) -> Replicated<Map> {
+        self.replicas.get(host).expect("it runs").0
+    }
+
+    pub(crate) fn map(&self, host: u32) -> Map {
+        self.replicas.get(host).expect("it runs").1
+    }
+
+    /// Starts a client on `host` that writes until the test ends.
+    pub(crate) fn writer(&self, host: u32, pause: Duration) -> Writer {
+        let (handle, node) = (self.on(host), self.world.node(host).expect("it runs"));
+        let writer = Writer { seen: Arc::default(), pause: Arc::new(Mutex::new(pause)) };
+        let (Writer { seen, pause }, runtime) = (writer.clone(), node.runtime());
+        node.spawn(async move {
+            loop {
+                let began = runtime.now().mono;
+                let written = handle.write(put("writer", "value")).await;
+                let time = runtime.now().mono.since(began);
+                seen.lock()
+                    .expect("whole")
+                    .push(written.map(|_| time).map_err(|it| it.to_string()));
+                let pause = *pause.lock().expect("whole");
+                runtime.sleep(pause).await;
             }
-            self.world.run_for(millis(100)).await;
-        }
-    }
-
-    /// A client on `host`.
-    pub(crate) fn client(&self, host: u32, timeout: Duration) -> Client {
-        client(&self.world.node(host).expect("it runs"), timeout)
+        });
+        writer
     }
 }
 
-pub(crate) fn client(node: &Node, timeout: Duration) -> Client {
-    Client::new(VOTERS.map(|id| node.client(id)), node.runtime(), timeout)
+/// A client that writes again and again.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    /// How long each write took, or why it failed.
+    seen: Arc<Mutex<Vec<Result<Duration, String>>>>,
+    pause: Arc<Mutex<Duration>>,
 }
 
-#[test]
-fn a_member_stops_and_starts_again_on_its_node() {
-    check(0..1, |world| async move {
-        let group = Group::start(&world, raft_kv::config(), |_, _| {}).await;
-        let leader = group.leader().await;
-        let host = (leader + 1) % 3;
-        let node = world.node(host).expect("it runs");
-        let (kv, storage) = group.replicas.get(host).expect("it runs");
-        let start = async |config, storage: Storage| {
-            chinwag_openraft::start(&node, config, storage.clone(), storage).await.map(drop)
-        };
+impl Writer {
+    pub(crate) fn slow_down(&self, pause: Duration) {
+        *self.pause.lock().expect("whole") = pause;
+    }
 
-        let twice = start(raft_kv::config(), Storage::default()).await.expect_err("a second one");
-        assert!(matches!(twice, StartError::Service(_)), "{twice}");
-        let config = Config { election_timeout_max: 1, ..raft_kv::config() };
-        let invalid = start(config, Storage::default()).await.expect_err("invalid");
-        assert!(invalid.to_string().contains("election timeout"), "{invalid}");
-
-        chinwag_openraft::stop(&node, &kv.raft).await;
-        group.client(leader, secs(5)).write("a", Some("1")).await.expect("two of three");
-        let storage = storage.restarted();
-        start(raft_kv::config(), storage.clone()).await.expect("the name is free");
-        world.run_for(secs(3)).await;
-        assert_eq!(storage.get("a").as_deref(), Some("1"));
-        // This fails if a task of openraft outlives its node.
-        world.shut_down(host).await;
-    });
-}
-
-#[test]
-fn the_runtime_passes_the_tests_that_openraft_has_for_one() {
-    check(0..1, |world| async move {
-        let nodes = world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
-        macro_rules! suite {
-            ($($test:ident)*) => {
-                async { $(openraft_rt::testing::Suite::<OnNode>::$test().await;)* }
-            };
+    /// Asserts that the client still writes, and that no write has failed or taken 200 ms.
+    pub(crate) async fn assert_undisturbed(&self, world: &World) {
+        let before = self.seen.lock().expect("whole").len();
+        world.run_for(secs(1)).await;
+        let seen = self.seen.lock().expect("whole");
+        assert!(seen.len() > before, "a write hangs");
+        for write in seen.iter() {
+            assert!(write.as_ref().is_ok_and(|time| *time < millis(200)), "{write:?}");
         }
-        let tests = suite! {
-            test_spawn_join_handle test_thread_rng
-            test_watch_init_value test_watch_overwrite_init_value test_watch_send_error_no_receiver
-            test_watch_send_if_modified test_watch_wait_until_ge test_watch_wait_until
-            test_watch_changed_marks_as_seen test_watch_borrow_and_update_marks_seen
-            test_watch_changed_returns_immediately_when_unseen
-            test_watch_multiple_borrow_then_changed test_watch_wait_loop_pattern
-            test_watch_multiple_receivers test_watch_subscribe test_watch_send_if_different
-            test_watch_send_if_greater
-        };
-        nodes[0].runtime().scope(tests).await;
-    });
+    }
+}
+
+pub(crate) fn host(id: u64) -> u32 {
+    u32::try_from(id - 1).expect("few")
+}
+
+/// Kills the process on `host`, removes its log, and starts it again.
+pub(crate) async fn restart_empty(world: &World, host: u32) {
+    world.now_goes_wrong().kill(host);
+    world.run_for(millis(10)).await;
+    world.disk(host).remove_file(FILE).expect("it was there");
+    world.start(host).await;
+}
+
+/// Keeps the process on the host `to` from copying the log of `from`.
+pub(crate) fn drop_entries(world: &World, from: u32, to: u32) {
+    let dropper = NoEntries(NodeId::new(u64::from(from) + 1));
+    world.node(to).expect("it runs").add_interceptor(Role::Inbound, dropper);
+}
+
+struct NoEntries(NodeId);
+
+impl Interceptor for NoEntries {
+    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
+        match call.method() {
+            "append" if call.peer() == self.0 => Err(Status::new(Code::Unavailable, "dropped")),
+            _ => Ok(()),
+        }
+    }
 }

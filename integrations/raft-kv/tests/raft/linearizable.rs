@@ -1,54 +1,129 @@
-//! What clients see under faults.
+//! What clients see under faults, with the shipped log on the simulated disks.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
-use chinwag::Node;
+use chinwag::{Node, NodeRuntime};
+use chinwag_openraft::{LogFault, RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_sim::disk::Disk;
+use chinwag_sim::fault::{DiskFault, HostFault};
 use chinwag_sim::history::{Completion, History, KeyValue, KeyValueOp};
 use chinwag_sim::{World, check, millis, secs};
-use openraft::{Config, SnapshotPolicy};
-use raft_kv::Storage;
 
-use crate::group::{Group, client};
+use crate::group::{FILE, VOTERS, host};
+use crate::machine::{Command, Map};
 
-/// A client on every replica reads and writes, while the leader is cut off, a leader crashes, and
-/// the seed draws more faults. With `reads_locally`, clients read their own replica's map.
-async fn clients_under_faults(world: &World, reads_locally: bool) -> History<KeyValue> {
-    let (history, is_done) = (History::default(), Arc::<AtomicBool>::default());
-    let workload = Workload {
-        history: history.clone(),
-        values: Arc::default(),
-        is_done: is_done.clone(),
-        reads_locally,
-    };
+const HOSTS: u32 = 4;
+const KEYS: u32 = 4;
+
+/// Runs the replica of a node, and starts it again after a failure of the disk.
+async fn run_replica(node: chinwag::WeakNode, disk: Disk, map: Map) {
     // The log is so short that a replica which was away needs a snapshot.
-    let config = Config {
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(10),
-        max_in_snapshot_log_to_keep: 2,
-        ..raft_kv::config()
-    };
-    let beside = move |node: &Node, storage: &Storage| {
-        node.spawn(workload.clone().run(node.clone(), storage.clone()));
-    };
-    let group = Group::start(world, config, beside).await;
-
-    let leader = group.leader().await;
-    let others = [(leader + 1) % 3, (leader + 2) % 3];
-    world.now_goes_wrong().lasting(secs(5)).partition([leader], others);
-    world.run_for(secs(6)).await;
-    // In every other seed, the leader is back before anybody has missed it.
-    let down = if world.seed().is_multiple_of(2) { secs(2) } else { millis(1) };
-    let leader = group.leader().await;
-    world.now_goes_wrong().lasting(down).crash(leader);
-    world.run_for(secs(2)).await;
-    world.swarm(secs(6));
-    world.run_for(secs(6)).await;
-    is_done.store(true, Ordering::SeqCst);
-    history
+    let (runtime, settings) = (node.runtime(), Settings::default().snapshot_every(20));
+    loop {
+        let end = match (RedbLog::open_simulated(&disk, FILE), node.upgrade()) {
+            (Ok(log), Some(node)) => {
+                map.clear();
+                let started =
+                    Replicated::start_with(&node, VOTERS, log, map.clone(), settings).await;
+                drop(node);
+                match started {
+                    Ok(handle) => Some(handle.stopped().await),
+                    Err(error) => Some(error),
+                }
+            }
+            (Err(error), _) if !matches!(error.fault, LogFault::Io(_)) => panic!("{error}"),
+            _ => None,
+        };
+        if let Some(end) = end.filter(|end| !matches!(end, ReplicaError::Stopped)) {
+            assert!(end.to_string().contains("simulated disk"), "{end}");
+        }
+        runtime.sleep(millis(500)).await;
+    }
 }
 
-#[derive(Clone)]
+/// A client on every host reads and writes, while the story and the seed make things go wrong. With
+/// `reads_locally`, clients read their own replica's map, and the story ends after its first fault.
+async fn clients_under_faults(world: &World, reads_locally: bool) -> History<KeyValue> {
+    let workload = Workload { reads_locally, ..Workload::default() };
+    let (own, each) = (world.clone(), workload.clone());
+    let boot = move |node: &Node| {
+        let map = Map::default();
+        node.spawn(run_replica(node.downgrade(), own.disk_of(node), map.clone()));
+        let handle = Replicated::client(node, VOTERS).timeout(secs(1));
+        node.spawn(each.clone().run(node.runtime(), handle, map));
+        Ok::<(), String>(())
+    };
+    world.cluster(HOSTS as usize, boot).await;
+    let handle = || {
+        let node = (0..HOSTS).find_map(|host| world.node(host))?;
+        Some((Replicated::<Map>::client(&node, VOTERS), node))
+    };
+    let leader = async || {
+        let report = handle()?.0.timeout(secs(5)).report().await;
+        report.ok().map(|report| host(report.leader))
+    };
+
+    let first = leader().await.expect("the group forms");
+    world
+        .now_goes_wrong()
+        .lasting(secs(5))
+        .partition([first], (0..HOSTS).filter(|&it| it != first));
+    world.run_for(secs(6)).await;
+    if reads_locally {
+        return workload.history;
+    }
+    for round in 0..6 {
+        if round == 4 {
+            world.swarm(secs(4));
+        }
+        if let Some((handle, node)) = handle().filter(|_| round % 2 == 1) {
+            let left_out = u64::from(world.choose(HOSTS + 1));
+            let voters = (1..=u64::from(HOSTS)).filter(move |&id| id != left_out);
+            node.spawn(async move { _ = handle.timeout(secs(3)).set_voters(voters).await });
+        }
+        let victim = leader().await.filter(|_| world.choose(3) > 0).unwrap_or(world.choose(HOSTS));
+        goes_wrong(world, victim);
+        world.run_for(secs(2)).await;
+    }
+    for host in 0..HOSTS {
+        world.now_goes_wrong().lasting(secs(2)).power_off_in_write(host);
+    }
+    world.run_for(secs(2)).await;
+    workload.is_done.store(true, Ordering::SeqCst);
+    world.calm().lasts(secs(1)).await;
+    for host in 0..HOSTS {
+        world.start(host).await;
+    }
+
+    // The group recovers without help, and has lost nothing.
+    let handle = handle().expect("all run").0.timeout(secs(120));
+    for key in (0..KEYS).map(key) {
+        let pending = workload.history.begin(KeyValueOp::Get(key.clone()));
+        pending.ok(handle.read(key).await.expect("after the faults"));
+    }
+    workload.history
+}
+
+fn goes_wrong(world: &World, host: u32) {
+    // Sometimes the process is back before anybody has missed it.
+    let time = [millis(1), secs(1), secs(3)][world.choose(3) as usize];
+    let at = world.at(world.now() + millis(world.choose(20).into())).lasting(time);
+    match world.choose(8) {
+        0 => at.kill(host),
+        1 | 2 => at.leave(host),
+        3 => at.disk(host, DiskFault::FailingSyncs),
+        4 => at.disk(host, DiskFault::Full),
+        5 => at.disk(host, DiskFault::Slow(millis(5))),
+        _ => at.host_fault(host, HostFault::PowerOffInWrite),
+    }
+}
+
+fn key(number: u32) -> String {
+    format!("key {number}")
+}
+
+#[derive(Clone, Default)]
 struct Workload {
     history: History<KeyValue>,
     /// Every write has a value of its own.
@@ -58,25 +133,23 @@ struct Workload {
 }
 
 impl Workload {
-    async fn run(self, node: Node, storage: Storage) {
-        let (runtime, mut client) = (node.runtime(), client(&node, secs(1)));
-        drop(node);
+    async fn run(self, runtime: NodeRuntime, handle: Replicated<Map>, map: Map) {
         let mut rng = runtime.rng();
         while !self.is_done.load(Ordering::SeqCst) {
-            runtime.sleep(millis(50 + rng.below_u64(300))).await;
-            let key = format!("key {}", rng.below(4));
+            runtime.sleep(millis(50 + rng.below_u64(500))).await;
+            let key = key(rng.below(KEYS));
             let value = self.values.fetch_add(1, Ordering::SeqCst).to_string();
             let op = match rng.below(8) {
-                0 => KeyValueOp::Delete(key.clone()),
-                1..4 => KeyValueOp::Put(key.clone(), value),
-                _ => KeyValueOp::Get(key.clone()),
+                0 => KeyValueOp::Delete(key),
+                1..4 => KeyValueOp::Put(key, value),
+                _ => KeyValueOp::Get(key),
             };
             let pending = self.history.begin(op.clone());
-            let result = match &op {
-                KeyValueOp::Get(_) if self.reads_locally => Ok(storage.get(&key)),
-                KeyValueOp::Get(_) => client.read(&key).await,
-                KeyValueOp::Put(_, value) => client.write(&key, Some(value)).await,
-                KeyValueOp::Delete(_) => client.write(&key, None).await,
+            let result = match op {
+                KeyValueOp::Get(key) if self.reads_locally => Ok(map.get(&key)),
+                KeyValueOp::Get(key) => handle.read(key).await,
+                KeyValueOp::Put(key, value) => handle.write(Command::Put(key, value)).await,
+                KeyValueOp::Delete(key) => handle.write(Command::Delete(key)).await,
             };
             match result {
                 Ok(answer) => pending.ok(answer),
@@ -87,31 +160,22 @@ impl Workload {
     }
 }
 
+/// The nightly workflow runs many more seeds. The first one here runs twice, and must repeat
+/// exactly.
 #[test]
-fn twenty_seeds_of_faults_are_linearizable_and_repeat_exactly() {
-    let run = || {
-        let seen = Mutex::new(BTreeMap::new());
-        check(0..20, |world| {
-            let seen = &seen;
-            async move {
-                let history = clients_under_faults(&world, false).await;
-                history.check().unwrap_or_else(|error| panic!("{error}"));
-                let operations = history.operations().into_iter();
-                let operations: Vec<_> =
-                    operations.map(|it| (it.op, it.outcome, it.called, it.ended)).collect();
-                let answered = operations.iter().filter(|it| matches!(it.1, Completion::Ok(_)));
-                assert!((50..operations.len()).contains(&answered.count()), "some fail, most not");
-                seen.lock().expect("whole").insert(world.seed(), (world.now(), operations));
-            }
-        });
-        seen.into_inner().expect("whole")
-    };
-    assert!(run() == run(), "the second run of a seed saw other operations");
+fn clients_see_one_order_whatever_goes_wrong() {
+    check(0..2, |world| async move {
+        let history = clients_under_faults(&world, false).await;
+        history.check().unwrap_or_else(|error| panic!("{error}"));
+        let operations = history.operations();
+        let answered = operations.iter().filter(|it| matches!(it.outcome, Completion::Ok(_)));
+        assert!((30..operations.len()).contains(&answered.count()), "some fail, many do not");
+    });
 }
 
 #[test]
 fn a_planted_stale_read_is_found() {
-    check(0..2, |world| async move {
+    check(0..1, |world| async move {
         let history = clients_under_faults(&world, true).await;
         let found = history.check().expect_err("a read of the local map is stale").to_string();
         assert!(found.contains("no order explains"), "{found}");

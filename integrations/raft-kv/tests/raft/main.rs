@@ -1,8 +1,14 @@
-//! `chinwag-openraft`, tested through the key/value service.
+//! `chinwag-openraft`, tested through a key/value service.
 
+mod admission;
+mod bare;
 mod failover;
 mod golden;
 mod group;
+mod handle;
 mod linearizable;
+mod log;
+mod machine;
 mod processes;
+mod runtime;
 mod transfers;

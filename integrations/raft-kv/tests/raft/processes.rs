@@ -1,5 +1,6 @@
 //! Replicas on real sockets.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -7,10 +8,16 @@ use std::time::Duration;
 
 use chinwag::Codec;
 use chinwag::codec::CborCodec;
+use chinwag_openraft::RedbLog;
 use chinwag_tokio::{Guest, Node};
-use openraft::Vote;
 use openraft::raft::VoteRequest;
-use raft_kv::{Kv, Storage, Types};
+use openraft::testing::log_id;
+use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use openraft::{Membership, StoredMembership, Vote};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::bare::{self, Types};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 
@@ -26,7 +33,7 @@ fn serve(ids: &[&str], folder: &Path) -> Vec<Replica> {
     let mut replicas: Vec<Replica> = Vec::new();
     for id in ids {
         let mut command = Command::new(PROGRAM);
-        command.args(["serve", id, "127.0.0.1:0", "--data"]).arg(folder.join(id));
+        command.args(["serve", id, "127.0.0.1:0", "--data"]).arg(folder.join(format!("kv.{id}")));
         command.args(replicas.iter().flat_map(|replica| ["--seed", &replica.1]));
         let mut replica = Replica(command.stdout(Stdio::piped()).spawn().expect("runs"), "".into());
         let mut lines = BufReader::new(replica.0.stdout.take().expect("piped")).lines();
@@ -49,23 +56,68 @@ fn a_write_outlives_a_kill_of_every_replica() {
     // A read waits for a leader that a majority confirms, and can be repeated.
     let absent = Command::new(PROGRAM).args(["get", &replicas[0].1, "colour"]).output();
     assert!(String::from_utf8_lossy(&absent.expect("it runs").stderr).contains("no such key"));
-    // An election fails a write that is under way, and a replica stands for one when it starts.
+    // On a busy host, an election can fail a write that is under way.
     let put = ["put", replicas[0].1.as_str(), "colour", "green"];
     let is_written = |_| Command::new(PROGRAM).args(put).status().expect("it runs").success();
     assert!((0..5).any(is_written), "no write is confirmed");
     drop(replicas);
+    let files = folder.path().read_dir().expect("listed").map(|it| it.expect("a file").file_name());
+    assert!(files.collect::<BTreeSet<_>>().iter().eq(["kv.1", "kv.2", "kv.3"]));
     let replicas = serve(&["2", "3"], folder.path());
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
+}
+
+#[test]
+fn the_files_of_release_0_1_2_are_converted() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let at = |index: u64| json!({ "leader_id": { "term": 1, "node_id": 1 }, "index": index });
+    let entry = |index, key| {
+        let payload = json!({ "Normal": { "key": key, "value": "logged" } });
+        (index, json!({ "log_id": at(index), "payload": payload }))
+    };
+    let voters = Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3])], []);
+    let meta = SnapshotMetaOf::<Types> {
+        last_log_id: Some(log_id::<Types>(1, 1, 5)),
+        last_membership: StoredMembership::new(Some(log_id::<Types>(0, 1, 0)), voters),
+    };
+    let old = OldFile {
+        vote: Vote::new_committed(1, 1),
+        purged: at(4),
+        log: [entry(5, "a"), entry(6, "b")].into(),
+        snapshot: OldSnapshot { meta, map: json!({ "a": "logged", "c": "in the snapshot" }) },
+    };
+    for name in ["kv.1", "kv.2"] {
+        let bytes = CborCodec::encode(&old).expect("encoded");
+        std::fs::write(folder.path().join(name), bytes).expect("written");
+    }
+    let replicas = serve(&["1", "2"], folder.path());
+    assert_eq!(run(&["get", &replicas[0].1, "b"]).trim(), "logged");
+    assert_eq!(run(&["get", &replicas[0].1, "c"]).trim(), "in the snapshot");
+}
+
+/// The data file of 0.1.2.
+#[derive(Serialize, Deserialize)]
+struct OldFile {
+    vote: VoteOf<Types>,
+    purged: Value,
+    log: BTreeMap<u64, Value>,
+    snapshot: OldSnapshot,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OldSnapshot {
+    meta: SnapshotMetaOf<Types>,
+    map: Value,
 }
 
 #[tokio::test]
 async fn a_guest_cannot_stand_for_election() {
     let node = Node::builder(1, ([127, 0, 0, 1], 0).into()).cluster("test").start().await;
     let node = node.expect("starts");
-    Kv::start(&node, [1].into(), raft_kv::config(), Storage::default()).await.expect("starts");
+    bare::start(&node, bare::config(), RedbLog::in_memory()).await.expect("starts");
     let guest = Guest::builder([node.local_addr().to_string()]).cluster("test").connect().await;
     let request = CborCodec::encode(&VoteRequest::<Types>::new(Vote::new(9, 2), None));
     let (guest, request) = (guest.expect("connects"), request.expect("encoded"));
-    let refused = guest.call_raw(1, ("kv.raft", "vote"), request, Duration::from_secs(60)).await;
+    let refused = guest.call_raw(1, ("map", "vote"), request, Duration::from_secs(60)).await;
     assert!(refused.expect_err("a guest").message.contains("a guest cannot take part"));
 }

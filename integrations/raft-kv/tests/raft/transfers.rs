@@ -1,70 +1,73 @@
-//! More bytes than one message holds, for a follower that was away.
+//! More bytes than one batch holds.
 
 use chinwag::Role;
-use chinwag_sim::{check, secs};
-use openraft::async_runtime::WatchReceiver;
-use openraft::{Config, SnapshotPolicy};
-use raft_kv::Command;
+use chinwag_openraft::Settings;
+use chinwag_sim::fault::Quality;
+use chinwag_sim::{World, check, millis, secs};
 
 use crate::group::Group;
+use crate::machine::put;
 
 const MIB: usize = 1 << 20;
 
-/// Writes values of these lengths while a follower is down, and waits until it has them.
-fn a_follower_catches_up(lens: &[usize], needs_snapshot: bool) {
+fn calls(world: &World, host: u32, method: &str) -> u64 {
+    let stats = world.node(host).expect("it runs").stats();
+    stats.method(Role::Inbound, "map", method).map_or(0, |method| method.calls)
+}
+
+/// Writes 1.25 MiB while a follower is down, which then catches up over a link of this many bytes a
+/// second. Returns the snapshots that it was sent.
+async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32) -> u64 {
+    let group = Group::start(world, 3, settings).await;
+    let [leader, follower, other] = group.hosts().await;
+    world.now_goes_wrong().kill(follower);
+    world.run_for(secs(1)).await;
+    for key in 0..5 {
+        let command = put(&key.to_string(), &"x".repeat(MIB / 4));
+        group.on(leader).write(command).await.expect("two of three");
+    }
+    world.run_for(secs(1)).await;
+    let term = group.on(other).report().await.expect("a leader").term;
+    let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
+    let link = chinwag_sim::fault::Fault::Link { from: vec![leader], to: vec![follower], quality };
+    world.now_goes_wrong().fault(link);
+    world.start(follower).await;
+    world.run_for(secs(3 + (3 << 19) / u64::from(bandwidth))).await;
+    for key in 0..5 {
+        assert_eq!(group.map(follower).get(&key.to_string()).map(|it| it.len()), Some(MIB / 4));
+    }
+    assert_eq!(group.on(other).report().await.expect("a leader").term, term);
+    assert_eq!(calls(world, follower, "append large"), 0, "only a large entry is streamed");
+    calls(world, follower, "install snapshot")
+}
+
+#[test]
+fn batches_arrive_although_each_takes_longer_than_the_call_timeout() {
     check(0..1, |world| async move {
-        let config = Config {
-            snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: 0,
-            ..raft_kv::config()
-        };
-        let group = Group::start(&world, config, |_, _| {}).await;
-        let leader = group.leader().await;
-        let follower = (leader + 1) % 3;
-        world.now_goes_wrong().lasting(secs(6)).kill(follower);
-        world.run_for(secs(1)).await;
-
-        let raft = group.replicas.get(leader).expect("it runs").0.raft;
-        let writes = async {
-            for (key, &len) in lens.iter().enumerate() {
-                let command = Command { key: key.to_string(), value: Some("x".repeat(len)) };
-                raft.client_write(command).await.expect("two of three");
-            }
-            if needs_snapshot {
-                raft.trigger().snapshot().await.expect("it runs");
-                raft.wait(None).metrics(|it| it.purged.is_some(), "purged").await.expect("purged");
-            }
-        };
-        world.node(leader).expect("it runs").runtime().scope(writes).await;
-
-        let term = raft.metrics().borrow_watched().current_term;
-        assert!(world.node(follower).is_none(), "it is down until all is written");
-        world.run_for(secs(8)).await;
-        let (kv, storage) = group.replicas.get(follower).expect("it is back");
-        for (key, &len) in lens.iter().enumerate() {
-            assert_eq!(storage.get(&key.to_string()).map(|value| value.len()), Some(len));
-        }
-        // Only an entry that fits no message is streamed.
-        let stats = world.node(follower).expect("it is back").stats();
-        let streamed = stats.method(Role::Inbound, "kv.raft", "append large");
-        let is_too_large = lens.iter().any(|&len| len > 16 * MIB);
-        assert_eq!(streamed.map_or(0, |method| method.calls), u64::from(is_too_large));
-        let metrics = kv.raft.metrics().borrow_watched().clone();
-        assert_eq!((metrics.snapshot.is_some(), metrics.current_term), (needs_snapshot, term));
+        assert_eq!(a_follower_catches_up(&world, Settings::default(), 150_000).await, 0);
     });
 }
 
 #[test]
-fn a_batch_over_the_message_limit_is_split() {
-    a_follower_catches_up(&[MIB / 10; 170], false);
+fn a_snapshot_is_streamed_to_a_follower_that_was_away() {
+    check(0..1, |world| async move {
+        let settings = Settings::default().snapshot_every(5);
+        assert_eq!(a_follower_catches_up(&world, settings, 10_000_000).await, 1);
+    });
 }
 
 #[test]
-fn an_entry_over_the_message_limit_is_streamed() {
-    a_follower_catches_up(&[1, 17 * MIB, 1], false);
-}
-
-#[test]
-fn a_snapshot_over_the_message_limit_is_streamed() {
-    a_follower_catches_up(&[MIB / 2; 34], true);
+fn an_entry_of_12_mib_is_committed_at_8_mbit_a_second() {
+    check(0..1, |world| async move {
+        let (group, [leader, follower, other]) = Group::formed(&world).await;
+        // One copy less makes the test faster.
+        world.now_goes_wrong().kill(other);
+        world.now_goes_wrong().links(Quality { bandwidth: Some(1_000_000), ..Quality::default() });
+        world.run_for(millis(1)).await;
+        let handle = group.on(leader).timeout(secs(40));
+        handle.write(put("a", &"x".repeat(12 * MIB))).await.expect("committed");
+        handle.write(put("b", "1")).await.expect("the group goes on");
+        world.run_for(secs(2)).await;
+        assert_eq!(calls(&world, follower, "append large"), 1);
+    });
 }

@@ -1,0 +1,95 @@
+//! [`LogError`] and [`LogFault`].
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, io};
+
+/// Why a [`RedbLog`](super::RedbLog) did not open, or has failed.
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+#[error("the Raft log {}: {fault}", path.display())]
+pub struct LogError {
+    /// The file of the log.
+    pub path: PathBuf,
+    /// What is wrong with it.
+    #[source]
+    pub fault: LogFault,
+}
+
+/// The text of `Display`, because `main` prints its error with `Debug`.
+impl fmt::Debug for LogError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl From<LogError> for io::Error {
+    fn from(error: LogError) -> Self {
+        Self::other(error)
+    }
+}
+
+/// What is wrong with the file of a log.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LogFault {
+    /// Another process, or this one, has the file open.
+    #[error("it is in use; each replica needs a file of its own")]
+    InUse,
+    /// The file is empty, or holds something else.
+    #[error("the file exists and is no Raft log; name a file that does not exist yet")]
+    NotALog,
+    /// A later release has written the file.
+    #[error("it has format {found}, and this program knows format {known}")]
+    Format {
+        /// The version of the format in the file.
+        found: u64,
+        /// The version that this program reads and writes.
+        known: u64,
+    },
+    /// The file fails its checksums, or contradicts itself.
+    #[error("it is damaged ({0}); if the other replicas are well, remove it and start again")]
+    Damaged(String),
+    /// The disk has failed or is full, or the path cannot be used.
+    #[error(transparent)]
+    Io(Arc<io::Error>),
+    /// The log was closed, or its writer has ended.
+    #[error("it is closed")]
+    Closed,
+}
+
+impl From<io::Error> for LogFault {
+    fn from(error: io::Error) -> Self {
+        Self::Io(Arc::new(error))
+    }
+}
+
+impl From<redb::Error> for LogFault {
+    fn from(error: redb::Error) -> Self {
+        use redb::Error::*;
+        match error {
+            DatabaseAlreadyOpen | LockProtocolMismatch => Self::InUse,
+            // redb says so when its magic number is missing.
+            Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotALog,
+            Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Self::Damaged("the file is cut short".into())
+            }
+            Io(error) => error.into(),
+            Corrupted(what) => Self::Damaged(what),
+            TableDoesNotExist(_) | TableTypeMismatch { .. } | TableIsMultimap(_) => Self::NotALog,
+            error => io::Error::other(error).into(),
+        }
+    }
+}
+
+macro_rules! from_redb {
+    ($($error:ident)*) => {$(
+        impl From<redb::$error> for LogFault {
+            fn from(error: redb::$error) -> Self {
+                redb::Error::from(error).into()
+            }
+        }
+    )*};
+}
+
+from_redb! { CommitError DatabaseError StorageError TableError TransactionError }

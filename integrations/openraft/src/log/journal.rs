@@ -1,0 +1,303 @@
+//! [`Journal`]: makes a change readable at once, and saves changes in their order and in groups.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chinwag::Bytes;
+use redb::Database;
+use tokio::sync::oneshot;
+
+use super::error::{LogError, LogFault};
+use super::tables::{self, Change, Mark, Reader, StoredSnapshot};
+use super::tail::Tail;
+
+/// Bytes of entries that may wait for the disk before an append waits too.
+const QUEUED_LEN_MAX: usize = 16 << 20;
+
+/// Is called when a change is on the disk, or has failed.
+type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
+
+/// Where the work on a file runs.
+pub(super) enum Executor {
+    /// On the threads of `blocking`.
+    Pool,
+    /// In the caller's task.
+    InPlace,
+    /// In a task of the simulated node, which awaits the time that the disk takes.
+    #[cfg(feature = "sim")]
+    Simulated(chinwag_sim::disk::Disk),
+}
+
+impl Executor {
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        match self {
+            Self::Pool => blocking::unblock(work).await,
+            Self::InPlace => work(),
+            #[cfg(feature = "sim")]
+            Self::Simulated(disk) => disk.unblock(work).await,
+        }
+    }
+}
+
+/// One open file.
+pub(super) struct Journal {
+    pub(super) path: PathBuf,
+    pub(super) executor: Executor,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The fault stays, because only opening the file again shows what the disk has kept.
+    database: Result<Arc<Database>, LogFault>,
+    marks: BTreeMap<Mark, Bytes>,
+    tail: Tail,
+    /// The next transaction.
+    queued: Group,
+    /// A commit index that goes with the next transaction, and does not cause one.
+    committed: Option<Bytes>,
+    has_writer: bool,
+}
+
+/// The changes of one transaction.
+#[derive(Default)]
+struct Group {
+    number: u64,
+    changes: Vec<Change>,
+    /// The bytes of its entries.
+    len: usize,
+    waiters: Vec<Done>,
+}
+
+impl Journal {
+    pub(super) fn new(
+        database: Database,
+        path: PathBuf,
+        executor: Executor,
+    ) -> Result<Self, LogFault> {
+        let reader = Reader::new(&database)?;
+        let state = State {
+            marks: reader.marks()?,
+            tail: Tail::new(reader.indices()?),
+            database: Ok(Arc::new(database)),
+            queued: Group::default(),
+            committed: None,
+            has_writer: false,
+        };
+        Ok(Self { path, executor, state: Mutex::new(state) })
+    }
+
+    pub(super) fn mark(&self, mark: Mark) -> Result<Option<Bytes>, LogError> {
+        Ok(self.open_state()?.marks.get(&mark).cloned())
+    }
+
+    pub(super) fn last_index(&self) -> Option<u64> {
+        self.state().tail.last_index()
+    }
+
+    /// Returns the entries in `range`, but none after the one that reaches `len_max` bytes.
+    pub(super) async fn entries(
+        &self,
+        range: Range<u64>,
+        len_max: usize,
+    ) -> Result<Vec<Bytes>, LogError> {
+        let (saved, recent) = {
+            let state = self.open_state()?;
+            let (older, recent) = state.tail.read(&range);
+            // It begins under the lock, so that both parts are of the same moment.
+            let reader = (!older.is_empty()).then(|| self.reader(&state)).transpose()?;
+            (reader.map(|reader| move || reader.entries(older, len_max)), recent)
+        };
+        let saved = match saved {
+            Some(read) => self.executor.run(read).await.map_err(|fault| self.error(fault))?,
+            None => Vec::new(),
+        };
+        let mut len = 0;
+        let fits = |entry: &Bytes| {
+            let has_room = len < len_max;
+            len += entry.len();
+            has_room
+        };
+        Ok(saved.into_iter().chain(recent).take_while(fits).collect())
+    }
+
+    pub(super) async fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogError> {
+        let reader = self.reader(&self.state())?;
+        self.executor.run(move || reader.snapshot()).await.map_err(|fault| self.error(fault))
+    }
+
+    pub(super) fn set_committed(&self, committed: Bytes) {
+        let mut state = self.state();
+        state.marks.insert(Mark::Committed, committed.clone());
+        state.committed = Some(committed);
+    }
+
+    /// Queues entries. It waits only while too many are queued.
+    pub(super) async fn append(
+        self: &Arc<Self>,
+        entries: Vec<(u64, Bytes)>,
+        done: Done,
+    ) -> Result<(), LogError> {
+        self.submit(Some(Change::Append(entries)), done)?;
+        let is_behind = self.state().queued.len > QUEUED_LEN_MAX;
+        if is_behind { self.flush(None).await } else { Ok(()) }
+    }
+
+    /// Returns when the change is on the disk.
+    pub(super) async fn write(self: &Arc<Self>, change: Change) -> Result<(), LogError> {
+        self.flush(Some(change)).await
+    }
+
+    pub(super) async fn close(self: &Arc<Self>) -> Result<(), LogError> {
+        let flushed = self.flush(None).await;
+        let database = self.fail(&LogFault::Closed);
+        self.executor.run(move || drop(database)).await;
+        flushed
+            .or_else(|error| if let LogFault::Closed = error.fault { Ok(()) } else { Err(error) })
+    }
+
+    async fn flush(self: &Arc<Self>, change: Option<Change>) -> Result<(), LogError> {
+        let (sender, result) = oneshot::channel();
+        self.submit(change, Box::new(|done| drop(sender.send(done))))?;
+        result.await.unwrap_or_else(|_| Err(self.error(LogFault::Closed)))
+    }
+
+    fn submit(self: &Arc<Self>, change: Option<Change>, done: Done) -> Result<(), LogError> {
+        let mut state = self.open_state()?;
+        if let Some(change) = change {
+            state.queue(change);
+        }
+        state.queued.waiters.push(done);
+        let needs_writer = !std::mem::replace(&mut state.has_writer, true);
+        drop(state);
+        if needs_writer {
+            Writer { journal: self.clone(), is_done: false }.start();
+        }
+        Ok(())
+    }
+
+    /// Refuses all further work, also what is queued. Returns the database if it was still open.
+    fn fail(&self, fault: &LogFault) -> Option<Arc<Database>> {
+        let mut state = self.state();
+        state.database.as_ref().ok()?;
+        let database = std::mem::replace(&mut state.database, Err(fault.clone()));
+        let waiters = take(&mut state.queued).waiters;
+        drop(state);
+        waiters.into_iter().for_each(|done| done(Err(self.error(fault.clone()))));
+        database.ok()
+    }
+
+    fn reader(&self, state: &State) -> Result<Reader, LogError> {
+        let database = state.database.as_ref().map_err(LogFault::clone);
+        database.and_then(|database| Reader::new(database)).map_err(|fault| self.error(fault))
+    }
+
+    fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
+        let state = self.state();
+        state.database.as_ref().map_err(|fault| self.error(fault.clone()))?;
+        Ok(state)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn error(&self, fault: LogFault) -> LogError {
+        LogError { path: self.path.clone(), fault }
+    }
+}
+
+impl State {
+    fn queue(&mut self, change: Change) {
+        match &change {
+            Change::Append(entries) => {
+                for (index, entry) in entries {
+                    self.tail.push(*index, entry.clone(), self.queued.number);
+                    self.queued.len += entry.len();
+                }
+            }
+            Change::Truncate(start) => self.tail.retain(0..*start),
+            Change::Purge { end, mark } => {
+                self.tail.retain(*end..u64::MAX);
+                self.marks.insert(Mark::Purged, mark.clone());
+            }
+            Change::Mark(mark, value) => drop(self.marks.insert(*mark, value.clone())),
+            Change::Snapshot(_) => {}
+        }
+        self.queued.changes.push(change);
+    }
+}
+
+/// Saves the queued changes until there are none. A journal has at most one writer.
+struct Writer {
+    journal: Arc<Journal>,
+    is_done: bool,
+}
+
+impl Writer {
+    fn start(self) {
+        match &self.journal.executor {
+            Executor::Pool => blocking::unblock(|| self.run()).detach(),
+            Executor::InPlace => self.run(),
+            #[cfg(feature = "sim")]
+            Executor::Simulated(_) => match chinwag::NodeRuntime::try_current() {
+                Some(runtime) => drop(runtime.spawn(self.run_as_task())),
+                None => self.run(),
+            },
+        }
+    }
+
+    fn run(mut self) {
+        while let Some((group, commit)) = self.next_group() {
+            self.finish(group, commit());
+        }
+    }
+
+    #[cfg(feature = "sim")]
+    async fn run_as_task(mut self) {
+        while let Some((group, commit)) = self.next_group() {
+            self.finish(group, self.journal.executor.run(commit).await);
+        }
+    }
+
+    /// Takes all that is queued, and returns it with the work that saves it.
+    fn next_group(&mut self) -> Option<(Group, impl FnOnce() -> Result<(), LogFault> + use<>)> {
+        let mut state = self.journal.state();
+        let database = state.database.as_ref().ok().filter(|_| !state.queued.waiters.is_empty());
+        let Some(database) = database.cloned() else {
+            (state.has_writer, self.is_done) = (false, true);
+            return None;
+        };
+        let mut group = take(&mut state.queued);
+        state.queued.number = group.number + 1;
+        let mut changes = take(&mut group.changes);
+        // Every entry up to this index is in this transaction or in an earlier one.
+        changes.extend(state.committed.take().map(|id| Change::Mark(Mark::Committed, id)));
+        let commit =
+            move || if changes.is_empty() { Ok(()) } else { tables::commit(&database, &changes) };
+        Some((group, commit))
+    }
+
+    fn finish(&self, group: Group, result: Result<(), LogFault>) {
+        match &result {
+            Ok(()) => self.journal.state().tail.saved(group.number),
+            Err(fault) => drop(self.journal.fail(fault)),
+        }
+        let result = result.map_err(|fault| self.journal.error(fault));
+        group.waiters.into_iter().for_each(|done| done(result.clone()));
+    }
+}
+
+/// A writer that has panicked, or whose node has ended, leaves nobody waiting.
+impl Drop for Writer {
+    fn drop(&mut self) {
+        if !self.is_done {
+            self.journal.fail(&LogFault::Closed);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! [`RedbLog`]: the log, the vote and the latest snapshot of one member, in one file.
+//!
+//! ```text
+//!   openraft --> storage --> journal: recent entries, and a queue of changes
+//!                               |  one writer: all that waits becomes one transaction
+//!                            tables: the layout in redb
+//! ```
+
+mod error;
+mod file;
+mod journal;
+#[cfg(feature = "sim")]
+mod simulated;
+mod storage;
+mod tables;
+mod tail;
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use chinwag::codec::CborCodec;
+use chinwag::{Bytes, Codec};
+use redb::backends::InMemoryBackend;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use self::error::{LogError, LogFault};
+use self::journal::{Executor, Journal};
+use self::tables::Change;
+pub(crate) use self::tables::{Mark, StoredSnapshot};
+
+/// A Raft log in one file, by redb, an embedded database: feature `redb`.
+///
+/// Give it to [`Replicated::start`](crate::Replicated::start), or to [`start`](crate::start) with a
+/// state machine of your own. It implements openraft's `RaftLogStorage`. Clones share the file, and
+/// one member of one group may use it.
+///
+/// An entry is acknowledged when it is synced. Entries that arrive while the disk is busy share the
+/// next transaction. The commit index is saved with the next transaction too, and costs no sync.
+///
+/// Opening reads and checks the whole file. After an error of the disk every call fails, until the
+/// file is opened again.
+#[derive(Clone)]
+pub struct RedbLog {
+    journal: Arc<Journal>,
+}
+
+impl RedbLog {
+    /// Opens the file, and creates it if there is none. Its directory must exist.
+    ///
+    /// # Errors
+    /// See [`LogFault`]. The contents of a file that is refused are kept.
+    pub async fn open(path: impl Into<PathBuf>) -> Result<Self, LogError> {
+        let path = path.into();
+        blocking::unblock(move || Self::new(file::open(&path), path, Executor::Pool)).await
+    }
+
+    /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
+    /// only while a majority runs.
+    pub fn in_memory() -> Self {
+        let database = tables::create(InMemoryBackend::new());
+        Self::new(database, "memory".into(), Executor::InPlace).expect("memory has no faults")
+    }
+
+    /// Finishes all writes, and closes the file for all clones. Dropping the last clone also closes
+    /// it, but does not wait.
+    ///
+    /// # Errors
+    /// The disk has failed, now or earlier. The file is closed all the same.
+    pub async fn close(&self) -> Result<(), LogError> {
+        self.journal.close().await
+    }
+
+    fn new(
+        database: Result<redb::Database, LogFault>,
+        path: PathBuf,
+        executor: Executor,
+    ) -> Result<Self, LogError> {
+        let journal = database.and_then(|database| Journal::new(database, path.clone(), executor));
+        Ok(Self { journal: Arc::new(journal.map_err(|fault| LogError { path, fault })?) })
+    }
+
+    pub(crate) fn mark<T: Serialize + DeserializeOwned>(
+        &self,
+        mark: Mark,
+    ) -> io::Result<Option<T>> {
+        self.journal.mark(mark)?.map(decode).transpose()
+    }
+
+    /// Returns when the value is on the disk.
+    pub(crate) async fn save_mark<T: Serialize + DeserializeOwned>(
+        &self,
+        mark: Mark,
+        value: T,
+    ) -> io::Result<()> {
+        Ok(self.journal.write(Change::Mark(mark, encode(&value)?)).await?)
+    }
+
+    pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
+        Ok(self.journal.snapshot().await?)
+    }
+
+    /// Replaces the saved snapshot, unless that covers more entries.
+    pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<()> {
+        Ok(self.journal.write(Change::Snapshot(snapshot)).await?)
+    }
+
+    /// Runs long work beside the node's threads, if this log uses threads.
+    pub(crate) async fn unblock<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        self.journal.executor.run(work).await
+    }
+}
+
+impl fmt::Debug for RedbLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RedbLog").field("path", &self.journal.path).finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Bytes> {
+    CborCodec::encode(value).map(Bytes::from).map_err(|why| invalid::<T>("encode", &why))
+}
+
+pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: Bytes) -> io::Result<T> {
+    CborCodec::decode(bytes).map_err(|why| invalid::<T>("decode", &why))
+}
+
+fn invalid<T>(verb: &str, why: &dyn fmt::Display) -> io::Error {
+    let text = format!("CBOR does not {verb} a value: {why} (in `{}`)", std::any::type_name::<T>());
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}

@@ -1,0 +1,71 @@
+//! [`RedbLog`] on a disk of the simulator: the same file, and no thread.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use chinwag_sim::disk::{Disk, File};
+use redb::{Database, StorageBackend};
+
+use super::journal::Executor;
+use super::{LogError, LogFault, RedbLog, tables};
+
+impl RedbLog {
+    /// [`RedbLog::open`] on a disk of the simulator: feature `sim`. A slow disk delays the log, and
+    /// does not block the process.
+    ///
+    /// # Errors
+    /// As [`RedbLog::open`].
+    pub fn open_simulated(disk: &Disk, path: impl Into<PathBuf>) -> Result<Self, LogError> {
+        let path = path.into();
+        Self::new(open(disk, &path), path, Executor::Simulated(disk.clone()))
+    }
+}
+
+/// The steps of [`file::open`](super::file::open).
+fn open(disk: &Disk, path: &Path) -> Result<Database, LogFault> {
+    if !disk.exists(path)? {
+        let mut new = path.as_os_str().to_owned();
+        new.push(".new");
+        drop(tables::create(Backend::lock(disk.create(&new)?)?)?);
+        disk.rename(&new, path)?;
+    }
+    let database = tables::open(Backend::lock(disk.open(path)?)?)?;
+    disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
+    Ok(database)
+}
+
+/// A file whose lock this process holds.
+#[derive(Debug)]
+struct Backend(File);
+
+impl Backend {
+    fn lock(mut file: File) -> Result<Self, LogFault> {
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(LogFault::InUse),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl StorageBackend for Backend {
+    fn len(&self) -> io::Result<u64> {
+        self.0.size()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(data, offset)
+    }
+}

@@ -1,0 +1,112 @@
+//! openraft's traits for [`RedbLog`].
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, Range, RangeBounds};
+
+use openraft::entry::RaftEntry;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
+
+use super::tables::{Change, Mark};
+use super::{RedbLog, decode, encode};
+
+/// Bytes of entries that are read for one request to a follower, unless one entry has more.
+const READ_LEN_MAX: usize = 4 << 20;
+
+impl RedbLog {
+    async fn read<C: RaftTypeConfig>(
+        &self,
+        range: Range<u64>,
+        len_max: usize,
+    ) -> io::Result<Vec<C::Entry>> {
+        self.journal.entries(range, len_max).await?.into_iter().map(decode).collect()
+    }
+}
+
+impl<C: RaftTypeConfig> RaftLogReader<C> for RedbLog {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<C::Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        let start = match range.start_bound() {
+            Bound::Included(&start) => start,
+            Bound::Excluded(&before) => before.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(&last) => last.saturating_add(1),
+            Bound::Excluded(&end) => end,
+            Bound::Unbounded => u64::MAX,
+        };
+        self.read::<C>(start..end, usize::MAX).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<C::Entry>> {
+        self.read::<C>(start..end, READ_LEN_MAX).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
+        self.mark(Mark::Vote)
+    }
+}
+
+impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
+        let purged: Option<LogIdOf<C>> = self.mark(Mark::Purged)?;
+        let last = self.journal.last_index().map_or(0..0, |index| index..index + 1);
+        let last = self.read::<C>(last, usize::MAX).await?.pop().map(|entry| entry.log_id());
+        Ok(LogState { last_log_id: last.or_else(|| purged.clone()), last_purged_log_id: purged })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
+        self.save_mark(Mark::Vote, vote.clone()).await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
+        self.journal.set_committed(encode(&committed)?);
+        Ok(())
+    }
+
+    /// The saved index can be behind. openraft takes every change of voters but the last for
+    /// committed, and asserts that it never truncates one, so the result covers those too.
+    async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
+        let mut committed = self.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
+        let (mut next, mut last_change) = (committed.next_index(), None);
+        loop {
+            let entries = self.read::<C>(next..u64::MAX, READ_LEN_MAX).await?;
+            let Some(last) = entries.last() else { return Ok(committed) };
+            next = last.index() + 1;
+            for change in entries.iter().filter(|entry| entry.get_membership().is_some()) {
+                committed = last_change.replace(change.log_id()).or(committed);
+            }
+        }
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<C>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = C::Entry> + Send,
+    {
+        let entries = entries.into_iter().map(|entry| Ok((entry.index(), encode(&entry)?)));
+        let entries = entries.collect::<io::Result<_>>()?;
+        let done =
+            Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));
+        Ok(self.journal.append(entries, done).await?)
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
+        Ok(self.journal.write(Change::Truncate(last.next_index())).await?)
+    }
+
+    async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
+        let purge = Change::Purge { end: last.index() + 1, mark: encode(&last)? };
+        Ok(self.journal.write(purge).await?)
+    }
+}

@@ -1,0 +1,213 @@
+//! The layout of a log in redb. Entries and marks are CBOR, as they are on the wire.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use chinwag::Bytes;
+use redb::{
+    Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, StorageBackend,
+    TableDefinition, WriteTransaction,
+};
+
+use super::error::LogFault;
+
+/// The version of this layout.
+const FORMAT: u64 = 1;
+/// Bytes of the file that redb keeps in memory. Its own default is 1 GiB.
+const CACHE_LEN: usize = 16 << 20;
+/// Bytes of a snapshot in one value. redb rounds a value and its header up to a power of two.
+const CHUNK_LEN: usize = (1 << 20) - 4096;
+
+/// Holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
+const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
+/// The entries by their index.
+const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
+const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
+/// The description of the snapshot at 0, and its data in chunks from 1 on.
+const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("snapshot");
+
+const FORMAT_KEY: &str = "format";
+const SNAPSHOT_END_KEY: &str = "snapshot end";
+
+/// A single value beside the entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mark {
+    Vote,
+    /// The id of the last entry that was purged.
+    Purged,
+    /// The id of an entry that is known to be committed.
+    Committed,
+    /// The group and the node that the log belongs to.
+    Owner,
+    /// The floor with which the replica was admitted to its group.
+    Floor,
+}
+
+impl Mark {
+    const ALL: [Self; 5] = [Self::Vote, Self::Purged, Self::Committed, Self::Owner, Self::Floor];
+
+    const fn key(self) -> &'static str {
+        match self {
+            Self::Vote => "vote",
+            Self::Purged => "purged",
+            Self::Committed => "committed",
+            Self::Owner => "owner",
+            Self::Floor => "floor",
+        }
+    }
+}
+
+/// A snapshot as it is saved.
+pub(crate) struct StoredSnapshot {
+    /// The index after the last entry that it covers.
+    pub(crate) end: u64,
+    pub(crate) meta: Bytes,
+    pub(crate) data: Bytes,
+}
+
+/// One change of the file.
+pub(super) enum Change {
+    Append(Vec<(u64, Bytes)>),
+    /// Removes the entries from this index on.
+    Truncate(u64),
+    /// Removes the entries before `end`, and sets [`Mark::Purged`].
+    Purge {
+        end: u64,
+        mark: Bytes,
+    },
+    Mark(Mark, Bytes),
+    Snapshot(StoredSnapshot),
+}
+
+/// Makes an empty log in an empty file.
+pub(super) fn create(backend: impl StorageBackend) -> Result<Database, LogFault> {
+    let database = builder().create_with_backend(backend)?;
+    let writes = begin_write(&database)?;
+    writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;
+    drop((writes.open_table(ENTRIES)?, writes.open_table(MARKS)?, writes.open_table(SNAPSHOT)?));
+    writes.commit()?;
+    Ok(database)
+}
+
+pub(super) fn open(backend: impl StorageBackend) -> Result<Database, LogFault> {
+    // redb would make a new database of it.
+    if backend.len()? == 0 {
+        return Err(LogFault::NotALog);
+    }
+    let database = builder().set_check_integrity_on_open(true).create_with_backend(backend)?;
+    let format = database.begin_read()?.open_table(HEAD)?.get(FORMAT_KEY)?.map(|it| it.value());
+    match format {
+        Some(FORMAT) => Ok(database),
+        Some(found) => Err(LogFault::Format { found, known: FORMAT }),
+        None => Err(LogFault::NotALog),
+    }
+}
+
+fn builder() -> Builder {
+    let mut builder = Database::builder();
+    builder.set_cache_size(CACHE_LEN);
+    builder
+}
+
+fn begin_write(database: &Database) -> Result<WriteTransaction, LogFault> {
+    let mut writes = database.begin_write()?;
+    // With one phase, redb silently drops a damaged last commit. After a failed sync it could also
+    // adopt a commit that is only in the page cache.
+    writes.set_two_phase_commit(true);
+    Ok(writes)
+}
+
+/// Makes all changes durable in one transaction.
+pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogFault> {
+    let writes = begin_write(database)?;
+    let (mut entries, mut marks) = (writes.open_table(ENTRIES)?, writes.open_table(MARKS)?);
+    for change in changes {
+        match change {
+            Change::Append(appended) => {
+                for (index, entry) in appended {
+                    entries.insert(index, &entry[..])?;
+                }
+            }
+            Change::Truncate(start) => entries.retain_in(*start.., |_, _| false)?,
+            Change::Purge { end, mark } => {
+                entries.retain_in(..*end, |_, _| false)?;
+                marks.insert(Mark::Purged.key(), &mark[..])?;
+            }
+            Change::Mark(mark, value) => drop(marks.insert(mark.key(), &value[..])?),
+            Change::Snapshot(snapshot) => replace_snapshot(&writes, snapshot)?,
+        }
+    }
+    drop((entries, marks));
+    Ok(writes.commit()?)
+}
+
+fn replace_snapshot(writes: &WriteTransaction, new: &StoredSnapshot) -> Result<(), LogFault> {
+    let mut head = writes.open_table(HEAD)?;
+    // A later snapshot was installed while this one was built.
+    if head.get(SNAPSHOT_END_KEY)?.is_some_and(|end| end.value() > new.end) {
+        return Ok(());
+    }
+    head.insert(SNAPSHOT_END_KEY, new.end)?;
+    writes.delete_table(SNAPSHOT)?;
+    let mut table = writes.open_table(SNAPSHOT)?;
+    for (key, part) in (0..).zip([&new.meta[..]].into_iter().chain(new.data.chunks(CHUNK_LEN))) {
+        table.insert(key, part)?;
+    }
+    Ok(())
+}
+
+/// The file at one moment.
+pub(super) struct Reader(ReadTransaction);
+
+impl Reader {
+    pub(super) fn new(database: &Database) -> Result<Self, LogFault> {
+        Ok(Self(database.begin_read()?))
+    }
+
+    pub(super) fn marks(&self) -> Result<BTreeMap<Mark, Bytes>, LogFault> {
+        let (table, mut marks) = (self.0.open_table(MARKS)?, BTreeMap::new());
+        for mark in Mark::ALL {
+            marks.extend(
+                table.get(mark.key())?.map(|it| (mark, Bytes::copy_from_slice(it.value()))),
+            );
+        }
+        Ok(marks)
+    }
+
+    /// Returns the indices of all entries.
+    pub(super) fn indices(&self) -> Result<Range<u64>, LogFault> {
+        let table = self.0.open_table(ENTRIES)?;
+        let ends = table.first()?.zip(table.last()?);
+        Ok(ends.map_or(0..0, |(first, last)| first.0.value()..last.0.value() + 1))
+    }
+
+    /// Returns the entries in `range`, but none after the one that reaches `len_max` bytes.
+    pub(super) fn entries(
+        &self,
+        range: Range<u64>,
+        len_max: usize,
+    ) -> Result<Vec<Bytes>, LogFault> {
+        let (table, mut entries, mut len) = (self.0.open_table(ENTRIES)?, Vec::new(), 0);
+        for found in table.range(range)? {
+            let entry = Bytes::copy_from_slice(found?.1.value());
+            len += entry.len();
+            entries.push(entry);
+            if len >= len_max {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {
+        let Some(end) = self.0.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()) else {
+            return Ok(None);
+        };
+        let (table, mut meta, mut data) = (self.0.open_table(SNAPSHOT)?, Vec::new(), Vec::new());
+        for found in table.iter()? {
+            let (key, part) = found?;
+            if key.value() == 0 { &mut meta } else { &mut data }.extend_from_slice(part.value());
+        }
+        Ok(Some(StoredSnapshot { end, meta: meta.into(), data: data.into() }))
+    }
+}

@@ -1,0 +1,118 @@
+//! [`Member`]: one node's openraft, and the tasks beside it.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use chinwag::{LeaveGuard, Node, WeakNode};
+use futures_lite::future::or;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::type_config::alias::LogIdOf;
+use openraft::{Config, ConfigError, Raft};
+
+use crate::group::RaftGroup;
+use crate::network::Network;
+use crate::transfer::SnapshotData;
+use crate::{failover, handover};
+
+/// A state machine whose snapshots can be sent.
+pub(crate) trait Machine<C: RaftGroup>:
+    RaftStateMachine<C, SnapshotData: SnapshotData>
+{
+}
+
+impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C> for M {}
+
+/// This node's member of the group `C`. It is also the service that the other members call.
+pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
+    pub(crate) raft: Raft<C, M>,
+    pub(crate) node: WeakNode,
+    /// The last entry that this member may have held before it lost its log. It helps no shorter
+    /// log than that to win an election, and neither its own.
+    pub(crate) floor: Option<LogIdOf<C>>,
+    may_stand: AtomicBool,
+}
+
+/// Fills in the settings that the user has left open, and checks all of them.
+pub(crate) fn complete(mut config: Config) -> Result<Config, ConfigError> {
+    config.enable_leader_restore.get_or_insert(false);
+    config.enable_pre_vote.get_or_insert(true);
+    config.allow_log_reversion.get_or_insert(true);
+    config.validate()
+}
+
+impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
+    /// Starts openraft. The caller offers the service. The tasks end when openraft does.
+    pub(crate) async fn start(
+        node: WeakNode,
+        mut config: Config,
+        log: impl RaftLogStorage<C>,
+        machine: M,
+        floor: Option<LogIdOf<C>>,
+    ) -> Result<Arc<Self>, Fatal<C>> {
+        let stands_later = config.enable_elect && floor.is_some();
+        config.enable_elect &= !stands_later;
+        let may_stand = AtomicBool::new(config.enable_elect);
+        let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.clone()));
+        let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
+        let member = Arc::new(Self { raft: runtime.scope(raft).await?, node, floor, may_stand });
+        if let Some(node) = member.node.upgrade() {
+            member.spawn_tasks(&node, stands_later);
+        }
+        Ok(member)
+    }
+
+    /// Whether this member may begin an election.
+    pub(crate) fn may_stand(&self) -> bool {
+        self.may_stand.load(Ordering::SeqCst)
+    }
+
+    /// Stands for election no more, and hands the leadership over if this member has it.
+    pub(crate) async fn withdraw(&self) {
+        self.set_may_stand(false);
+        handover::hand_over(&self.raft, &self.node).await;
+    }
+
+    /// Waits until openraft has ended.
+    pub(crate) async fn ended(&self) {
+        let mut metrics = self.raft.server_metrics();
+        while metrics.changed().await.is_ok() {}
+    }
+
+    fn spawn_tasks(self: &Arc<Self>, node: &Node, stands_later: bool) {
+        if C::ELECTS_EARLY {
+            let (member, events) = (self.clone(), node.watch());
+            node.spawn(async move { or(member.ended(), failover::watch(&member, events)).await });
+        }
+        match node.leave_guard(C::SERVICE) {
+            Ok(guard) => {
+                let member = self.clone();
+                node.spawn(async move {
+                    or(member.ended(), member.stand_until_leave(guard, stands_later)).await;
+                });
+            }
+            Err(_is_leaving) => self.set_may_stand(false),
+        }
+    }
+
+    async fn stand_until_leave(&self, guard: LeaveGuard, stands_later: bool) {
+        let stand = async {
+            if stands_later {
+                let mut metrics = self.raft.data_metrics();
+                if metrics.wait_until(|it| it.last_log >= self.floor).await.is_ok() {
+                    self.set_may_stand(true);
+                }
+            }
+            pending::<()>().await;
+        };
+        or(guard.leaving(), stand).await;
+        self.withdraw().await;
+    }
+
+    fn set_may_stand(&self, may_stand: bool) {
+        self.may_stand.store(may_stand, Ordering::SeqCst);
+        self.raft.runtime_config().elect(may_stand);
+    }
+}

@@ -1,0 +1,94 @@
+//! Decides when a replica with an empty log may take part.
+//!
+//! Such a replica cannot tell a new group from a lost disk. After a loss it has forgotten its votes
+//! and the entries that it acknowledged, so it could follow a deposed leader or elect one that
+//! lacks committed entries. So it first asks the other replicas:
+//!
+//! - If none has any history, and a majority of the voters agree, they found the group.
+//! - Otherwise it waits for so many voters that each majority has one of them. Their highest vote
+//!   and their longest log are at least what it can have promised, so it adopts them as its own
+//!   vote and as its [floor](crate::member::Member::floor).
+
+use std::collections::BTreeMap;
+
+use super::wire::{Ballot, Ids, Position, Standing};
+
+/// How a replica enters its group.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// It writes the first entry. These runs had an empty log too. The first founder calls an
+    /// election.
+    Found { with: Vec<u64>, is_first: bool },
+    /// The group has a history.
+    Join { vote: Ballot, floor: Option<Position> },
+}
+
+/// A replica with an empty log.
+pub(super) struct Applicant<'a> {
+    pub(super) id: u64,
+    pub(super) run: u64,
+    /// The voters that the program has named.
+    pub(super) voters: &'a Ids,
+    /// Whether the voters that have not answered have had their time.
+    pub(super) has_waited: bool,
+}
+
+impl Applicant<'_> {
+    /// Returns the admission that the answers of other nodes allow, or what is missing.
+    pub(super) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+        // This run was there at the founding, so it has forgotten nothing.
+        if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run)) {
+            return Ok(Admission::Found {
+                with: founder.founded_with.clone(),
+                is_first: self.is_first(answers),
+            });
+        }
+        let progress = || answers.values().filter_map(|it| it.progress);
+        let floor = progress().filter_map(|it| it.last.max(it.floor)).max();
+        if floor.is_none_or(|floor| floor.index == 0) {
+            return self.found(answers);
+        }
+        let newest = answers.values().max_by_key(|it| it.progress.and_then(|it| it.last));
+        let newest = newest.filter(|it| it.progress.is_some_and(|it| it.last.is_some()));
+        for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
+            let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
+            let (heard, needed) =
+                (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
+            if heard < needed {
+                return Err(format!(
+                    "{needed} of the voters {voters:?} to answer with their logs, since its own is \
+                     empty; {heard} did"
+                ));
+            }
+        }
+        Ok(Admission::Join { vote: progress().map(|it| it.vote).max().unwrap_or_default(), floor })
+    }
+
+    /// Whether no voter with a lower id has answered.
+    fn is_first(&self, answers: &BTreeMap<u64, Standing>) -> bool {
+        !self.voters.range(..self.id).any(|id| answers.contains_key(id))
+    }
+
+    fn found(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
+        let voters = self.voters;
+        if !voters.contains(&self.id) {
+            return Err(format!("the voters {voters:?} to form the group"));
+        }
+        let (agreeing, others): (Vec<_>, Vec<_>) = answers
+            .iter()
+            .filter(|(id, _)| voters.contains(id))
+            .partition(|(_, it)| it.voters == std::slice::from_ref(voters));
+        let count = agreeing.len() + 1;
+        if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {
+            let with = agreeing.iter().map(|(_, it)| it.run).collect();
+            return Ok(Admission::Found { with, is_first: self.is_first(answers) });
+        }
+        Err(match others.first() {
+            Some((id, it)) => {
+                let theirs: Ids = it.voters.iter().flatten().copied().collect();
+                format!("node {id} to name the voters {voters:?}, and not {theirs:?}")
+            }
+            None => format!("more of the voters {voters:?} to start; {count} did"),
+        })
+    }
+}

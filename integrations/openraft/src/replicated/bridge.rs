@@ -1,0 +1,227 @@
+//! A [`StateMachine`] in openraft's traits, for programs that pass it to [`start`](crate::start)
+//! and use openraft's own handle. Unlike [`Replicated`](crate::Replicated), this module changes
+//! with the version of openraft.
+
+use std::cmp::Ordering;
+use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{fmt, io};
+
+use chinwag::Bytes;
+use futures_lite::{Stream, StreamExt};
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::{
+    EmptyNode, Entry, EntryPayload, LogIdOptionExt, RaftSnapshotBuilder, RaftTypeConfig, Snapshot,
+    StoredMembership, Vote,
+};
+use serde::{Deserialize, Serialize};
+
+use super::machine::StateMachine;
+use crate::log::{StoredSnapshot, decode, encode};
+use crate::{OnNode, RaftGroup, RedbLog};
+
+/// openraft's types for the group of `S`. The result of an entry without a command is `None`.
+pub struct Types<S>(PhantomData<fn(S)>);
+
+impl<S: StateMachine> RaftTypeConfig for Types<S> {
+    type D = Proposal<S::Command>;
+    type R = Option<S::Output>;
+    type NodeId = u64;
+    type Node = EmptyNode;
+    type Term = u64;
+    type LeaderId = LeaderId<u64, u64>;
+    type Vote = Vote<Self::LeaderId>;
+    type Payload = EntryPayload<Self::D, u64, EmptyNode>;
+    type Entry = Entry<Self::LeaderId, Self::Payload>;
+    type AsyncRuntime = OnNode;
+    type Responder<T: Send + 'static> = ProgressResponder<Self, T>;
+    type Batch<T: Send + 'static> = InlineBatch<T>;
+    type ErrorSource = BoxedErrorSource;
+}
+
+impl<S: StateMachine> RaftGroup for Types<S> {
+    const SERVICE: &'static str = S::NAME;
+}
+
+/// A command in an entry. It is encoded as the command itself, and does not show in log lines.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Proposal<T>(pub T);
+
+/// A state machine in memory, whose snapshots are saved beside its log.
+pub struct Machine<S: StateMachine> {
+    state: S,
+    /// The last entry and the last voters that were applied.
+    applied: SnapshotMetaOf<Types<S>>,
+    log: RedbLog,
+}
+
+impl<S: StateMachine> Machine<S> {
+    /// Wraps the state before the first command. openraft restores the snapshot when it starts.
+    pub fn new(state: S, log: RedbLog) -> Self {
+        Self { state, applied: Default::default(), log }
+    }
+
+    /// Returns this member's state, which may be stale.
+    pub fn state(&self) -> &S {
+        &self.state
+    }
+}
+
+impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
+    type SnapshotData = Bytes;
+    type SnapshotBuilder = SnapshotBuilder<S>;
+
+    async fn applied_state(
+        &mut self,
+    ) -> io::Result<(Option<LogIdOf<Types<S>>>, StoredMembershipOf<Types<S>>)> {
+        Ok((self.applied.last_log_id, self.applied.last_membership.clone()))
+    }
+
+    async fn apply<E>(&mut self, mut entries: E) -> io::Result<()>
+    where
+        E: Stream<Item = io::Result<EntryResponder<Types<S>>>> + Unpin + Send,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let output = match entry.payload {
+                EntryPayload::Normal(Proposal(command)) => {
+                    Some(caught("apply", || self.state.apply(command))?)
+                }
+                EntryPayload::Membership(voters) => {
+                    self.applied.last_membership =
+                        StoredMembership::new(Some(entry.log_id), voters);
+                    None
+                }
+                EntryPayload::Blank => None,
+            };
+            self.applied.last_log_id = Some(entry.log_id);
+            if let Some(responder) = responder {
+                responder.send(output);
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
+        let copy = Some(caught("snapshot", || self.state.snapshot())).into();
+        SnapshotBuilder { copy, meta: self.applied.clone(), log: self.log.clone() }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<Types<S>>,
+        data: Bytes,
+    ) -> io::Result<()> {
+        let bytes = data.clone();
+        let copy = self.log.unblock(|| decode(bytes)).await?;
+        caught("restore", || self.state.restore(copy))?;
+        self.applied = meta.clone();
+        save::<S>(&self.log, meta, data).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types<S>, Bytes>>> {
+        let Some(stored) = self.log.snapshot().await? else { return Ok(None) };
+        Ok(Some(Snapshot { meta: decode(stored.meta)?, snapshot: stored.data }))
+    }
+}
+
+/// Encodes and saves one copy of the state, while later commands are applied.
+pub struct SnapshotBuilder<S: StateMachine> {
+    /// Never locked. The mutex makes the builder `Sync`, which openraft asks for.
+    copy: tokio::sync::Mutex<Option<io::Result<S::Snapshot>>>,
+    meta: SnapshotMetaOf<Types<S>>,
+    log: RedbLog,
+}
+
+impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
+    type SnapshotData = Bytes;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types<S>, Bytes>> {
+        let copy = self.copy.get_mut().take();
+        let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
+        let checked = move || {
+            let data = encode(&copy)?;
+            drop(copy);
+            // The entries are purged next, so a snapshot that does not decode would lose the state.
+            decode::<S::Snapshot>(data.clone()).map(|_| data)
+        };
+        let data = self.log.unblock(checked).await?;
+        save::<S>(&self.log, &self.meta, data.clone()).await?;
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
+    }
+}
+
+async fn save<S: StateMachine>(
+    log: &RedbLog,
+    meta: &SnapshotMetaOf<Types<S>>,
+    data: Bytes,
+) -> io::Result<()> {
+    let end = meta.last_log_id.next_index();
+    log.save_snapshot(StoredSnapshot { end, meta: encode(meta)?, data }).await
+}
+
+/// Turns a panic in a method of the user's state machine into an error that names it.
+pub(super) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        io::Error::other(format!("`StateMachine::{method}` has panicked: {text}"))
+    })
+}
+
+// openraft asks for these traits. A derive would ask them of the parameter too.
+
+impl<S> Clone for Types<S> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S> Copy for Types<S> {}
+
+impl<S> Default for Types<S> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<S> PartialEq for Types<S> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<S> Eq for Types<S> {}
+
+impl<S> PartialOrd for Types<S> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<S> Ord for Types<S> {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl<S> fmt::Debug for Types<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Types")
+    }
+}
+
+impl<T> fmt::Debug for Proposal<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl<T> fmt::Display for Proposal<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("command")
+    }
+}

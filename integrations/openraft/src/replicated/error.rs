@@ -1,0 +1,48 @@
+//! [`ReplicaError`].
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use chinwag::AddServiceError;
+
+/// Why a replica did not start, or has stopped.
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReplicaError {
+    /// The voters or the settings cannot be used.
+    #[error("the replica did not start: {0}")]
+    Invalid(String),
+    /// The node has a service of the group's name already, or has ended.
+    #[error("the replica did not start: {0}")]
+    Service(#[source] AddServiceError),
+    /// The log was first used by another node, or for another group. It was not changed.
+    #[error(
+        "the log belongs to node {node} of the group {group:?}; give each replica its own file"
+    )]
+    OtherOwner {
+        /// The name of the log's group.
+        group: String,
+        /// The id of the log's node.
+        node: u64,
+    },
+    /// The log has failed, a value in it does not decode, or the state machine has panicked. Open
+    /// the log and start the replica again when the cause is gone.
+    #[error("the replica has failed: {0}")]
+    Failed(#[source] Arc<io::Error>),
+    /// The replica was stopped, or its node has ended.
+    #[error("the replica was stopped, or its node has ended")]
+    Stopped,
+}
+
+/// The text of `Display`, because `main` prints its error with `Debug`.
+impl fmt::Debug for ReplicaError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl From<io::Error> for ReplicaError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(Arc::new(error))
+    }
+}

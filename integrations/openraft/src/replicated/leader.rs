@@ -1,0 +1,177 @@
+//! [`Leader`]: what a replica does for handles while it leads.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Code, Status};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
+use tokio::sync::Mutex;
+
+use super::bridge::{Proposal, Types, caught};
+use super::machine::StateMachine;
+use super::service::MemberOf;
+use super::wire::{Ids, Outcome, Report};
+use crate::log::{decode, encode};
+
+/// A replica that was the leader a moment ago.
+pub(super) struct Leader<S: StateMachine>(Arc<MemberOf<S>>);
+
+impl<S: StateMachine> Leader<S> {
+    /// Returns `None` unless the member leads, is heard by a majority, and stays a voter. A leader
+    /// that is being removed would not learn what became of further writes.
+    pub(super) fn of(member: &Arc<MemberOf<S>>) -> Option<Self> {
+        let (metrics, lease) = (member.raft.metrics(), member.raft.config().election_timeout_max);
+        let now = metrics.borrow_watched();
+        let leads = now.state.is_leader()
+            && now.membership_config.voter_ids().any(|id| id == now.id)
+            && is_heard(&now, lease);
+        leads.then(|| Self(member.clone()))
+    }
+
+    pub(super) async fn write(self, command: S::Command) -> Result<Outcome<S::Output>, Status> {
+        // An entry that the followers cannot decode would hold up all later ones. The arrays put
+        // the command as deep as it is in a request to a follower.
+        let nested = [[[[command]]]];
+        if let Err(why) = encode(&nested).and_then(decode::<[[[[S::Command; 1]; 1]; 1]; 1]>) {
+            return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
+        }
+        let [[[[command]]]] = nested;
+        match self.0.raft.client_write(Proposal(command)).await {
+            Ok(written) => Ok(Outcome::Done(written.data.expect("a command has an output"))),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(deposed()),
+            Err(why) => Err(unknown(why)),
+        }
+    }
+
+    pub(super) async fn read(self, query: S::Query) -> Result<Outcome<S::Answer>, Status> {
+        // A majority confirms the leader. Its lease would not do, because followers may end that.
+        if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
+            return Ok(deposed());
+        }
+        let answered = self.0.raft.with_state_machine(|machine| {
+            let answer = caught("query", || machine.state().query(query));
+            Box::pin(std::future::ready(answer))
+        });
+        match answered.await {
+            Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
+            Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
+            Err(stopped) => Ok(Outcome::NotNow(stopped.to_string())),
+        }
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let now = self.metrics();
+        let end = now.last_log_index.map_or(0, |last| last + 1);
+        let confirmed = now.replication.iter().flatten();
+        Report {
+            leader: now.id,
+            term: now.current_term,
+            voters: now.membership_config.voter_ids().collect(),
+            behind: confirmed
+                .map(|(&id, last)| (id, end.saturating_sub(last.next_index())))
+                .collect(),
+        }
+    }
+
+    /// The caller waits for `remaining`. The change runs in a task, so that it does not stop
+    /// halfway when the caller gives up.
+    pub(super) async fn set_voters(
+        self,
+        wanted: Ids,
+        remaining: Option<Duration>,
+        turn: Arc<Mutex<()>>,
+    ) -> Result<Outcome<()>, Status> {
+        if wanted.is_empty() {
+            return Ok(Outcome::Refused("a group needs at least one voter".into()));
+        }
+        let runtime = self.0.node.runtime();
+        // The caller should still hear which replicas were missing.
+        let deadline = remaining.map(|time| runtime.now().mono + (time - time / 10));
+        // One change at a time, or it would remove the learners of another.
+        let turn = turn.lock_owned().await;
+        let change = runtime.spawn(async move {
+            let outcome = self.change_voters(&wanted, deadline).await;
+            self.remove_learners().await;
+            drop(turn);
+            outcome
+        });
+        change.await.map_err(unknown)?
+    }
+
+    async fn change_voters(
+        &self,
+        wanted: &Ids,
+        deadline: Option<Instant>,
+    ) -> Result<Outcome<()>, Status> {
+        let (raft, voters) = (&self.0.raft, self.metrics().membership_config);
+        if voters.get_joint_config() == std::slice::from_ref(wanted) {
+            // The entry that says so may not be committed yet.
+            return raft.write_blank().await.map(|_| Outcome::Done(())).map_err(unknown);
+        }
+        // New replicas first copy the log without a vote, so that they never slow the group down.
+        let new = wanted - &voters.voter_ids().collect();
+        let learners = new.iter().map(|&id| (id, EmptyNode::default())).collect::<BTreeMap<_, _>>();
+        let goal = match raft.change_membership(ChangeMembers::AddNodes(learners), true).await {
+            Ok(added) => Some(added.log_id),
+            Err(why) => return Ok(Outcome::NotNow(why.to_string())),
+        };
+        let late = |now: &RaftMetrics<Types<S>>| -> Ids {
+            let confirmed = |id| now.replication.as_ref().and_then(|all| *all.get(id)?);
+            wanted.iter().filter(|id| confirmed(id) < goal).copied().collect()
+        };
+        let is_settled = |now: &RaftMetrics<Types<S>>| {
+            let late = late(now);
+            let is_ready = late.is_disjoint(&new) && 2 * late.len() < wanted.len();
+            is_ready || !now.state.is_leader()
+        };
+        let patience = deadline.map(|deadline| deadline.since(self.0.node.runtime().now().mono));
+        let settled = raft.wait(patience).metrics(is_settled, "the new voters").await;
+        let now = self.metrics();
+        if !now.state.is_leader() {
+            return Ok(deposed());
+        } else if settled.is_err() {
+            let late = late(&now);
+            return Ok(Outcome::Refused(format!(
+                "the voters are unchanged: the replicas {late:?} have not caught up in time; start \
+                 them, or allow a longer timeout"
+            )));
+        }
+        let changed =
+            raft.change_membership(ChangeMembers::ReplaceAllVoters(wanted.clone()), false);
+        changed.await.map(|_| Outcome::Done(())).map_err(unknown)
+    }
+
+    /// Forgets replicas that did not become voters, so that the leader stops calling them.
+    async fn remove_learners(&self) {
+        let learners: Ids = self.metrics().membership_config.membership().learner_ids().collect();
+        if !learners.is_empty() {
+            let removal =
+                self.0.raft.change_membership(ChangeMembers::RemoveNodes(learners), false);
+            let _the_next_change_tries_again = removal.await;
+        }
+    }
+
+    fn metrics(&self) -> RaftMetrics<Types<S>> {
+        self.0.raft.metrics().borrow_watched().clone()
+    }
+}
+
+/// Whether a majority has answered the leader within the last `lease` milliseconds.
+#[expect(deprecated, reason = "its successor is not set for a leader that is the only voter")]
+fn is_heard<S: StateMachine>(now: &RaftMetrics<Types<S>>, lease: u64) -> bool {
+    now.millis_since_quorum_ack.is_some_and(|age| age < lease)
+}
+
+fn deposed<T>() -> Outcome<T> {
+    Outcome::NotNow("it is no leader with a majority any more".into())
+}
+
+/// The caller learns that the request may have run, as after any failure of a handler.
+fn unknown(why: impl Display) -> Status {
+    Status::new(Code::Unavailable, format!("the leader does not know the result: {why}"))
+}

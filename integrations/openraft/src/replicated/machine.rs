@@ -1,0 +1,46 @@
+//! [`StateMachine`]: what a user writes.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// State in memory that [`Replicated`](crate::Replicated) keeps equal on all replicas.
+///
+/// Every replica applies the same commands in the same order. So [`apply`](Self::apply) must depend
+/// on nothing but the state and the command: no clock, no randomness, no order of a `HashMap`. Put
+/// such inputs into the command. After a restart, the commands since the last snapshot are applied
+/// again.
+///
+/// The methods run one at a time in a task of the node, and must not block. A panic in `query`
+/// fails that read. A panic in another method [stops the replica](crate::Replicated::stopped), and
+/// in `apply` it does so again at each start, until the program is corrected.
+///
+/// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
+/// your program must still decode them. Upgrade all replicas before you write a new kind of
+/// command.
+pub trait StateMachine: Send + Sync + 'static {
+    /// The name of the group and of its service, 1 to 255 bytes. A node can be in several groups.
+    const NAME: &'static str;
+
+    /// A change of the state.
+    type Command: Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// The result of a command. Make it a `Result` for commands that the state can reject.
+    type Output: Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// A question about the state.
+    type Query: Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// The result of a query.
+    type Answer: Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// A copy of the whole state.
+    type Snapshot: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Applies a command that a majority has saved.
+    fn apply(&mut self, command: Self::Command) -> Self::Output;
+
+    /// Answers a query, on the leader.
+    fn query(&self, query: Self::Query) -> Self::Answer;
+
+    /// Returns a copy of the state, which replaces the commands up to here.
+    fn snapshot(&self) -> Self::Snapshot;
+
+    /// Replaces the whole state.
+    fn restore(&mut self, snapshot: Self::Snapshot);
+}

@@ -1,0 +1,203 @@
+//! [`Replicated`]: a [`StateMachine`] on Raft, behind one handle.
+//!
+//! ```text
+//!   Replicated --> router ~~~> service --> leader --> openraft --> bridge --> StateMachine
+//!                                 ^
+//!   life: admission, start and end of the replica on this node
+//! ```
+
+mod admission;
+pub mod bridge;
+mod error;
+mod leader;
+mod life;
+mod machine;
+mod peers;
+mod router;
+mod service;
+mod settings;
+mod wire;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{Cbor, Guest, Node, NodeId, Status};
+use futures_lite::future::or;
+
+pub use self::error::ReplicaError;
+use self::life::{Life, Signals};
+pub use self::machine::StateMachine;
+use self::peers::{Origin, Peers};
+use self::router::Router;
+use self::service::Replica;
+pub use self::settings::Settings;
+pub use self::wire::Report;
+use self::wire::{Describe, Ids, Read, SetVoters, Write};
+use crate::RedbLog;
+
+/// It covers the replacement of a leader whose host is lost.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+
+/// The handle of a replicated [`StateMachine`]: feature `redb`.
+///
+/// It works on any node and in any task, and finds the leader by itself. Writes and reads are
+/// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
+pub struct Replicated<S> {
+    router: Arc<Router<S>>,
+    /// `None` if this handle came with no replica.
+    signals: Option<Arc<Signals>>,
+    timeout: Duration,
+}
+
+impl<S: StateMachine> Replicated<S> {
+    /// Starts this node's replica, with the state before the first command. It does not wait for
+    /// other nodes. The replica runs until [`stop`](Self::stop), a [failure](Self::stopped), or the
+    /// end of the node.
+    ///
+    /// Every node makes this call, at every start. `voters` are the ids of the nodes that form the
+    /// group. They do so when all have started, or a majority after 2 s. From then on the log knows
+    /// the voters, and the argument only says whom to ask first. A node that is no voter can write
+    /// and read, and holds no copy until [`set_voters`](Self::set_voters) names it.
+    ///
+    /// A voter with an empty log may have lost its disk. It takes part in an existing group only
+    /// after half of the voters, not counting itself, have answered it, and then catches up.
+    ///
+    /// # Errors
+    /// See [`ReplicaError`]. Nothing is left running.
+    pub async fn start(
+        node: &Node,
+        voters: impl IntoIterator<Item: Into<NodeId>>,
+        log: RedbLog,
+        state: S,
+    ) -> Result<Self, ReplicaError> {
+        Self::start_with(node, voters, log, state, Settings::default()).await
+    }
+
+    /// [`Replicated::start`] with other settings.
+    ///
+    /// # Errors
+    /// As [`Replicated::start`].
+    pub async fn start_with(
+        node: &Node,
+        voters: impl IntoIterator<Item: Into<NodeId>>,
+        log: RedbLog,
+        state: S,
+        settings: Settings,
+    ) -> Result<Self, ReplicaError> {
+        let (voters, config) = (ids(voters), settings.config(S::NAME)?);
+        if voters.is_empty() {
+            return Err(ReplicaError::Invalid("a group needs at least one voter".into()));
+        }
+        let replica = Arc::new(Replica::<S>::new(node.runtime().seed(), voters.clone()));
+        node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
+        let signals = Arc::<Signals>::default();
+        let handle =
+            Self::new(Origin::Node(node.downgrade()), voters.clone(), Some(signals.clone()));
+        let life = Life { node: node.downgrade(), replica, voters, log, signals: signals.clone() };
+        node.spawn(life.run(state, config));
+        let started = async {
+            signals.started.wait().await;
+            Ok(handle)
+        };
+        or(started, async { Err(signals.ended.wait().await.clone()) }).await
+    }
+
+    /// Returns a handle for a node that runs no replica. It asks `voters` first, and then other
+    /// members.
+    pub fn client(node: &Node, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
+        Self::new(Origin::Node(node.downgrade()), ids(voters), None)
+    }
+
+    /// [`Replicated::client`] for a guest, which the handle keeps alive.
+    pub fn guest(guest: &Guest, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
+        Self::new(Origin::Guest(guest.clone()), ids(voters), None)
+    }
+
+    fn new(origin: Origin, voters: Ids, signals: Option<Arc<Signals>>) -> Self {
+        let router = Arc::new(Router::new(Peers::new(origin), voters));
+        Self { router, signals, timeout: TIMEOUT_DEFAULT }
+    }
+
+    /// Returns a handle whose operations give up after `timeout`. The default is 10 s.
+    #[must_use]
+    pub fn timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    /// Applies `command` at most once, and returns its output when a majority has saved it. The
+    /// command and the output must each fit the node's message limit.
+    ///
+    /// # Errors
+    /// If [`Status::may_have_run`] is false, the command is never applied, and you can write it
+    /// again. Otherwise it may have been applied, or may be later. The same holds if you drop the
+    /// future.
+    pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
+        self.router.ask::<Write<S>, _>(&Cbor::new(command), self.timeout).await
+    }
+
+    /// Answers `query` from a state that has every write which ended before this call. It writes
+    /// nothing to a disk.
+    ///
+    /// # Errors
+    /// No leader with a majority has answered in time, or the query has failed there.
+    pub async fn read(&self, query: S::Query) -> Result<S::Answer, Status> {
+        self.router.ask::<Read<S>, _>(&Cbor::new(query), self.timeout).await
+    }
+
+    /// Makes exactly these nodes the voters, while writes go on. Start the replicas of new voters
+    /// first. They copy the state before they count, so allow a [timeout](Self::timeout) for that.
+    ///
+    /// # Errors
+    /// The voters are unchanged unless [`Status::may_have_run`]. Then the change can be half done,
+    /// and the group needs a majority of both sets: call this again.
+    pub async fn set_voters(
+        &self,
+        voters: impl IntoIterator<Item: Into<NodeId>>,
+    ) -> Result<(), Status> {
+        self.router.ask::<SetVoters<S>, _>(&Cbor::new(ids(voters)), self.timeout).await
+    }
+
+    /// Asks the leader for the state of the group.
+    ///
+    /// # Errors
+    /// No leader has answered in time.
+    pub async fn report(&self) -> Result<Report, Status> {
+        self.router.ask::<Describe<S>, _>(&Cbor::new(()), self.timeout).await
+    }
+
+    /// Hands the leadership over if this node has it, stops its replica, and closes its log. The
+    /// node stays a voter, and the handle goes on as a [client](Self::client).
+    pub async fn stop(&self) {
+        if let Some(signals) = &self.signals {
+            let _may_be_stopping = signals.stop.set(());
+            signals.ended.wait().await;
+        }
+    }
+
+    /// Waits until this node's replica has ended, and returns why. A replica ends by itself when
+    /// its disk fails or is full, and logs that. The others go on, so await this to notice. For a
+    /// handle without a replica it never returns.
+    pub async fn stopped(&self) -> ReplicaError {
+        match &self.signals {
+            Some(signals) => signals.ended.wait().await.clone(),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl<S> Clone for Replicated<S> {
+    fn clone(&self) -> Self {
+        Self { router: self.router.clone(), signals: self.signals.clone(), timeout: self.timeout }
+    }
+}
+
+impl<S: StateMachine> fmt::Debug for Replicated<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replicated").field(&S::NAME).finish()
+    }
+}
+
+fn ids(nodes: impl IntoIterator<Item: Into<NodeId>>) -> Ids {
+    nodes.into_iter().map(|node| node.into().get()).collect()
+}

@@ -1,0 +1,78 @@
+//! [`Peers`]: the nodes that may have a replica, and how to call them.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use chinwag::{Cbor, Client, Code, Guest, Members, NodeRuntime, Status, WeakNode};
+
+use super::machine::StateMachine;
+use super::service::Replica;
+use super::wire::{Ids, Probe, Standing};
+use crate::service::owned;
+
+/// Members beside the known voters that are asked at once. The voters may all have been replaced.
+const SAMPLE_LEN: usize = 8;
+
+/// The node or the guest that makes the calls.
+#[derive(Clone)]
+pub(super) enum Origin {
+    Node(WeakNode),
+    Guest(Guest),
+}
+
+/// The way to the replicas of the group `S`.
+pub(super) struct Peers<S> {
+    origin: Origin,
+    pub(super) runtime: NodeRuntime,
+    machine: PhantomData<fn(S)>,
+}
+
+impl<S: StateMachine> Peers<S> {
+    pub(super) fn new(origin: Origin) -> Self {
+        let runtime = match &origin {
+            Origin::Node(node) => node.runtime(),
+            Origin::Guest(guest) => guest.runtime(),
+        };
+        Self { origin, runtime, machine: PhantomData }
+    }
+
+    pub(super) fn client(&self, id: u64) -> Result<Client<Replica<S>>, Status> {
+        let client = match &self.origin {
+            Origin::Node(node) => node.upgrade().map(|node| node.client(id)),
+            Origin::Guest(guest) => Some(guest.client(id)),
+        };
+        client.ok_or_else(ended)
+    }
+
+    pub(super) async fn probe(&self, id: u64, timeout: Duration) -> Result<Standing, Status> {
+        let client = self.client(id)?.timeout(timeout);
+        client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
+    }
+
+    /// Returns whether the view has one of these nodes as live.
+    pub(super) fn sees_any(&self, ids: &Ids) -> bool {
+        self.view().is_some_and(|view| ids.iter().any(|&id| view.get(id.into()).is_some()))
+    }
+
+    /// Returns some live members that are not in `known`, chosen at random. This node can be one.
+    pub(super) fn sample(&self, known: &Ids) -> Ids {
+        let Some(view) = self.view() else { return Ids::new() };
+        let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());
+        let ids = view.members().iter().chain(own).map(|member| member.id.get());
+        let mut others: Vec<u64> = ids.filter(|id| !known.contains(id)).collect();
+        let mut rng = self.runtime.rng();
+        let count = others.len().min(SAMPLE_LEN);
+        (0..count).map(|_| others.swap_remove(rng.index(others.len()))).collect()
+    }
+
+    fn view(&self) -> Option<Members> {
+        match &self.origin {
+            Origin::Node(node) => node.upgrade().map(|node| node.members()),
+            Origin::Guest(guest) => Some(guest.members()),
+        }
+    }
+}
+
+pub(super) fn ended() -> Status {
+    Status::unsent(Code::Unavailable, "the node of this handle has ended")
+}

@@ -1,0 +1,235 @@
+//! [`Router`]: finds the leader, and tries a request again where that is safe.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use chinwag::{Cbor, Code, Handler, Method, Status};
+use futures_lite::future::or;
+use futures_util::future::select_all;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::machine::StateMachine;
+use super::peers::{Peers, ended};
+use super::service::Replica;
+use super::wire::{Ids, Outcome};
+use crate::service::owned;
+
+/// A leader that has not answered for so long is looked for again. A write that is sent to a lost
+/// host ends with an unknown result, but a probe costs only a round trip.
+const TRUST_TIME: Duration = Duration::from_secs(1);
+/// A search asks other nodes too after so long.
+const ROUND_TIME: Duration = Duration::from_secs(2);
+/// A replaced leader has so long to answer the requests that it has taken.
+const GRACE_TIME: Duration = Duration::from_millis(250);
+/// The pause between two attempts is an eighth of the time since the first, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// The way to the leader of the group `S`.
+pub(super) struct Router<S> {
+    peers: Peers<S>,
+    /// The voters that the program has named.
+    named: Ids,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The leader, and when it last answered as one.
+    leader: Option<(u64, Instant)>,
+    /// The voters that the last leader has named.
+    voters: Ids,
+}
+
+/// What each node has said last, for the error at the deadline.
+type Reasons = Mutex<BTreeMap<u64, String>>;
+
+enum Finding {
+    Leader(u64),
+    /// Voters that the search did not know.
+    Voters(Ids),
+}
+
+impl<S: StateMachine> Router<S> {
+    pub(super) fn new(peers: Peers<S>, named: Ids) -> Self {
+        Self { peers, named, known: Mutex::default() }
+    }
+
+    /// Has the leader answer `request`. One that is not idempotent runs at most once.
+    pub(super) async fn ask<K, T>(
+        &self,
+        request: &K::Request,
+        timeout: Duration,
+    ) -> Result<T, Status>
+    where
+        K: Method<Reply = Cbor<Outcome<T>>>,
+        T: Serialize + DeserializeOwned + Send + Sync + 'static,
+        Replica<S>: Handler<K>,
+    {
+        let (began, reasons) = (self.now(), Reasons::default());
+        let (deadline, mut may_have_run) = (began + timeout, false);
+        let failure = loop {
+            if self.peers.runtime.has_ended() {
+                break ended();
+            }
+            let found = self.peers.runtime.timeout_at(deadline, self.leader(&reasons)).await;
+            let Some(leader) = found.ok().flatten().filter(|_| self.now() < deadline) else {
+                break if self.peers.runtime.has_ended() {
+                    ended()
+                } else {
+                    gave_up::<S>(timeout, &reasons)
+                };
+            };
+            let call = async {
+                let client = self.peers.client(leader)?.timeout(deadline.since(self.now()));
+                client.call_method::<K>(request).await.map(owned)
+            };
+            let reason = match or(call, self.replaced(leader)).await {
+                Ok(Outcome::Done(value)) => {
+                    lock(&self.known).leader = Some((leader, self.now()));
+                    return Ok(value);
+                }
+                Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
+                Ok(Outcome::NotNow(why)) => why,
+                Err(status) if !is_passing(status.code) => break status,
+                Err(status) => {
+                    may_have_run |= status.may_have_run();
+                    if may_have_run && !K::IDEMPOTENT {
+                        self.forget(leader);
+                        break status;
+                    }
+                    status.to_string()
+                }
+            };
+            self.forget(leader);
+            lock(&reasons).insert(leader, reason);
+            self.pause(began).await;
+        };
+        Err(if may_have_run { failure.having_run() } else { failure })
+    }
+
+    /// Returns a failure once another node than `leader` leads.
+    async fn replaced<T>(&self, leader: u64) -> Result<T, Status> {
+        loop {
+            self.peers.runtime.sleep(GRACE_TIME).await;
+            if self.leader(&Reasons::default()).await != Some(leader) {
+                self.peers.runtime.sleep(GRACE_TIME).await;
+                let why = format!("node {leader} has lost the leadership, and has not answered");
+                return Err(Status::new(Code::Unavailable, why).having_run());
+            }
+        }
+    }
+
+    /// Waits until a node leads. Returns `None` if this node has ended.
+    async fn leader(&self, reasons: &Reasons) -> Option<u64> {
+        if let Some(leader) = self.trusted() {
+            return Some(leader);
+        }
+        let (began, mut voters) = (self.now(), &self.named | &lock(&self.known).voters);
+        let mut looks_further = !self.peers.sees_any(&voters);
+        while !self.peers.runtime.has_ended() {
+            let sample = if looks_further { self.peers.sample(&voters) } else { Ids::new() };
+            let asked = voters.iter().chain(&sample);
+            let asked: Vec<_> =
+                asked.map(|&id| Box::pin(self.keep_asking(id, &voters, began, reasons))).collect();
+            if asked.is_empty() {
+                self.pause(began).await;
+                continue;
+            }
+            let first = async { select_all(asked).await.0 };
+            let finding = self.peers.runtime.timeout(ROUND_TIME, first).await;
+            match finding {
+                Ok(Finding::Leader(leader)) => return Some(leader),
+                Ok(Finding::Voters(more)) => voters.extend(more),
+                Err(_) => looks_further = true,
+            }
+        }
+        None
+    }
+
+    /// Probes one node until it leads, or knows further voters.
+    async fn keep_asking(
+        &self,
+        id: u64,
+        voters: &Ids,
+        began: Instant,
+        reasons: &Reasons,
+    ) -> Finding {
+        loop {
+            if voters.contains(&id) {
+                lock(reasons).entry(id).or_insert_with(|| "it has not answered".into());
+            }
+            let reason = match self.peers.probe(id, ROUND_TIME).await {
+                Ok(standing) => {
+                    let theirs: Ids = standing.voters.into_iter().flatten().collect();
+                    if standing.leads {
+                        *lock(&self.known) =
+                            Known { leader: Some((id, self.now())), voters: theirs };
+                        return Finding::Leader(id);
+                    } else if !theirs.is_subset(voters) {
+                        return Finding::Voters(theirs);
+                    }
+                    match standing.progress {
+                        Some(_) => "it is no leader with a majority".into(),
+                        None => format!("it waits for {}", standing.waits_for),
+                    }
+                }
+                Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
+                Err(status) => status.to_string(),
+            };
+            if voters.contains(&id) {
+                lock(reasons).insert(id, reason);
+            }
+            self.pause(began).await;
+            if self.peers.runtime.has_ended() {
+                return Finding::Voters(Ids::new());
+            }
+        }
+    }
+
+    fn trusted(&self) -> Option<u64> {
+        let (leader, answered) = lock(&self.known).leader?;
+        (self.now() < answered + TRUST_TIME).then_some(leader)
+    }
+
+    fn forget(&self, leader: u64) {
+        lock(&self.known).leader.take_if(|(known, _)| *known == leader);
+    }
+
+    async fn pause(&self, began: Instant) {
+        self.peers.runtime.sleep((self.now().since(began) / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+
+    fn now(&self) -> Instant {
+        self.peers.runtime.now().mono
+    }
+}
+
+/// Whether a failure is one of the moment or of one node, and not of the request.
+fn is_passing(code: Code) -> bool {
+    use Code::*;
+    matches!(
+        code,
+        Unavailable
+            | PeerGone
+            | ConnectionLost
+            | Overloaded
+            | DeadlineExceeded
+            | UnknownService
+            | UnknownMethod
+    )
+}
+
+fn gave_up<S: StateMachine>(timeout: Duration, reasons: &Reasons) -> Status {
+    let reasons: Vec<_> =
+        lock(reasons).iter().map(|(id, why)| format!("; node {id}: {why}")).collect();
+    let why = format!("no leader of {:?} has answered in {timeout:?}{}", S::NAME, reasons.concat());
+    Status::never_ran(Code::Unavailable, why)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

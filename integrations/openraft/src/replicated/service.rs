@@ -1,0 +1,155 @@
+//! [`Replica`]: the service of one replica, for handles and for the other replicas.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use chinwag::{
+    Cbor, Code, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw, Received,
+    Service, Status, StreamHandler,
+};
+use openraft::async_runtime::WatchReceiver;
+
+use super::bridge::{Machine, Types};
+use super::leader::Leader;
+use super::machine::StateMachine;
+use super::wire::{Describe, Ids, Outcome, Probe, Progress, Read, SetVoters, Standing, Write};
+use crate::member::Member;
+use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
+use crate::service::owned;
+
+pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
+
+/// One run of a replica. It answers only probes until it is admitted to its group.
+pub(super) struct Replica<S: StateMachine> {
+    pub(super) member: OnceLock<Arc<MemberOf<S>>>,
+    /// The answer to a probe, apart from what openraft knows.
+    standing: Mutex<Standing>,
+    /// Held during a change of the voters.
+    change: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl<S: StateMachine> Replica<S> {
+    pub(super) fn new(run: u64, voters: Ids) -> Self {
+        let waits_for = "its log to be read".into();
+        let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
+        Self { member: OnceLock::new(), standing: Mutex::new(standing), change: Arc::default() }
+    }
+
+    pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
+        access(&mut self.standing.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn member(&self) -> Result<&MemberOf<S>, Status> {
+        self.member.get().map(Arc::as_ref).ok_or_else(|| {
+            let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
+            Status::new(Code::Unavailable, why)
+        })
+    }
+
+    /// Runs `work` if this replica leads.
+    async fn lead<T, F>(
+        &self,
+        work: impl FnOnce(Leader<S>) -> F,
+    ) -> Result<Cbor<Outcome<T>>, Status>
+    where
+        F: Future<Output = Result<Outcome<T>, Status>>,
+    {
+        match self.member.get().and_then(Leader::of) {
+            Some(leader) => work(leader).await.map(Cbor::new),
+            None => Ok(Cbor::new(Outcome::NotNow("it is no leader with a majority".into()))),
+        }
+    }
+}
+
+impl<S: StateMachine> Service for Replica<S> {
+    const NAME: &'static str = S::NAME;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Write<S>>().add::<Read<S>>().add::<SetVoters<S>>();
+        methods.add::<Describe<S>>().add::<Probe<S>>();
+        methods.add::<Append<Types<S>>>().add::<Vote<Types<S>>>().add::<PreVote<Types<S>>>();
+        methods.add::<Transfer<Types<S>>>().add::<MayStand>();
+        methods.add_stream::<AppendLarge<Types<S>>>().add_stream::<Install<Types<S>>>();
+    }
+}
+
+impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
+    async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
+        let standing = self.standing(|it| it.clone());
+        let Some(member) = self.member.get() else { return Ok(standing.into()) };
+        // openraft has published its first metrics when it answers this.
+        let vote = member.raft.with_raft_state(|state| state.vote_ref().leader_id).await;
+        let vote = vote.map_err(|why| Status::new(Code::Unavailable, why.to_string()))?.into();
+        let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
+        let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
+        Ok(Cbor::new(Standing {
+            leads: Leader::of(member).is_some(),
+            voters: voters.get_joint_config().clone(),
+            progress: Some(Progress { vote, last, floor: member.floor.map(Into::into) }),
+            waits_for: String::new(),
+            ..standing
+        }))
+    }
+}
+
+impl<S: StateMachine> Handler<SetVoters<S>> for Replica<S> {
+    async fn handle(&self, cx: &Context, voters: Cbor<Ids>) -> Result<Cbor<Outcome<()>>, Status> {
+        let (voters, turn) = (owned(voters), self.change.clone());
+        self.lead(|leader| leader.set_voters(voters, cx.remaining(), turn)).await
+    }
+}
+
+/// Handlers that only the leader runs.
+macro_rules! of_leader {
+    ($($method:ident => |$leader:ident, $request:pat_param| $work:expr;)*) => {$(
+        impl<S: StateMachine> Handler<$method<S>> for Replica<S> {
+            async fn handle(
+                &self,
+                _: &Context,
+                $request: Received<<$method<S> as Method>::Request>,
+            ) -> Result<<$method<S> as Method>::Reply, Status> {
+                self.lead(|$leader| $work).await
+            }
+        }
+    )*};
+}
+
+of_leader! {
+    Write => |leader, command| leader.write(owned(command));
+    Read => |leader, query| leader.read(owned(query));
+    Describe => |leader, _| async move { Ok(Outcome::Done(leader.report())) };
+}
+
+/// Handlers that pass Raft's own calls on to the member.
+macro_rules! of_member {
+    ($($method:ty),*; streams: $($stream:ty),*) => {
+        $(impl<S: StateMachine> Handler<$method> for Replica<S> {
+            async fn handle(
+                &self,
+                cx: &Context,
+                request: Received<<$method as Method>::Request>,
+            ) -> Result<<$method as Method>::Reply, Status> {
+                Handler::<$method>::handle(self.member()?, cx, request).await
+            }
+        })*
+
+        $(impl<S: StateMachine> StreamHandler<$stream> for Replica<S> {
+            const IS_LONG: bool = <MemberOf<S> as StreamHandler<$stream>>::IS_LONG;
+
+            async fn handle(
+                &self,
+                cx: &Context,
+                request: Received<<$stream as Method>::Request>,
+                incoming: Incoming<Raw>,
+                outgoing: Outgoing<Never>,
+            ) -> Result<<$stream as Method>::Reply, Status> {
+                let member = self.member()?;
+                StreamHandler::<$stream>::handle(member, cx, request, incoming, outgoing).await
+            }
+        })*
+    };
+}
+
+of_member! {
+    Append<Types<S>>, Vote<Types<S>>, PreVote<Types<S>>, Transfer<Types<S>>, MayStand;
+    streams: AppendLarge<Types<S>>, Install<Types<S>>
+}

@@ -1,0 +1,65 @@
+//! [`Settings`] of a replica.
+
+use std::time::Duration;
+
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
+
+use super::error::ReplicaError;
+use crate::member;
+
+/// Entries that stay in the log behind a snapshot, at most, for followers that are a little late.
+const KEPT_ENTRIES_MAX: u64 = 1_000;
+
+/// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    election_timeout: Duration,
+    snapshot_every: u64,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { election_timeout: Duration::from_secs(1), snapshot_every: 5_000 }
+    }
+}
+
+impl Settings {
+    /// Sets the election timeout, from 10 ms to an hour. Default 1 s. Use the same on all replicas.
+    ///
+    /// A leader that falls silent is replaced after three to four times this. A round trip and a
+    /// sync of the disk must together take under 30 % of it, or heartbeats do not count.
+    #[must_use]
+    pub fn election_timeout(self, election_timeout: Duration) -> Self {
+        Self { election_timeout, ..self }
+    }
+
+    /// Sets the number of entries after which a snapshot replaces them, at least 1. Default 5,000.
+    /// Each snapshot writes the whole state, so raise it for a large state.
+    #[must_use]
+    pub fn snapshot_every(self, snapshot_every: u64) -> Self {
+        Self { snapshot_every, ..self }
+    }
+
+    pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {
+        let invalid = |why: &str| ReplicaError::Invalid(why.to_owned());
+        let timeout = u64::try_from(self.election_timeout.as_millis()).unwrap_or(u64::MAX);
+        if !(10..=3_600_000).contains(&timeout) {
+            return Err(invalid("`election_timeout` must be between 10 ms and an hour"));
+        } else if self.snapshot_every == 0 {
+            return Err(invalid("`snapshot_every` must be at least 1"));
+        }
+        let config = Config {
+            cluster_name: name.to_owned(),
+            // It is also the timeout of a heartbeat.
+            heartbeat_interval: timeout * 3 / 10,
+            election_timeout_min: timeout,
+            election_timeout_max: timeout * 2,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
+            max_in_snapshot_log_to_keep: KEPT_ENTRIES_MAX.min(self.snapshot_every / 5),
+            // A leader that has been removed takes no writes, so it hands over at once.
+            removed_leader_step_down: StepDownPolicy::After(0),
+            ..Config::default()
+        };
+        member::complete(config).map_err(|error| invalid(&error.to_string()))
+    }
+}

@@ -1,0 +1,119 @@
+//! Replicas with empty logs: new groups, late starters and lost disks.
+
+use chinwag::Node;
+use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_sim::{check, millis, secs};
+
+use crate::group::{Group, VOTERS, drop_entries, restart_empty};
+use crate::machine::{Map, put};
+
+#[test]
+fn a_follower_and_then_the_leader_catch_up_after_losing_their_disks() {
+    check(0..2, |world| async move {
+        let settings =
+            Settings::default().snapshot_every(if world.seed() % 2 == 0 { 5 } else { 5_000 });
+        let group = Group::start(&world, 3, settings).await;
+        let [leader, one, other] = group.hosts().await;
+        for key in 0..8 {
+            group.on(other).write(put(&key.to_string(), "kept")).await.expect("written");
+        }
+        for host in [one, leader] {
+            restart_empty(&world, host).await;
+            world.run_for(secs(3)).await;
+            assert_eq!(group.map(host).get("0").as_deref(), Some("kept"));
+        }
+        world.now_goes_wrong().kill(other);
+        world.run_for(secs(1)).await;
+        group.on(one).write(put("a", "1")).await.expect("both of them vote again");
+    });
+}
+
+/// The write is on the leader and on one follower. That follower loses its disk, and the leader is
+/// away, so the two that are left know nothing of the write.
+#[test]
+fn a_replica_that_has_lost_its_disk_elects_no_leader_that_lacks_a_write() {
+    check(0..2, |world| async move {
+        let (group, [leader, emptied, late]) = Group::formed(&world).await;
+        world.now_goes_wrong().kill(late);
+        world.run_for(millis(10)).await;
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        world.now_goes_wrong().kill(leader);
+        restart_empty(&world, emptied).await;
+        world.start(late).await;
+        world.run_for(secs(1)).await;
+        let refused = group.on(late).read("a".into()).await.expect_err("it would miss the write");
+        assert!(refused.message.contains("since its own is empty; 1 did"), "{refused}");
+        world.start(leader).await;
+        let read = group.on(late).timeout(secs(30)).read("a".into()).await;
+        assert_eq!(read.expect("all are back").as_deref(), Some("1"));
+    });
+}
+
+/// As above, but the replica is admitted just before the leader dies, and has copied nothing yet.
+#[test]
+fn an_admitted_replica_elects_no_leader_below_its_floor() {
+    check(0..1, |world| async move {
+        let (group, [leader, emptied, late]) = Group::formed(&world).await;
+        world.now_goes_wrong().partition([leader], [late]);
+        group.on(leader).write(put("a", "1")).await.expect("two of three");
+        restart_empty(&world, emptied).await;
+        drop_entries(&world, leader, emptied);
+        world.run_for(secs(2)).await;
+        world.now_goes_wrong().kill(leader);
+        world.run_for(secs(1)).await;
+        assert_eq!(group.map(emptied).get("a"), None, "it has copied already");
+        let refused = group.on(late).read("a".into()).await.expect_err("it would miss the write");
+        assert!(!refused.message.contains("waits for"), "it was not admitted: {refused}");
+    });
+}
+
+#[test]
+fn a_majority_founds_the_group_and_a_late_voter_joins_it() {
+    check(0..2, |world| async move {
+        world.spare_hosts(2);
+        let group = Group::start(&world, 1, Settings::default()).await;
+        let alone = group.on(0).timeout(secs(3)).write(put("a", "1")).await.expect_err("alone");
+        assert!(!alone.may_have_run() && alone.message.contains("to start; 1 did"), "{alone}");
+        world.start(1).await;
+        group.on(0).write(put("a", "1")).await.expect("two of three");
+        world.start(2).await;
+        world.run_for(secs(2)).await;
+        world.now_goes_wrong().kill(0);
+        world.run_for(millis(100)).await;
+        assert_eq!(group.on(2).read("a".into()).await.expect("read").as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn a_group_outlives_a_leader_that_is_killed_at_its_first_write() {
+    check(0..4, |world| async move {
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), String>(())).await;
+        let mut handles = Vec::new();
+        for node in &nodes {
+            world.run_for(millis(world.choose(3_000).into())).await;
+            let started = Replicated::start(node, VOTERS, RedbLog::in_memory(), Map::default());
+            handles.push(started.await.expect("starts"));
+        }
+        world.run_for(millis(20)).await;
+        handles[0].write(put("a", "1")).await.expect("written");
+        let leader = crate::group::host(handles[0].report().await.expect("a leader").leader);
+        world.now_goes_wrong().kill(leader);
+        world.run_for(millis(10)).await;
+        let read = handles[(leader as usize + 1) % 3].read("a".into()).await;
+        assert_eq!(read.expect("two of three").as_deref(), Some("1"));
+    });
+}
+
+#[test]
+fn voters_that_name_different_groups_found_none_and_say_so() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), String>(())).await;
+        let start = |host: usize, voters: Vec<u64>| {
+            Replicated::start(&nodes[host], voters, RedbLog::in_memory(), Map::default())
+        };
+        let handle = start(0, vec![1, 2]).await.expect("starts");
+        start(1, vec![1, 2, 3]).await.expect("starts");
+        let refused = handle.timeout(secs(5)).report().await.expect_err("no group");
+        assert!(refused.message.contains("voters {1, 2}, and not {1, 2, 3}"), "{refused}");
+    });
+}

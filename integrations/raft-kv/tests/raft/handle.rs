@@ -1,0 +1,156 @@
+//! `Replicated`: where it works, what it refuses, and how its replica ends.
+
+use std::time::Duration;
+
+use chinwag::{Code, Guest, Node};
+use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_sim::fault::DiskFault;
+use chinwag_sim::{check, millis, secs};
+
+use crate::group::{FILE, Group, VOTERS};
+use crate::machine::{Command, Map, Route, put};
+
+#[test]
+fn nodes_that_do_not_vote_and_guests_write_and_read() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 4, Settings::default()).await;
+        let node = world.node(3).expect("it runs");
+        let guest = Guest::builder([node.advertised_addr().to_string()]);
+        let guest = guest.connect_on(world.runtime(3)).await.expect("connects");
+        // The last two do not even know the voters.
+        let handles =
+            [group.on(3), Replicated::client(&node, [9]), Replicated::guest(&guest, [0_u64; 0])];
+        let mut earlier = None;
+        for (handle, value) in handles.iter().zip(["1", "2", "3"]) {
+            assert_eq!(handle.write(put("a", value)).await.expect("written"), earlier);
+            earlier = handle.read("a".into()).await.expect("read");
+            assert_eq!(earlier.as_deref(), Some(value));
+        }
+        assert_eq!(group.map(3).get("a"), None, "only voters hold a copy");
+    });
+}
+
+#[test]
+fn all_voters_are_replaced_while_a_client_writes() {
+    check(0..2, |world| async move {
+        let group = Group::start(&world, 5, Settings::default()).await;
+        group.on(0).write(put("a", "1")).await.expect("written");
+        world.run_for(secs(1)).await;
+        let missing = group.on(0).timeout(secs(2)).set_voters([1, 2, 9]).await.expect_err("no 9");
+        assert!(!missing.may_have_run() && missing.message.contains("{9}"), "{missing}");
+        let none = group.on(0).set_voters([0_u64; 0]).await.expect_err("no voter");
+        assert!(none.message.contains("at least one voter"), "{none}");
+        let report = group.on(0).report().await.expect("a leader");
+        assert!(report.voters.iter().eq(&VOTERS) && report.behind.keys().eq(&VOTERS), "{report:?}");
+
+        let writer = group.writer(3, millis(100));
+        group.on(1).set_voters([4, 5]).await.expect("changed");
+        writer.assert_undisturbed(&world).await;
+        (0..3).for_each(|host| world.now_goes_wrong().kill(host));
+        world.restart(4).await;
+        world.run_for(secs(1)).await;
+        assert_eq!(group.on(4).read("a".into()).await.expect("read").as_deref(), Some("1"));
+        assert!(group.on(4).report().await.expect("a leader").voters.iter().eq(&[4, 5]));
+    });
+}
+
+#[test]
+fn a_command_that_would_not_reach_the_followers_is_refused() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        let route = Route::To { addr: ([10, 0, 0, 1], 80).into() };
+        group.on(one).write(Command::Route(route)).await.expect("CBOR carries it");
+        let mut refused = 0;
+        for host in [leader, one] {
+            let lossy = group.on(host).write(Command::Lossy { field: 1 }).await.expect_err("lossy");
+            assert!(!lossy.may_have_run() && lossy.message.contains("field"), "{lossy}");
+        }
+        // It finds the greatest depth that is accepted.
+        let (mut accepted, mut too_deep) = (0, 300);
+        while accepted + 1 < too_deep {
+            let depth = (accepted + too_deep) / 2;
+            let nest = |inner, _| Command::Nested(Some(Box::new(inner)));
+            match group.on(one).write((0..depth).fold(Command::Nested(None), nest)).await {
+                Ok(_) => accepted = depth,
+                Err(status) => {
+                    assert!(!status.may_have_run(), "at a depth of {depth}: {status}");
+                    (too_deep, refused) = (depth, refused + 1);
+                }
+            }
+        }
+        assert!(accepted > 20 && refused > 0, "{accepted}");
+        let large = group.on(one).write(put("a", &"x".repeat(17 << 20))).await.expect_err("large");
+        assert!(large.code == Code::TooLarge && !large.may_have_run(), "{large}");
+        group.on(one).write(put("a", "1")).await.expect("the group goes on");
+        world.run_for(secs(1)).await;
+        assert_eq!(group.map(one).get("route").as_deref(), Some("10.0.0.1:80"));
+    });
+}
+
+#[test]
+fn a_replica_whose_disk_is_full_says_so_and_the_others_go_on() {
+    check(0..1, |world| async move {
+        let (group, [leader, one, _]) = Group::formed(&world).await;
+        world.now_goes_wrong().disk(leader, DiskFault::Full);
+        world.run_for(millis(1)).await;
+        let _may_fail = group.on(one).write(put("a", &"x".repeat(100_000))).await;
+        let end = group.on(leader).stopped().await.to_string();
+        assert!(end.contains(FILE) && end.contains("disk is full"), "{end}");
+        group.on(leader).write(put("b", "1")).await.expect("the handle finds the next leader");
+    });
+}
+
+#[test]
+fn a_replica_stops_and_starts_again_on_its_node() {
+    check(0..1, |world| async move {
+        let (group, [leader, host, _]) = Group::formed(&world).await;
+        let node = world.node(host).expect("it runs");
+        let open = |host| RedbLog::open_simulated(&world.disk(host), FILE);
+        let start = |log, map, settings| Replicated::start_with(&node, VOTERS, log, map, settings);
+        let refusal =
+            async |log, settings| start(log, Map::default(), settings).await.expect_err("no");
+
+        assert!(open(host).expect_err("it is open").to_string().contains("in use"));
+        let twice = refusal(RedbLog::in_memory(), Settings::default()).await;
+        assert!(matches!(twice, ReplicaError::Service(_)), "{twice}");
+        let invalid = Settings::default().election_timeout(Duration::ZERO);
+        assert!(
+            refusal(RedbLog::in_memory(), invalid).await.to_string().contains("election_timeout")
+        );
+
+        group.on(host).stop().await;
+        assert!(matches!(group.on(host).stopped().await, ReplicaError::Stopped));
+        group.on(host).write(put("a", "1")).await.expect("two of three");
+        group.on(leader).stop().await;
+        let foreign = refusal(open(leader).expect("closed"), Settings::default()).await;
+        assert!(matches!(foreign, ReplicaError::OtherOwner { .. }), "{foreign}");
+
+        let map = Map::default();
+        let again = start(open(host).expect("closed"), map.clone(), Settings::default()).await;
+        let again = again.expect("the name is free");
+        again.write(put("b", "2")).await.expect("two of three");
+        world.run_for(secs(1)).await;
+        assert_eq!(map.get("a").as_deref(), Some("1"));
+        // This fails if a task of the replica outlives its node.
+        world.shut_down(host).await;
+        assert!(matches!(again.stopped().await, ReplicaError::Stopped));
+        assert!(!again.write(put("c", "3")).await.expect_err("ended").may_have_run());
+    });
+}
+
+/// On real sockets, because the simulator fails a test at any panic.
+#[tokio::test]
+async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
+    let node = chinwag_tokio::Node::builder(1, ([127, 0, 0, 1], 0).into()).start().await;
+    let node: Node = node.expect("starts").into();
+    let handle = Replicated::start(&node, [1], RedbLog::in_memory(), Map::default()).await;
+    let handle = handle.expect("starts").timeout(secs(60));
+    let read = handle.read("panic".into()).await.expect_err("it panics");
+    assert!(read.message.contains("`StateMachine::query` has panicked: a planted"), "{read}");
+    let in_task = handle.clone();
+    let written = tokio::spawn(async move { in_task.write(put("a", "1")).await }).await;
+    written.expect("no panic").expect("the replica goes on");
+    assert!(handle.write(Command::Panic).await.expect_err("it panics").may_have_run());
+    let end = handle.stopped().await.to_string();
+    assert!(end.contains("`StateMachine::apply` has panicked: a planted"), "{end}");
+}

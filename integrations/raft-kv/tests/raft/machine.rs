@@ -1,0 +1,84 @@
+//! The state machine of the simulated tests. They share one, because openraft is compiled anew for
+//! each.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use chinwag_openraft::StateMachine;
+use serde::{Deserialize, Serialize};
+
+/// A map that the test can look into. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Map(Arc<Mutex<BTreeMap<String, String>>>);
+
+impl Map {
+    /// Returns this replica's value, which may be stale.
+    pub(crate) fn get(&self, key: &str) -> Option<String> {
+        self.0.lock().expect("whole").get(key).cloned()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.lock().expect("whole").clear();
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Command {
+    Put(String, String),
+    Delete(String),
+    /// Plain CBOR writes an address in a form that serde does not read inside a tagged enum.
+    Route(Route),
+    /// It is encoded without its field, and so does not decode.
+    Lossy {
+        #[serde(skip_serializing)]
+        field: u8,
+    },
+    /// It decodes alone at some depths at which it does not inside an entry.
+    Nested(Option<Box<Command>>),
+    Panic,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+pub(crate) enum Route {
+    To { addr: SocketAddr },
+}
+
+pub(crate) fn put(key: &str, value: &str) -> Command {
+    Command::Put(key.into(), value.into())
+}
+
+impl StateMachine for Map {
+    const NAME: &'static str = "map";
+    type Command = Command;
+    type Output = Option<String>;
+    type Query = String;
+    type Answer = Option<String>;
+    type Snapshot = BTreeMap<String, String>;
+
+    fn apply(&mut self, command: Command) -> Option<String> {
+        let map = || self.0.lock().expect("whole");
+        match command {
+            Command::Put(key, value) => map().insert(key, value),
+            Command::Delete(key) => map().remove(&key),
+            Command::Route(Route::To { addr }) => map().insert("route".into(), addr.to_string()),
+            Command::Lossy { field } => Some(field.to_string()),
+            Command::Nested(_) => None,
+            Command::Panic => panic!("a planted defect"),
+        }
+    }
+
+    fn query(&self, key: String) -> Option<String> {
+        assert!(key != "panic", "a planted defect");
+        self.get(&key)
+    }
+
+    fn snapshot(&self) -> Self::Snapshot {
+        self.0.lock().expect("whole").clone()
+    }
+
+    fn restore(&mut self, snapshot: Self::Snapshot) {
+        *self.0.lock().expect("whole") = snapshot;
+    }
+}
