@@ -53,6 +53,12 @@ jobs:
         run: cargo test --locked -p chinwag-tests --test promises an_ordinary_program
       - name: Without any one rule for calls and messages, a promise breaks
         run: fuzz/planted/broken-promises
+      - name: The registry and the topics, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
+        run: "cargo test --locked -p chinwag-tests --test share swarms::"
+      - name: Their oracles detect planted defects
+        run: fuzz/planted/broken-sharing
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6

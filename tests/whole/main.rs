@@ -8,4 +8,5 @@ mod log;
 mod mutants;
 #[path = "../promises/program/mod.rs"]
 mod program;
+mod share;
 mod store;

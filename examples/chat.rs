@@ -1,0 +1,91 @@
+//! A chat with rooms and presence. Start each person in a terminal:
+//!
+//! ```sh
+//! cargo run --release --example chat -- ada 127.0.0.1:7001
+//! cargo run --release --example chat -- bob 127.0.0.1:7002 127.0.0.1:7001
+//! ```
+//!
+//! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.
+
+use std::error::Error;
+
+use chinwag_share::{Change, Item, RegistryExtension, TopicsExtension};
+use chinwag_tokio::{Node, message};
+use tokio::sync::mpsc::{Receiver, channel};
+
+#[message]
+struct Said {
+    name: String,
+    text: String,
+}
+
+/// Chats as `name` until `typed` ends.
+pub(crate) async fn chat(
+    node: &chinwag::Node,
+    name: &str,
+    mut typed: Receiver<String>,
+    show: impl Fn(String),
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let registry = node.add_extension(RegistryExtension::new()).await?;
+    let topics = node.add_extension(TopicsExtension::new()).await?;
+    let mut room = "lobby".to_owned();
+    loop {
+        // Subscribed first, so that whoever sees this person in the room is heard.
+        let mut heard = topics.subscribe::<Said>(&room).await?;
+        let prefix = format!("{room} ");
+        let mut people = registry.watch(&prefix);
+        registry.set(format!("{prefix}{name}"), "")?;
+        room = loop {
+            tokio::select! {
+                biased;
+                Some(item) = heard.next() => show(match item {
+                    Item::Message { body, .. } => format!("{}: {}", body.name, body.text),
+                    Item::Gap { .. } => "* some lines may be missing".into(),
+                }),
+                Some(change) = people.next() => match change {
+                    Change::Set(entry) => show(format!("* {} is here", &entry.key[prefix.len()..])),
+                    Change::Removed { key, .. } => show(format!("* {} left", &key[prefix.len()..])),
+                    _ => {}
+                },
+                line = typed.recv() => {
+                    let Some(text) = line else { return Ok(()) };
+                    match text.split_whitespace().collect::<Vec<_>>()[..] {
+                        ["/join", next] if next.len() <= 64 => break next.to_owned(),
+                        ["/join", ..] => show("* a room is one word of up to 64 bytes".into()),
+                        ["/who"] => registry.list("").iter().for_each(|entry| {
+                            show(format!("* {}", entry.key.replacen(' ', " has ", 1)));
+                        }),
+                        _ => {
+                            let said = Said { name: name.into(), text };
+                            if let Err(error) = topics.publish(&room, &said).await {
+                                show(format!("* {error}"));
+                            }
+                        }
+                    }
+                }
+            }
+        };
+        registry.remove(format!("{prefix}{name}"));
+    }
+}
+
+#[tokio::main]
+#[expect(clippy::print_stdout, reason = "the chat is shown there")]
+async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [name, listen, seeds @ ..] = &args[..] else {
+        return Err("usage: chat NAME LISTEN [SEED...]".into());
+    };
+    let node = Node::builder(name.as_str(), listen.parse()?).cluster("chat");
+    let node = node.seeds(seeds.iter().cloned()).start().await?;
+    let (lines, typed) = channel(1);
+    let read = move || {
+        let mut all = std::io::stdin().lines().map_while(Result::ok);
+        all.try_for_each(|line| lines.blocking_send(line))
+    };
+    // Not a task of the runtime, whose end would wait for the next line.
+    std::thread::Builder::new().spawn(read)?;
+    chat(&node, name, typed, |line| println!("{line}")).await?;
+    node.leave().await?;
+    Ok(())
+}

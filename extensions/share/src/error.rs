@@ -1,0 +1,135 @@
+//! The errors of the crate. Each converts into a [`Status`], so that a handler can use `?`.
+
+use std::fmt;
+use std::time::Duration;
+
+use chinwag::body::EncodeError;
+use chinwag::error::{AddServiceError, MetadataError, MetricError};
+use chinwag::{NodeId, Status};
+
+use crate::limits::{ENTRY_LEN_MAX, MESSAGE_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
+
+const CLOSED: &str = "this node has left the cluster or has ended";
+
+/// The extension was not added to the node.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum InitError {
+    /// The node has the extension already, or has ended.
+    #[error("the extension cannot add its service: {0}")]
+    Service(#[from] AddServiceError),
+    /// The node's metadata is full, or the node has left.
+    #[error("the extension cannot announce itself: {0}")]
+    Metadata(#[from] MetadataError),
+    /// The program has taken the name of one of the extension's metrics.
+    #[error("the extension cannot add its metrics: {0}")]
+    Metric(#[from] MetricError),
+}
+
+/// The entry was not set, and an earlier value of its key remains.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SetError {
+    /// The entry is larger than [`ENTRY_LEN_MAX`].
+    #[error("the key and the value have {len} bytes, more than the {ENTRY_LEN_MAX} of an entry")]
+    TooLarge {
+        /// Bytes of the key and the value.
+        len: usize,
+    },
+    /// This node's entries would be too large together.
+    #[error(
+        "this node's entries would have {len} bytes, more than {len_max}: remove some, or raise \
+         `member_len_max` on every member"
+    )]
+    Full {
+        /// Bytes of all keys and values, with the new entry.
+        len: usize,
+        /// The limit.
+        len_max: usize,
+    },
+    /// The node has left or ended.
+    #[error("{CLOSED}")]
+    Closed,
+}
+
+/// A wait for the other members has failed. The extension goes on trying to reach them.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SyncError {
+    /// Some members have not answered in time.
+    #[error(
+        "after {timeout:?} this node still waits for the members {}: they are stalled or cannot be \
+         reached, or their log has the reason",
+        .missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    )]
+    TimedOut {
+        /// The members, in the order of their ids.
+        missing: Vec<NodeId>,
+        /// The time that has passed.
+        timeout: Duration,
+    },
+    /// The node has left or ended.
+    #[error("{CLOSED}")]
+    Closed,
+}
+
+/// There is no new subscription.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SubscribeError {
+    /// The topic's name is longer than [`TOPIC_LEN_MAX`].
+    #[error("the topic's name has {len} bytes, more than {TOPIC_LEN_MAX}")]
+    NameTooLong {
+        /// Bytes of the name.
+        len: usize,
+    },
+    /// The node subscribes to [`TOPICS_MAX`] other topics.
+    #[error("this node subscribes to {TOPICS_MAX} topics, which is the limit: drop some first")]
+    TooManyTopics,
+    /// The node has left or ended.
+    #[error("{CLOSED}")]
+    Closed,
+}
+
+/// The message was sent to no subscriber.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum PublishError {
+    /// The topic's name is longer than [`TOPIC_LEN_MAX`].
+    #[error("the topic's name has {len} bytes, more than {TOPIC_LEN_MAX}")]
+    NameTooLong {
+        /// Bytes of the name.
+        len: usize,
+    },
+    /// The message is larger than [`MESSAGE_LEN_MAX`].
+    #[error("the message has {len} bytes, more than the {MESSAGE_LEN_MAX} that a topic carries")]
+    TooLarge {
+        /// Bytes of the encoded message.
+        len: usize,
+    },
+    /// The message cannot be encoded.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    /// The node has left or ended.
+    #[error("{CLOSED}")]
+    Closed,
+}
+
+/// `expect` and `main` print an error with `Debug`, so that shows the message too.
+macro_rules! conversions {
+    ($($error:ty),*) => {$(
+        impl fmt::Debug for $error {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(self, f)
+            }
+        }
+
+        impl From<$error> for Status {
+            fn from(error: $error) -> Self {
+                Self::from_error(error)
+            }
+        }
+    )*};
+}
+
+conversions!(InitError, SetError, SyncError, SubscribeError, PublishError);

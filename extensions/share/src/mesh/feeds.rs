@@ -1,0 +1,148 @@
+//! [`Feeds`]: the members that this node reads, as the view decides.
+
+use std::collections::BTreeMap;
+
+use chinwag::cluster::{Snapshot, State};
+use chinwag::monitoring::Counter;
+use chinwag::{Member, NodeId};
+
+use super::protocol::{Bell, Detached, Effects, Protocol, Run, Sink};
+use super::ticket::{Ticket, Tickets};
+
+/// The value of an announcement: the version of the protocol.
+pub(super) const VERSION: &str = "1";
+
+/// Returns whether `member` says that it runs the extension.
+pub(super) fn announces<P: Protocol>(member: &Member) -> bool {
+    member.has(P::NAME, VERSION)
+}
+
+/// The sink machine, and the state of the stream from each of its sources.
+pub(crate) struct Feeds<P: Protocol> {
+    pub(crate) sink: P::Sink,
+    all: BTreeMap<NodeId, Feed>,
+    tickets: Tickets,
+    broken: Counter,
+}
+
+struct Feed {
+    ticket: Ticket,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Opening,
+    Attached,
+    /// The source has left the view, and its last chunks are on their way.
+    Draining,
+    Broken,
+    /// The source has sent its last chunk, and is still in the view.
+    Finished,
+}
+
+impl<P: Protocol> Feeds<P> {
+    pub(super) fn new(sink: P::Sink, broken: Counter) -> Self {
+        Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
+    }
+
+    /// Applies a change of the view. Returns a ticket if a task must begin to read `member`.
+    pub(super) fn handle_member(
+        &mut self,
+        member: &Member,
+        effects: &mut Effects,
+    ) -> Option<Ticket> {
+        let (run, is_live) = (Run::of(member), member.state.is_live());
+        let is_wanted = is_live && announces::<P>(member);
+        effects.note_progress();
+        if let Some(feed) = self.all.get_mut(&run.id) {
+            let is_same = feed.ticket.run == run;
+            match feed.phase {
+                _ if !is_same && !is_live => return None,
+                Phase::Attached if is_same && member.state == State::Left && P::READS_LEAVERS => {
+                    feed.phase = Phase::Draining;
+                    return None;
+                }
+                phase if is_same && is_wanted && phase != Phase::Draining => return None,
+                _ => self.remove(run.id, effects),
+            }
+        }
+        let ticket = is_wanted.then(|| self.tickets.issue(run, Bell::default()))?;
+        self.all.insert(run.id, Feed { ticket: ticket.clone(), phase: Phase::Opening });
+        Some(ticket)
+    }
+
+    /// Drops the runs that `view` lacks, after events were lost. Members that have come and gone
+    /// meanwhile are reported too.
+    pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
+        let is_gone =
+            |feed: &Feed| view.get(feed.ticket.run.id).map(Run::of) != Some(feed.ticket.run);
+        let gone = self.all.iter().filter(|(_, feed)| is_gone(feed)).map(|(id, _)| *id);
+        for id in gone.collect::<Vec<_>>() {
+            self.remove(id, effects);
+        }
+        for gone in view.gone().iter().filter(|gone| announces::<P>(&gone.member)) {
+            self.sink.detach(Run::of(&gone.member), Detached::Gone, effects);
+        }
+    }
+
+    pub(super) fn has(&self, ticket: &Ticket) -> bool {
+        self.all.get(&ticket.run.id).is_some_and(|feed| feed.ticket.number == ticket.number)
+    }
+
+    /// Returns whether a stream from `run` is open, or will be opened.
+    pub(crate) fn follows(&self, run: Run) -> bool {
+        self.phase(run).is_some_and(|phase| phase != Phase::Finished)
+    }
+
+    pub(super) fn has_finished(&self, run: Run) -> bool {
+        self.phase(run) == Some(Phase::Finished)
+    }
+
+    fn phase(&self, run: Run) -> Option<Phase> {
+        self.all.get(&run.id).filter(|feed| feed.ticket.run == run).map(|feed| feed.phase)
+    }
+
+    /// A new session has begun at the source of a valid `ticket`.
+    pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
+        self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
+        self.sink.attach(ticket.run, ticket.bell.clone());
+    }
+
+    /// The stream of a valid `ticket` has failed, or was not opened.
+    pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
+        let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
+        let before = std::mem::replace(&mut feed.phase, Phase::Broken);
+        self.broken.add(matches!(before, Phase::Attached | Phase::Draining).into());
+        match before {
+            Phase::Broken => {}
+            Phase::Draining => self.remove(ticket.run.id, effects),
+            _ => self.sink.detach(ticket.run, Detached::Broken, effects),
+        }
+        effects.note_progress();
+    }
+
+    /// The stream of a valid `ticket` has ended with its source's last mark.
+    pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
+        let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
+        if std::mem::replace(&mut feed.phase, Phase::Finished) == Phase::Draining {
+            self.all.remove(&ticket.run.id);
+        }
+        self.sink.detach(ticket.run, Detached::Finished, effects);
+        effects.note_progress();
+    }
+
+    fn remove(&mut self, id: NodeId, effects: &mut Effects) {
+        let Some(feed) = self.all.remove(&id) else { return };
+        effects.ring(&feed.ticket.bell);
+        if feed.phase != Phase::Finished {
+            self.sink.detach(feed.ticket.run, Detached::Gone, effects);
+        }
+    }
+
+    /// Cancels all streams.
+    pub(super) fn close(&mut self, effects: &mut Effects) {
+        std::mem::take(&mut self.all).values().for_each(|feed| effects.ring(&feed.ticket.bell));
+        self.sink.close(effects);
+    }
+}

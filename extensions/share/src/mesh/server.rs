@@ -1,0 +1,156 @@
+//! [`Server`]: the service that serves the streams of readers.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use chinwag::server::{Handler, Methods, Service, StreamHandler};
+use chinwag::{Code, Context, Incoming, Outgoing, Status, View};
+use futures_lite::future::{or, yield_now};
+
+use super::protocol::{Effects, Protocol, Run, Source};
+use super::ticket::Ticket;
+use super::wire::{Attach, Ending, Open, Probe};
+use super::{Mesh, State};
+
+/// The time for which a session waits for its next stream. It is above the time in which a reader
+/// gives up opening one.
+const PARKED_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(super) struct Server<P: Protocol>(pub(super) Arc<Mesh<P>>);
+
+impl<P: Protocol> Service for Server<P> {
+    const NAME: &'static str = P::NAME;
+
+    fn methods(methods: &mut Methods<Self>) {
+        methods.add::<Probe>().add_stream::<Attach<P>>();
+    }
+}
+
+impl<P: Protocol> Handler<Probe> for Server<P> {
+    async fn handle(&self, _: &Context, _: View<Probe>) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+impl<P: Protocol> StreamHandler<Attach<P>> for Server<P> {
+    const IS_LONG: bool = true;
+
+    async fn handle(
+        &self,
+        cx: &Context,
+        open: View<Open>,
+        requests: Incoming<P::Request>,
+        updates: Outgoing<P::Update>,
+    ) -> Result<Ending, Status> {
+        let stream = self.admit(cx, &open.into_owned()?)?;
+        let ending = or(stream.read(requests), or(stream.write(updates), stream.cut())).await?;
+        if let Ending::Moved(_) = ending {
+            let mesh = &self.0;
+            let wait = mesh.runtime.sleep(PARKED_TIMEOUT);
+            drop(mesh.runtime.spawn(async move {
+                wait.await;
+                drop(stream);
+            }));
+        }
+        Ok(ending)
+    }
+}
+
+impl<P: Protocol> Server<P> {
+    fn admit(&self, cx: &Context, open: &Open) -> Result<Stream<P>, Status> {
+        let unavailable = |why: &str| Status::new(Code::Unavailable, why);
+        if cx.caller().is_guest {
+            return Err(Status::new(Code::AppError, format!("{} serves no guests", P::NAME)));
+        }
+        if cx.node().map(|node| node.epoch()) != Some(open.source) {
+            return Err(unavailable("another run of the member has answered"));
+        }
+        let reader = Run { id: cx.caller().id, epoch: open.reader };
+        let ticket = self.0.with(|state, effects| match open.resumes {
+            _ if state.is_closed => Err(unavailable("the member has left")),
+            Some(number) => state.sessions.resume(reader, number).ok_or_else(dropped),
+            None => Ok(state.sessions.begin(reader, effects)),
+        })?;
+        Ok(Stream { mesh: self.0.clone(), ticket, is_moving: AtomicBool::new(false) })
+    }
+}
+
+fn dropped() -> Status {
+    Status::new(Code::Cancelled, "the member has dropped the stream, because its reader was slow")
+}
+
+/// One stream of a session. Dropping it ends the session, unless another stream has resumed that.
+struct Stream<P: Protocol> {
+    mesh: Arc<Mesh<P>>,
+    ticket: Ticket,
+    /// Whether the reader has asked to move. The writing future is polled after it is set.
+    is_moving: AtomicBool,
+}
+
+enum Step<U> {
+    Send(U),
+    End(Ending),
+}
+
+impl<P: Protocol> Stream<P> {
+    /// Applies the reader's chunks. Returns only with a failure.
+    async fn read(&self, mut requests: Incoming<P::Request>) -> Result<Ending, Status> {
+        while let Some(request) = requests.next().await {
+            let request = request?;
+            self.mesh.with(|state, effects| {
+                if !state.sessions.has(&self.ticket) {
+                    return Err(dropped());
+                }
+                Ok(state.sessions.source.handle_request(self.ticket.run, &request, effects)?)
+            })?;
+        }
+        // A leaver would refuse the next stream, so it keeps this one to the end.
+        let stays = self.mesh.node.upgrade().is_some_and(|node| !node.is_leaving());
+        self.is_moving.store(stays, Ordering::Relaxed);
+        pending().await
+    }
+
+    async fn write(&self, mut updates: Outgoing<P::Update>) -> Result<Ending, Status> {
+        updates.send(&P::Update::default()).await?;
+        loop {
+            let next = |state: &mut _, effects: &mut _| self.poll_step(state, effects);
+            match self.mesh.until(&self.ticket.bell, next).await {
+                Step::Send(update) => updates.send(&update).await?,
+                Step::End(ending) => return Ok(ending),
+            }
+            yield_now().await;
+        }
+    }
+
+    fn poll_step(&self, state: &mut State<P>, effects: &mut Effects) -> Option<Step<P::Update>> {
+        let sessions = &mut state.sessions;
+        if !sessions.has(&self.ticket) {
+            return None;
+        }
+        if self.is_moving.load(Ordering::Relaxed) && !state.is_closed {
+            sessions.park(self.ticket.run);
+            return Some(Step::End(Ending::Moved(self.ticket.number)));
+        }
+        let update = sessions.source.poll_update(self.ticket.run, effects);
+        update.map(Step::Send).or(state.is_closed.then_some(Step::End(Ending::Finished)))
+    }
+
+    /// Fails once the session has ended, also while a chunk waits for room.
+    async fn cut(&self) -> Result<Ending, Status> {
+        let has_ended =
+            |state: &mut State<P>, _: &mut _| (!state.sessions.has(&self.ticket)).then(dropped);
+        Err(self.mesh.until(&self.ticket.bell, has_ended).await)
+    }
+}
+
+impl<P: Protocol> Drop for Stream<P> {
+    fn drop(&mut self) {
+        self.mesh.with(|state, effects| {
+            if state.sessions.has(&self.ticket) {
+                state.sessions.end(self.ticket.run, effects);
+            }
+        });
+    }
+}

@@ -1,0 +1,71 @@
+//! [`Sessions`]: the readers that this node serves. A session outlasts the move of its stream.
+
+use std::collections::BTreeMap;
+
+use super::protocol::{Bell, Effects, Protocol, Run, Source};
+use super::ticket::{Ticket, Tickets};
+
+/// The source machine, and the stream that serves each of its readers.
+pub(crate) struct Sessions<P: Protocol> {
+    pub(crate) source: P::Source,
+    all: BTreeMap<Run, Session>,
+    tickets: Tickets,
+}
+
+struct Session {
+    ticket: Ticket,
+    /// Whether its stream has ended with `Moved`, and the next one has not come yet.
+    is_parked: bool,
+}
+
+impl<P: Protocol> Sessions<P> {
+    pub(super) fn new(source: P::Source) -> Self {
+        Self { source, all: BTreeMap::new(), tickets: Tickets::default() }
+    }
+
+    /// Begins a session, in place of an earlier one of `reader`.
+    pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> Ticket {
+        self.end(reader, effects);
+        let ticket = self.tickets.issue(reader, Bell::default());
+        self.source.attach(reader, ticket.bell.clone());
+        self.all.insert(reader, Session { ticket: ticket.clone(), is_parked: false });
+        ticket
+    }
+
+    /// Continues the session that was parked under `number`, if it is still there.
+    pub(super) fn resume(&mut self, reader: Run, number: u64) -> Option<Ticket> {
+        let session = self.all.get_mut(&reader)?;
+        if !session.is_parked || session.ticket.number != number {
+            return None;
+        }
+        let ticket = self.tickets.issue(reader, session.ticket.bell.clone());
+        *session = Session { ticket: ticket.clone(), is_parked: false };
+        Some(ticket)
+    }
+
+    pub(super) fn park(&mut self, reader: Run) {
+        self.all.entry(reader).and_modify(|session| session.is_parked = true);
+    }
+
+    pub(super) fn has(&self, ticket: &Ticket) -> bool {
+        self.all.get(&ticket.run).is_some_and(|session| session.ticket.number == ticket.number)
+    }
+
+    /// Ends the session of `reader`, whose stream then breaks.
+    pub(crate) fn end(&mut self, reader: Run, effects: &mut Effects) {
+        if let Some(session) = self.all.remove(&reader) {
+            self.source.detach(reader, effects);
+            effects.ring(&session.ticket.bell);
+        }
+    }
+
+    pub(super) fn end_all(&mut self, effects: &mut Effects) {
+        while let Some((&reader, _)) = self.all.first_key_value() {
+            self.end(reader, effects);
+        }
+    }
+
+    pub(super) fn wake_all(&self, effects: &mut Effects) {
+        self.all.values().for_each(|session| effects.ring(&session.ticket.bell));
+    }
+}

@@ -1,0 +1,69 @@
+//! [`Changes`]: a watch of the registry.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_lite::Stream;
+
+use super::Entries;
+use super::entry::Change;
+use super::watchers::WatcherId;
+use crate::mesh::Mesh;
+use crate::mesh::protocol::Bell;
+
+/// The entries under a prefix, and then their changes; see
+/// [`Registry::watch`](crate::Registry::watch). It is a [`Stream`] too.
+///
+/// A watch that falls behind delays nobody. It gets the newest value of each entry, in no order
+/// between entries.
+pub struct Changes {
+    mesh: Arc<Mesh<Entries>>,
+    id: WatcherId,
+    bell: Bell,
+}
+
+impl Changes {
+    pub(super) fn new(mesh: Arc<Mesh<Entries>>, prefix: &str) -> Self {
+        let bell = Bell::default();
+        let id = mesh.with(|state, _| state.feeds.sink.table.watch(prefix, bell.clone()));
+        Self { mesh, id, bell }
+    }
+
+    /// Waits for the next change. Returns `None` once the node has left or ended. Dropping the
+    /// future loses nothing.
+    pub async fn next(&mut self) -> Option<Change> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Returns the next change, if there is one now.
+    pub fn try_next(&mut self) -> Option<Change> {
+        self.mesh.with(|state, _| state.feeds.sink.table.poll_change(&self.id))
+    }
+}
+
+impl Stream for Changes {
+    type Item = Change;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change>> {
+        self.bell.register(cx.waker());
+        self.mesh.with(|state, _| match state.feeds.sink.table.poll_change(&self.id) {
+            None if !state.is_closed => Poll::Pending,
+            change => Poll::Ready(change),
+        })
+    }
+}
+
+impl Drop for Changes {
+    fn drop(&mut self) {
+        self.mesh.with(|state, _| state.feeds.sink.table.watchers.remove(&self.id));
+    }
+}
+
+impl fmt::Debug for Changes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Changes").field("prefix", &self.id.prefix).finish_non_exhaustive()
+    }
+}

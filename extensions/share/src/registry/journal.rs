@@ -1,0 +1,170 @@
+//! [`Journal`]: this node's entries, and how far each reader has got.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use chinwag::{Bytes, View};
+
+use super::Entries;
+use super::wire::{Ack, Item, Update};
+use crate::error::SetError;
+use crate::limits::ENTRY_LEN_MAX;
+use crate::mesh::protocol::{Bell, Effects, Refusal, Run, Source};
+
+/// Bytes after which a chunk takes no further item. With the largest one it stays below 64 KiB.
+const CHUNK_LEN: usize = 28 * 1024;
+/// Bytes that an item adds to its key and value, at most.
+const ITEM_LEN: usize = 32;
+
+/// The source of the registry. It keeps no history: a slow reader gets the newest values.
+pub(crate) struct Journal {
+    by_key: BTreeMap<Arc<str>, Arc<Record>>,
+    by_version: BTreeMap<u64, Arc<Record>>,
+    /// Rises with each change.
+    version: u64,
+    /// Bytes of all keys and values.
+    len: usize,
+    len_max: usize,
+    readers: BTreeMap<Run, Reader>,
+}
+
+struct Record {
+    key: Arc<str>,
+    value: Bytes,
+    version: u64,
+    /// The version since which the key has existed.
+    since: u64,
+}
+
+#[derive(Default)]
+struct Reader {
+    bell: Bell,
+    /// The version of the last cut that was begun.
+    cut_at: Option<u64>,
+    /// The keys of that cut which have been removed since.
+    removed: Vec<Arc<str>>,
+    /// The unsent rest of that cut.
+    unsent: VecDeque<Unsent>,
+    acked: Option<u64>,
+}
+
+enum Unsent {
+    Removed(Arc<str>),
+    Set(Arc<Record>),
+}
+
+impl Journal {
+    pub(super) fn new(len_max: usize) -> Self {
+        let (by_key, by_version, readers) = Default::default();
+        Self { by_key, by_version, version: 0, len: 0, len_max, readers }
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Returns whether `reader` has applied all changes up to `version`.
+    pub(super) fn is_acked(&self, reader: Run, version: u64) -> bool {
+        self.readers.get(&reader).is_some_and(|reader| reader.acked >= Some(version))
+    }
+
+    /// Returns whether the entry has changed.
+    pub(super) fn set(
+        &mut self,
+        key: &Arc<str>,
+        value: &Bytes,
+        effects: &mut Effects,
+    ) -> Result<bool, SetError> {
+        let entry_len = key.len() + value.len();
+        if entry_len > ENTRY_LEN_MAX {
+            return Err(SetError::TooLarge { len: entry_len });
+        }
+        let old = self.by_key.get(key).cloned();
+        let len = self.len + entry_len - old.as_ref().map_or(0, |old| key.len() + old.value.len());
+        if len > self.len_max {
+            return Err(SetError::Full { len, len_max: self.len_max });
+        }
+        if old.as_ref().is_some_and(|old| old.value == value) {
+            return Ok(false);
+        }
+        self.advance(effects);
+        let (version, since) = (self.version, old.as_ref().map_or(self.version, |old| old.since));
+        let record = Arc::new(Record { key: key.clone(), value: value.clone(), version, since });
+        if let Some(old) = old {
+            self.by_version.remove(&old.version);
+        }
+        self.by_key.insert(key.clone(), record.clone());
+        self.by_version.insert(version, record);
+        self.len = len;
+        Ok(true)
+    }
+
+    /// Returns the key if it had an entry.
+    pub(super) fn remove(&mut self, key: &str, effects: &mut Effects) -> Option<Arc<str>> {
+        let old = self.by_key.remove(key)?;
+        self.by_version.remove(&old.version);
+        self.len -= key.len() + old.value.len();
+        self.advance(effects);
+        for reader in self.readers.values_mut().filter(|reader| reader.cut_at >= Some(old.since)) {
+            reader.removed.push(old.key.clone());
+        }
+        Some(old.key.clone())
+    }
+
+    /// Raises the version, and wakes the streams that were up to date.
+    fn advance(&mut self, effects: &mut Effects) {
+        let idle = self.readers.values().filter(|reader| reader.cut_at == Some(self.version));
+        idle.for_each(|reader| effects.ring(&reader.bell));
+        self.version += 1;
+    }
+}
+
+impl Source<Entries> for Journal {
+    fn attach(&mut self, reader: Run, bell: Bell) {
+        self.readers.insert(reader, Reader { bell, ..Reader::default() });
+    }
+
+    fn handle_request(
+        &mut self,
+        reader: Run,
+        ack: &View<Ack>,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        self.readers.entry(reader).and_modify(|reader| reader.acked = Some(ack.0.to_native()));
+        effects.note_progress();
+        Ok(())
+    }
+
+    fn poll_update(&mut self, reader: Run, _: &mut Effects) -> Option<Update> {
+        let reader = self.readers.get_mut(&reader)?;
+        if reader.unsent.is_empty() {
+            let before = reader.cut_at.replace(self.version);
+            if before == Some(self.version) {
+                return None;
+            }
+            let removed = std::mem::take(&mut reader.removed).into_iter().map(Unsent::Removed);
+            let set = self.by_version.range(before.unwrap_or(0) + 1..);
+            reader.unsent = removed.chain(set.map(|(_, it)| Unsent::Set(it.clone()))).collect();
+        }
+        let (mut items, mut len) = (Vec::new(), 0);
+        while len < CHUNK_LEN
+            && let Some(unsent) = reader.unsent.pop_front()
+        {
+            let item = match unsent {
+                Unsent::Removed(key) => Item { key: key.to_string(), value: None },
+                Unsent::Set(it) => Item { key: it.key.to_string(), value: Some(it.value.to_vec()) },
+            };
+            len += ITEM_LEN + item.key.len() + item.value.as_ref().map_or(0, Vec::len);
+            items.push(item);
+        }
+        if !reader.unsent.is_empty() {
+            return Some(Update { items, completes: None });
+        }
+        reader.unsent.shrink_to_fit();
+        Some(Update { items, completes: reader.cut_at })
+    }
+
+    fn detach(&mut self, reader: Run, _: &mut Effects) {
+        self.readers.remove(&reader);
+    }
+}

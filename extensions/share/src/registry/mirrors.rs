@@ -1,0 +1,147 @@
+//! [`Mirrors`]: applies the cuts of other members to this node's table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chinwag::{Bytes, View};
+
+use super::Entries;
+use super::table::Table;
+use super::wire::{Ack, Update};
+use crate::limits::ENTRY_LEN_MAX;
+use crate::mesh::protocol::{Bell, Detached, Effects, Refusal, Run, Sink};
+
+/// The sink of the registry.
+pub(crate) struct Mirrors {
+    pub(super) table: Table,
+    all: BTreeMap<Run, Mirror>,
+    /// Bytes of one member's keys and values.
+    len_max: usize,
+}
+
+/// The entries that the table has of one run.
+#[derive(Default)]
+struct Mirror {
+    /// Bytes of each entry.
+    lens: BTreeMap<Arc<str>, usize>,
+    len: usize,
+    stream: Option<Stream>,
+}
+
+#[derive(Default)]
+struct Stream {
+    bell: Bell,
+    /// The items of a cut that is not complete yet.
+    staged: BTreeMap<Arc<str>, Option<Bytes>>,
+    staged_len: usize,
+    has_first_cut: bool,
+    unsent_ack: Option<u64>,
+}
+
+impl Mirrors {
+    pub(super) fn new(table: Table, len_max: usize) -> Self {
+        Self { table, all: BTreeMap::new(), len_max }
+    }
+
+    /// Returns whether the table has entries of `run`, and not of another run of its member.
+    pub(super) fn has(&self, run: Run) -> bool {
+        self.all.contains_key(&run)
+    }
+
+    /// Returns whether the stream from `run` works, and has brought all entries.
+    pub(super) fn is_current(&self, run: Run) -> bool {
+        self.all.get(&run).and_then(|it| it.stream.as_ref()).is_some_and(|it| it.has_first_cut)
+    }
+}
+
+impl Sink<Entries> for Mirrors {
+    fn attach(&mut self, source: Run, bell: Bell) {
+        self.all.entry(source).or_default().stream = Some(Stream { bell, ..Stream::default() });
+    }
+
+    fn handle_update(
+        &mut self,
+        source: Run,
+        update: &View<Update>,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let Some(Mirror { lens, len, stream: Some(stream) }) = self.all.get_mut(&source) else {
+            return Ok(());
+        };
+        stream.stage(update, self.len_max)?;
+        let Some(version) = update.completes.as_ref() else { return Ok(()) };
+        let mut cut = std::mem::take(&mut stream.staged);
+        if !stream.has_first_cut {
+            lens.keys().for_each(|key| _ = cut.entry(key.clone()).or_default());
+        }
+        let old_len: usize = cut.keys().filter_map(|key| lens.get(key)).sum();
+        let new_len: usize = cut.iter().filter_map(|(key, value)| entry_len(key, value)).sum();
+        if *len - old_len + new_len > self.len_max {
+            return Err(too_large(self.len_max));
+        }
+        *len = *len - old_len + new_len;
+        for (key, value) in cut {
+            match entry_len(&key, &value) {
+                Some(len) => lens.insert(key.clone(), len),
+                None => lens.remove(&key),
+            };
+            self.table.put(key, source.id, value, effects);
+        }
+        self.table.set_stale(source.id, false, effects);
+        stream.staged_len = 0;
+        stream.has_first_cut = true;
+        stream.unsent_ack = Some(version.to_native());
+        effects.ring(&stream.bell);
+        effects.note_progress();
+        Ok(())
+    }
+
+    fn poll_request(&mut self, source: Run) -> Option<Ack> {
+        self.all.get_mut(&source)?.stream.as_mut()?.unsent_ack.take().map(Ack)
+    }
+
+    fn detach(&mut self, source: Run, how: Detached, effects: &mut Effects) {
+        if how == Detached::Broken {
+            self.all.entry(source).or_default().stream = None;
+            self.table.set_stale(source.id, true, effects);
+        } else if let Some(mirror) = self.all.remove(&source) {
+            mirror.lens.into_keys().for_each(|key| self.table.put(key, source.id, None, effects));
+            self.table.set_stale(source.id, false, effects);
+        }
+    }
+
+    fn close(&mut self, effects: &mut Effects) {
+        self.table.watchers.wake_all(effects);
+    }
+}
+
+impl Stream {
+    fn stage(&mut self, update: &View<Update>, len_max: usize) -> Result<(), Refusal> {
+        for item in update.items.iter() {
+            let value = item.value.as_ref().map(|value| value.as_slice());
+            let len = item.key.len() + value.map_or(0, <[u8]>::len);
+            if len > ENTRY_LEN_MAX {
+                return Err(Refusal(format!("an entry has {len} bytes, over {ENTRY_LEN_MAX}")));
+            }
+            // A cut can remove all entries, and bring as many others.
+            self.staged_len += len;
+            if self.staged_len > len_max.saturating_mul(2) {
+                return Err(too_large(len_max));
+            }
+            // A copy, since a slice would keep the whole chunk.
+            self.staged.insert(item.key.as_str().into(), value.map(Bytes::copy_from_slice));
+        }
+        Ok(())
+    }
+}
+
+fn entry_len(key: &str, value: &Option<Bytes>) -> Option<usize> {
+    value.as_ref().map(|value| key.len() + value.len())
+}
+
+fn too_large(len_max: usize) -> Refusal {
+    Refusal(format!(
+        "its entries have more than the {len_max} bytes that this node accepts: give all members \
+         the same `member_len_max`"
+    ))
+}

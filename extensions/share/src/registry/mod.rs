@@ -1,0 +1,191 @@
+//! [`Registry`]: entries that live as long as their member.
+
+pub(crate) mod changes;
+pub(crate) mod entry;
+mod journal;
+mod mirrors;
+mod table;
+mod watchers;
+mod wire;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::{Bytes, ClusterExtension, Node};
+
+use self::changes::Changes;
+use self::entry::Entry;
+use self::journal::Journal;
+use self::mirrors::Mirrors;
+use self::table::{Gauges, Table};
+use crate::error::{InitError, SetError, SyncError};
+use crate::limits::{MEMBER_LEN_DEFAULT, TIMEOUT_DEFAULT};
+use crate::mesh::protocol::{Protocol, Run};
+use crate::mesh::{Mesh, Probing, State};
+
+/// The settings of a [`Registry`], for [`Node::add_extension`].
+#[derive(Clone, Copy, Debug)]
+#[must_use = "pass it to `Node::add_extension`"]
+pub struct RegistryExtension {
+    member_len_max: usize,
+    timeout: Duration,
+}
+
+impl RegistryExtension {
+    /// Returns the default settings.
+    pub const fn new() -> Self {
+        Self { member_len_max: MEMBER_LEN_DEFAULT, timeout: TIMEOUT_DEFAULT }
+    }
+
+    /// Sets the bytes that the keys and values of one member may have together. The default is
+    /// [`MEMBER_LEN_DEFAULT`]. This node reports a member with more as stale, and takes none of its
+    /// changes, so give all members the same limit.
+    pub const fn member_len_max(self, member_len_max: usize) -> Self {
+        Self { member_len_max, ..self }
+    }
+
+    /// Sets the time for which `ready` and `flush` wait. The default is [`TIMEOUT_DEFAULT`].
+    pub const fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+}
+
+impl Default for RegistryExtension {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl ClusterExtension for RegistryExtension {
+    type Output = Registry;
+    type Error = InitError;
+
+    async fn init(self, node: &Node) -> Result<Registry, InitError> {
+        let gauges = Gauges {
+            entries: node.gauge("chinwag_registry_entries", "Entries of all members.")?,
+            stale: node.gauge("chinwag_registry_stale_members", "Members that cannot be read.")?,
+        };
+        let broken =
+            node.counter("chinwag_registry_broken_streams_total", "Streams that have broken.")?;
+        let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
+        let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
+        Ok(Registry { mesh, timeout: self.timeout })
+    }
+}
+
+/// The keyed entries of all members that run the extension. Each member writes only its own, and
+/// every node holds a copy of all.
+///
+/// The handle is cheap to clone, and does not keep the node alive. The entries stay when it is
+/// dropped. They go when their member leaves, dies or restarts.
+#[derive(Clone)]
+pub struct Registry {
+    mesh: Arc<Mesh<Entries>>,
+    timeout: Duration,
+}
+
+impl Registry {
+    /// Sets this node's value of `key`. This node sees it at once, and the others soon.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub fn set(&self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Result<(), SetError> {
+        let (key, value) = (Arc::from(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
+        self.mesh.with(|state, effects| {
+            if state.is_closed {
+                return Err(SetError::Closed);
+            }
+            if state.sessions.source.set(&key, &value, effects)? {
+                state.feeds.sink.table.put(key, self.mesh.runtime.id(), Some(value), effects);
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes this node's value of `key`, and returns whether it had one.
+    pub fn remove(&self, key: impl AsRef<str>) -> bool {
+        let key = key.as_ref();
+        self.mesh.with(|state, effects| {
+            let Some(key) = state.sessions.source.remove(key, effects) else { return false };
+            state.feeds.sink.table.put(key, self.mesh.runtime.id(), None, effects);
+            true
+        })
+    }
+
+    /// Returns each member's value of `key`, in the order of their ids, from this node's copy.
+    pub fn get(&self, key: impl AsRef<str>) -> Vec<Entry> {
+        let key = key.as_ref();
+        self.read(|table| table.get(key).collect())
+    }
+
+    /// Returns the entries whose keys begin with `prefix`, in the order of keys and then members,
+    /// from this node's copy.
+    pub fn list(&self, prefix: impl AsRef<str>) -> Vec<Entry> {
+        let prefix = prefix.as_ref();
+        self.read(|table| table.list(prefix).collect())
+    }
+
+    /// Returns the present entries whose keys begin with `prefix`, and then each change of them.
+    pub fn watch(&self, prefix: impl AsRef<str>) -> Changes {
+        Changes::new(self.mesh.clone(), prefix.as_ref())
+    }
+
+    /// Waits until this node has the entries of every member in its view that runs the registry. A
+    /// node that is still joining sees nobody, so call [`Node::wait_for`] first.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn ready(&self) -> Result<(), SyncError> {
+        let is_done = |state: &State<Entries>, run| state.feeds.sink.is_current(run);
+        self.mesh.sync(Probing::Always, self.timeout, is_done).await
+    }
+
+    /// Waits until every member in this node's view that announces the registry has applied this
+    /// node's changes so far. Without it, a call can overtake a change.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn flush(&self) -> Result<(), SyncError> {
+        let version = self.mesh.with(|state, _| state.sessions.source.version());
+        let is_done = |state: &State<Entries>, run| state.sessions.source.is_acked(run, version);
+        self.mesh.sync(Probing::WhileStarting, self.timeout, is_done).await
+    }
+
+    /// Leaves out the runs that the view has dropped: the table follows it a moment later.
+    fn read(&self, select: impl FnOnce(&Table) -> Vec<Entry>) -> Vec<Entry> {
+        let Some(view) = self.mesh.node.upgrade().map(|node| node.view()) else {
+            return Vec::new();
+        };
+        self.mesh.with(|state, _| {
+            let mirrors = &state.feeds.sink;
+            let mut entries = if state.is_closed { Vec::new() } else { select(&mirrors.table) };
+            entries.retain(|entry| {
+                entry.member == view.local().id
+                    || view.get(entry.member).is_some_and(|member| mirrors.has(Run::of(member)))
+            });
+            entries
+        })
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Registry").field("node", &self.mesh.runtime.id()).finish_non_exhaustive()
+    }
+}
+
+/// The protocol of the registry.
+pub(crate) struct Entries;
+
+impl Protocol for Entries {
+    const NAME: &'static str = "chinwag.registry";
+    const READS_LEAVERS: bool = false;
+    type Request = wire::Ack;
+    type Update = wire::Update;
+    type Source = Journal;
+    type Sink = Mirrors;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,108 @@
+//! [`Table`]: the entries of all members, as this node's readers and watches see them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use chinwag::monitoring::Gauge;
+use chinwag::{Bytes, NodeId};
+
+use super::entry::{Change, Entry};
+use super::watchers::{Due, Watcher, WatcherId, Watchers};
+use crate::mesh::protocol::{Bell, Effects};
+
+pub(super) struct Table {
+    /// The values of each key, in the order of their members.
+    values: BTreeMap<Arc<str>, Vec<(NodeId, Bytes)>>,
+    stale: BTreeSet<NodeId>,
+    pub(super) watchers: Watchers,
+    gauges: Gauges,
+}
+
+/// The metrics of a table.
+#[derive(Default)]
+pub(super) struct Gauges {
+    pub(super) entries: Gauge,
+    pub(super) stale: Gauge,
+}
+
+impl Table {
+    pub(super) fn new(gauges: Gauges) -> Self {
+        let (values, stale, watchers) = Default::default();
+        Self { values, stale, watchers, gauges }
+    }
+
+    /// Sets or removes the value that `member` has for `key`.
+    pub(super) fn put(
+        &mut self,
+        key: Arc<str>,
+        member: NodeId,
+        value: Option<Bytes>,
+        effects: &mut Effects,
+    ) {
+        // Most keys belong to one member.
+        let values = self.values.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
+        let found = values.binary_search_by_key(&member, |(id, _)| *id);
+        let (existed, exists) = (found.is_ok(), value.is_some());
+        let is_changed = found.ok().map(|at| &values[at].1) != value.as_ref();
+        match (found, value) {
+            (Ok(at), Some(value)) => values[at].1 = value,
+            (Ok(at), None) => drop(values.remove(at)),
+            (Err(at), Some(value)) => values.insert(at, (member, value)),
+            (Err(_), None) => {}
+        }
+        if values.is_empty() {
+            self.values.remove(&key);
+        }
+        if is_changed {
+            let entries = &self.gauges.entries;
+            entries.set((entries.get() + u64::from(exists)).saturating_sub(existed.into()));
+            self.watchers.note(&(key, member), existed, exists, effects);
+        }
+    }
+
+    pub(super) fn set_stale(&mut self, member: NodeId, is_stale: bool, effects: &mut Effects) {
+        if if is_stale { self.stale.insert(member) } else { self.stale.remove(&member) } {
+            self.gauges.stale.set(self.stale.len() as u64);
+            self.watchers.note_staleness(member, is_stale, effects);
+        }
+    }
+
+    pub(super) fn get(&self, key: &str) -> impl Iterator<Item = Entry> {
+        self.values.get_key_value(key).into_iter().flat_map(|(key, all)| self.entries(key, all))
+    }
+
+    pub(super) fn list(&self, prefix: &str) -> impl Iterator<Item = Entry> {
+        let from = self.values.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let within = from.take_while(move |(key, _)| key.starts_with(prefix));
+        within.flat_map(|(key, all)| self.entries(key, all))
+    }
+
+    fn entries(&self, key: &Arc<str>, values: &[(NodeId, Bytes)]) -> impl Iterator<Item = Entry> {
+        values.iter().map(move |(member, value)| Entry {
+            key: key.clone(),
+            member: *member,
+            value: value.clone(),
+            is_stale: self.stale.contains(member),
+        })
+    }
+
+    pub(super) fn watch(&mut self, prefix: &str, bell: Bell) -> WatcherId {
+        let present = self.list(prefix).map(|entry| (entry.key, entry.member));
+        let watcher = Watcher::new(bell, present, self.stale.iter().copied());
+        self.watchers.add(prefix.into(), watcher)
+    }
+
+    pub(super) fn poll_change(&mut self, id: &WatcherId) -> Option<Change> {
+        Some(match self.watchers.pop(id)? {
+            Due::Stale(member) => Change::Stale(member),
+            Due::Fresh(member) => Change::Fresh(member),
+            Due::Changed((key, member)) => {
+                let values = self.values.get(&key).map_or(&[][..], Vec::as_slice);
+                let at = values.binary_search_by_key(&member, |(id, _)| *id).ok();
+                let entry = at.and_then(|at| self.entries(&key, &values[at..]).next());
+                entry.map_or(Change::Removed { key, member }, Change::Set)
+            }
+        })
+    }
+}

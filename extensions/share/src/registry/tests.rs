@@ -1,0 +1,92 @@
+use chinwag::cluster::Epoch;
+use chinwag::{NodeId, body};
+
+use super::entry::Change;
+use super::wire::{Item, Update};
+use super::*;
+use crate::mesh::protocol::{Bell, Effects, Refusal, Sink, Source};
+
+const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
+
+fn mirrors(len_max: usize) -> Mirrors {
+    let mut mirrors = Mirrors::new(Table::new(Gauges::default()), len_max);
+    mirrors.attach(RUN, Bell::default());
+    mirrors
+}
+
+fn apply(mirrors: &mut Mirrors, update: &Update) -> Result<(), Refusal> {
+    let bytes = body::encode(update).expect("encoded");
+    assert!(bytes.len() <= 64 * 1024, "a chunk has {} bytes", bytes.len());
+    mirrors.handle_update(RUN, &body::decode::<Update>(bytes).unwrap(), &mut Effects::default())
+}
+
+fn set(journal: &mut Journal, key: &str, len: usize) {
+    journal.set(&key.into(), &vec![1; len].into(), &mut Effects::default()).expect("it fits");
+}
+
+#[test]
+fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
+    crate::mesh::check_layouts::<Entries>("src/registry/service.layouts")
+}
+
+#[test]
+fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
+    let (mut journal, mut mirrors) = (Journal::new(1 << 20), mirrors(1 << 20));
+    journal.attach(RUN, Bell::default());
+    (0..1_000).for_each(|key| set(&mut journal, &key.to_string(), 0));
+    (0..8).for_each(|key| set(&mut journal, &format!("big {key}"), 32 * 1024 - 5));
+    let mut counts = Vec::new();
+    while let Some(update) = journal.poll_update(RUN, &mut Effects::default()) {
+        journal.remove("big 7", &mut Effects::default());
+        apply(&mut mirrors, &update).expect("accepted");
+        counts.push(mirrors.table.list("").count());
+    }
+    assert_eq!(counts, [0, 0, 0, 0, 0, 0, 0, 0, 1_008, 1_007]);
+}
+
+#[test]
+fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
+    let (mut journal, mut table) = (Journal::new(100), Table::new(Gauges::default()));
+    let effects = &mut Effects::default();
+    journal.attach(RUN, Bell::default());
+    journal.poll_update(RUN, effects).expect("the first cut");
+    let watch = table.watch("", Bell::default());
+    for key in (0..1_000).map(|key| key.to_string()) {
+        set(&mut journal, &key, 50);
+        journal.remove(&key, effects);
+        table.put(key.as_str().into(), RUN.id, Some(Bytes::new()), effects);
+        table.put(key.into(), RUN.id, None, effects);
+    }
+    assert_eq!(journal.poll_update(RUN, effects).expect("a cut").items.len(), 0);
+    assert_eq!(table.poll_change(&watch), None);
+}
+
+#[test]
+fn a_busy_key_starves_no_other_and_a_prefix_may_end_within_a_character() {
+    let (mut table, effects) = (Table::new(Gauges::default()), &mut Effects::default());
+    let (all, other) = (table.watch("", Bell::default()), table.watch("x", Bell::default()));
+    table.put("é".into(), RUN.id, Some(Bytes::new()), effects);
+    let mut keys = Vec::new();
+    for value in 0..2 {
+        table.put("a".into(), RUN.id, Some(vec![value].into()), effects);
+        let Some(Change::Set(entry)) = table.poll_change(&all) else { panic!("an entry is due") };
+        keys.push(entry.key.to_string());
+    }
+    assert_eq!((keys, table.poll_change(&other)), (vec!["a".into(), "é".into()], None));
+}
+
+#[test]
+fn a_reader_refuses_more_than_its_limits() {
+    let update = |key: &str, len, completes| Update {
+        items: vec![Item { key: key.into(), value: Some(vec![0; len]) }],
+        completes,
+    };
+    assert!(apply(&mut mirrors(1 << 20), &update("k", 32 * 1024, Some(1))).is_err());
+    let mut full = mirrors(100);
+    apply(&mut full, &update("a", 99, Some(1))).expect("it fits");
+    assert!(apply(&mut full, &update("b", 0, Some(2))).unwrap_err().0.contains("member_len_max"));
+    assert_eq!(full.table.list("").count(), 1);
+    let mut endless = mirrors(100);
+    let accepted = (0..10).take_while(|_| apply(&mut endless, &update("a", 49, None)).is_ok());
+    assert_eq!(accepted.count(), 4);
+}

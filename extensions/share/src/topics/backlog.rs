@@ -1,0 +1,77 @@
+//! [`Backlog`]: the records that wait for one reader's stream.
+
+use std::collections::VecDeque;
+
+use super::wire::{ALIGN, OVERHEAD_LEN, Record, Update};
+use crate::limits::{MESSAGE_LEN_MAX, TOPIC_LEN_MAX};
+
+/// Bytes of the records in one chunk, which may have 64 KiB.
+const CHUNK_LEN_MAX: usize = 63 * 1024;
+const _: () = assert!(MESSAGE_LEN_MAX + TOPIC_LEN_MAX + 2 * OVERHEAD_LEN <= CHUNK_LEN_MAX);
+
+/// An encoded message.
+#[derive(Clone, Copy)]
+pub(super) struct Message<'a> {
+    pub(super) topic: &'a str,
+    /// The fingerprint of its type.
+    pub(super) layout: u64,
+    pub(super) bytes: &'a [u8],
+}
+
+impl Message<'_> {
+    pub(super) fn len(&self) -> u32 {
+        u32::try_from(self.bytes.len()).expect("a message has at most MESSAGE_LEN_MAX bytes")
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    records: VecDeque<Record>,
+    len: usize,
+}
+
+impl Backlog {
+    /// Returns the bytes of its records.
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn push(&mut self, record: Record) {
+        self.len += record.len();
+        self.records.push_back(record);
+    }
+
+    /// Adds `message` to the last record if it fits there.
+    pub(super) fn push_message(&mut self, message: Message<'_>) {
+        if let Some(last) = self.records.back_mut()
+            && let before = last.len()
+            && before + OVERHEAD_LEN + message.bytes.len() <= CHUNK_LEN_MAX
+            && let Record::Messages { topic, layout, lens, bytes } = last
+            && (topic.as_str(), *layout) == (message.topic, message.layout)
+        {
+            bytes.resize(bytes.len().next_multiple_of(ALIGN), 0);
+            bytes.extend_from_slice(message.bytes);
+            lens.push(message.len());
+            self.len += last.len() - before;
+            return;
+        }
+        self.push(Record::Messages {
+            topic: message.topic.to_owned(),
+            layout: message.layout,
+            lens: vec![message.len()],
+            bytes: message.bytes.to_vec(),
+        });
+    }
+
+    pub(super) fn pop_chunk(&mut self) -> Option<Update> {
+        let mut len = 0;
+        let fits = |record: &&Record| {
+            len += record.len();
+            len <= CHUNK_LEN_MAX
+        };
+        let count = self.records.iter().take_while(fits).count().max(1).min(self.records.len());
+        let records: Vec<_> = self.records.drain(..count).collect();
+        self.len -= records.iter().map(Record::len).sum::<usize>();
+        (count > 0).then_some(Update { records })
+    }
+}

@@ -1,0 +1,109 @@
+//! [`Inbox`]: the messages and gaps that wait for one subscription.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use chinwag::monitoring::Counter;
+use chinwag::{Bytes, NodeId};
+
+use super::item::GapReason;
+use super::wire::OVERHEAD_LEN;
+use crate::mesh::protocol::{Bell, Effects};
+
+/// Messages of one publisher, topic and type, as in a record of the stream.
+pub(super) struct Batch {
+    pub(super) from: NodeId,
+    pub(super) layout: u64,
+    pub(super) lens: Vec<u32>,
+    pub(super) bytes: Bytes,
+}
+
+impl Batch {
+    /// Returns the bytes that it takes in a queue.
+    fn len(&self) -> usize {
+        2 * OVERHEAD_LEN + size_of_val(&self.lens[..]) + self.bytes.len()
+    }
+}
+
+pub(super) enum Queued {
+    Batch(Arc<Batch>),
+    Gap(NodeId, GapReason),
+}
+
+/// What the inboxes of a node have in common.
+#[derive(Default)]
+pub(super) struct Terms {
+    /// Bytes at which a queue takes no further batch.
+    pub(super) len_max: usize,
+    pub(super) gaps: Counter,
+}
+
+pub(super) struct Inbox {
+    pub(super) bell: Bell,
+    /// Whether `subscribe` has returned. Messages that are missed before then are no loss.
+    pub(super) is_open: bool,
+    topic: Arc<str>,
+    /// The fingerprint of the subscribed type.
+    layout: u64,
+    terms: Arc<Terms>,
+    queue: VecDeque<Queued>,
+    len: usize,
+    /// The publishers whose last item in the queue is a gap. That gap stands for further losses, so
+    /// gaps need no room.
+    gapped: BTreeSet<NodeId>,
+    /// The reasons that the log has had.
+    logged: Vec<GapReason>,
+}
+
+impl Inbox {
+    pub(super) fn new(topic: Arc<str>, layout: u64, bell: Bell, terms: Arc<Terms>) -> Self {
+        let (queue, gapped, logged) = Default::default();
+        Self { bell, is_open: false, topic, layout, terms, queue, len: 0, gapped, logged }
+    }
+
+    pub(super) fn push(&mut self, batch: &Arc<Batch>, effects: &mut Effects) {
+        if batch.layout != self.layout {
+            return self.push_gap(batch.from, GapReason::OtherLayout, effects);
+        }
+        if self.len > self.terms.len_max {
+            return self.push_gap(batch.from, GapReason::Overflow, effects);
+        }
+        self.len += batch.len();
+        self.gapped.remove(&batch.from);
+        self.enqueue(Queued::Batch(batch.clone()), effects);
+    }
+
+    pub(super) fn push_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
+        if self.gapped.insert(from) {
+            self.note_gap(from, reason, effects);
+            self.enqueue(Queued::Gap(from, reason), effects);
+        }
+    }
+
+    /// Counts a gap. The first one of each kind that the program has caused goes to the log.
+    pub(super) fn note_gap(&mut self, from: NodeId, reason: GapReason, effects: &mut Effects) {
+        self.terms.gaps.add(1);
+        let is_of_cluster = matches!(reason, GapReason::Disconnected | GapReason::Late);
+        if !is_of_cluster && !self.logged.contains(&reason) {
+            self.logged.push(reason);
+            let topic = &self.topic;
+            effects.warn(format!("messages of member {from} to {topic:?} are lost: {reason}"));
+        }
+    }
+
+    fn enqueue(&mut self, item: Queued, effects: &mut Effects) {
+        if self.queue.is_empty() {
+            effects.ring(&self.bell);
+        }
+        self.queue.push_back(item);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Queued> {
+        let item = self.queue.pop_front()?;
+        match &item {
+            Queued::Batch(batch) => self.len -= batch.len(),
+            Queued::Gap(from, _) => _ = self.gapped.remove(from),
+        }
+        Some(item)
+    }
+}

@@ -1,0 +1,105 @@
+//! [`Outlet`]: makes publishers wait for room, each in its turn.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use chinwag::monitoring::Counter;
+use chinwag::protocol::time::Instant;
+use futures_lite::future::yield_now;
+use tokio::sync::Mutex;
+
+use super::Messages;
+use super::backlog::Message;
+use super::wire::OVERHEAD_LEN;
+use crate::error::PublishError;
+use crate::limits::MEMBER_WAIT_MAX;
+use crate::mesh::protocol::{Bell, Effects};
+use crate::mesh::{Mesh, State};
+
+/// Bytes after which a publisher lets the other tasks of its thread run. Otherwise a loop could
+/// fill the queue of a local subscription that had no chance to read.
+const TURN_LEN: usize = 64 * 1024;
+
+pub(super) struct Outlet {
+    mesh: Arc<Mesh<Messages>>,
+    /// The bell that rings for room. The publishers that wait for it form a queue.
+    room: Mutex<Bell>,
+    /// Bytes published since the last yield.
+    turn_len: AtomicUsize,
+    published: Counter,
+}
+
+impl Outlet {
+    pub(super) fn new(mesh: Arc<Mesh<Messages>>, published: Counter) -> Self {
+        let room = Mutex::new(mesh.with(|state, _| state.sessions.source.room.clone()));
+        Self { mesh, room, turn_len: AtomicUsize::new(0), published }
+    }
+
+    /// Queues `message` in the poll in which it returns `Ok`, and in no other.
+    pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
+        let len = OVERHEAD_LEN + message.bytes.len();
+        if self.turn_len.fetch_add(len, Ordering::Relaxed) > TURN_LEN {
+            self.turn_len.store(len, Ordering::Relaxed);
+            yield_now().await;
+        }
+        match self.mesh.with(|state, effects| self.push(state, message, effects)) {
+            Some(result) => result,
+            None => self.publish_with_room(message).await,
+        }
+    }
+
+    /// Returns `None` if a reader has no room.
+    fn push(
+        &self,
+        state: &mut State<Messages>,
+        message: Message<'_>,
+        effects: &mut Effects,
+    ) -> Option<Result<(), PublishError>> {
+        if state.is_closed {
+            return Some(Err(PublishError::Closed));
+        }
+        state.sessions.source.push(message, effects).then(|| {
+            state.feeds.sink.deliver_own(self.mesh.runtime.id(), message, effects);
+            self.published.add(1);
+            Ok(())
+        })
+    }
+
+    async fn publish_with_room(&self, message: Message<'_>) -> Result<(), PublishError> {
+        let (room, runtime) = (self.room.lock().await, &self.mesh.runtime);
+        let mut wake_at = runtime.now().mono;
+        loop {
+            let mut due_at = wake_at;
+            let attempt = self.mesh.until(&room, |state, effects| {
+                let due = break_stalled(state, message.topic, runtime.now().mono, effects);
+                due_at = due.unwrap_or(due_at);
+                self.push(state, message, effects)
+            });
+            if let Ok(result) = runtime.timeout_at(wake_at, attempt).await {
+                return result;
+            }
+            wake_at = due_at;
+        }
+    }
+}
+
+/// Ends the streams of `topic` that have taken nothing for too long. Returns when the next one is
+/// due.
+fn break_stalled(
+    state: &mut State<Messages>,
+    topic: &str,
+    now: Instant,
+    effects: &mut Effects,
+) -> Option<Instant> {
+    let stalled = state.sessions.source.stalled(topic, now).into_iter();
+    let (overdue, others): (Vec<_>, Vec<_>) =
+        stalled.map(|(run, since)| (run, since + MEMBER_WAIT_MAX)).partition(|(_, at)| *at <= now);
+    for (run, _) in overdue {
+        state.sessions.end(run, effects);
+        effects.warn(format!(
+            "member {} has taken no messages for {MEMBER_WAIT_MAX:?}, so its subscriptions get a gap",
+            run.id
+        ));
+    }
+    others.into_iter().map(|(_, at)| at).min()
+}

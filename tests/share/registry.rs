@@ -1,0 +1,173 @@
+//! Stories of the registry.
+
+use std::iter::from_fn;
+
+use chinwag::cluster::Metadata;
+use chinwag::{Node, NodeId};
+use chinwag_share::limits::{ENTRY_LEN_MAX, MEMBER_LEN_DEFAULT};
+use chinwag_share::{Change, Changes, InitError, Registry, RegistryExtension, SetError, SyncError};
+use chinwag_sim::fault::{Fault, Quality};
+use chinwag_sim::{World, check, millis, secs};
+
+use crate::cluster::Cluster;
+use crate::log::{self, Warnings};
+
+/// Returns the changes that are due, each as a few words.
+fn due(changes: &mut Changes) -> Vec<String> {
+    let describe = |change| match change {
+        Change::Set(it) => format!("{} of {} = {}", it.key, it.member, it.text().expect("text")),
+        Change::Removed { key, member } => format!("{key} of {member} removed"),
+        Change::Stale(member) => format!("{member} stale"),
+        Change::Fresh(member) => format!("{member} fresh"),
+        other => panic!("{other:?}"),
+    };
+    from_fn(|| changes.try_next()).map(describe).collect()
+}
+
+fn holders(registry: &Registry, key: &str) -> Vec<u64> {
+    registry.get(key).iter().map(|entry| entry.member.get()).collect()
+}
+
+async fn bare(world: &World, count: usize) -> Vec<Node> {
+    world.cluster(count, |_: &Node| Ok::<(), String>(())).await
+}
+
+#[test]
+fn a_watch_gets_the_present_entries_and_then_the_newest_of_each() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let [one, two, three] = [0, 1, 2].map(|host| cluster.at(host).registry);
+        for (registry, key) in [(&one, "a/1"), (&two, "a/1"), (&two, "a/2"), (&two, "b")] {
+            registry.set(key, "x").expect("it fits");
+            registry.flush().await.expect("all answer");
+        }
+        assert_eq!((holders(&three, "a/1"), holders(&three, "a/")), (vec![1, 2], vec![]));
+        let mut changes = three.watch("a/");
+        assert_eq!(due(&mut changes), ["a/1 of 1 = x", "a/1 of 2 = x", "a/2 of 2 = x"]);
+        for value in 0..20 {
+            two.set("a/2", value.to_string()).expect("it fits");
+            two.flush().await.expect("all answer");
+        }
+        assert!(two.remove("a/1") && !two.remove("a/1"));
+        two.flush().await.expect("all answer");
+        assert_eq!(due(&mut changes), ["a/1 of 2 removed", "a/2 of 2 = 19"]);
+        assert_eq!(cluster.node(2).stats().extension("chinwag_registry_entries"), Some(3));
+    });
+}
+
+#[test]
+fn entries_go_with_their_run_and_return_with_it() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 5).await;
+        (0..5).for_each(|host| cluster.at(host).registry.set("k", "").expect("it fits"));
+        let reader = cluster.at(0).registry;
+        cluster.node(1).set_metadata(Metadata::new()).expect("it fits");
+        world.run_for(secs(5)).await;
+        world.now_goes_wrong().kill(4);
+        world.run_for(millis(100)).await;
+        assert_eq!(holders(&reader, "k"), [1, 2, 3, 4]);
+        world.now_goes_wrong().partition([0, 1], [2, 3]);
+        world.run_for(secs(40)).await;
+        assert_eq!(holders(&reader, "k"), [1, 2]);
+        world.calm().converges_within(secs(60)).await;
+        reader.ready().await.expect("all answer");
+        assert_eq!(holders(&reader, "k"), [1, 2, 3, 4], "a restart begins empty");
+    });
+}
+
+#[test]
+fn a_member_that_cannot_be_read_is_stale_and_named() {
+    log::install();
+    check(0..1, |world| async move {
+        let warnings = Warnings::of_this_thread();
+        let cluster = Cluster::start(&world, 2).await;
+        let (reader, writer) = (cluster.at(0).registry, cluster.at(1).registry);
+        writer.set("k", "old").expect("it fits");
+        writer.flush().await.expect("it answers");
+        let mut changes = reader.watch("");
+        assert_eq!(due(&mut changes), ["k of 2 = old"]);
+        let quality = Quality { no_streams: true, ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![], to: vec![], quality });
+        writer.set("k", "new").expect("it fits");
+        let error = writer.flush().await.expect_err("it cannot be reached");
+        assert!(
+            matches!(error, SyncError::TimedOut { missing, .. } if missing == [NodeId::new(1)])
+        );
+        world.run_for(secs(30)).await;
+        assert_eq!(due(&mut changes), ["2 stale"]);
+        assert!(reader.get("k")[0].is_stale);
+        assert_eq!(
+            warnings.of(1, "from member 2 keeps failing").len(),
+            2,
+            "one for each extension"
+        );
+        world.calm().lasts(secs(20)).await;
+        assert_eq!(due(&mut changes), ["k of 2 = new", "2 fresh"]);
+    });
+}
+
+#[test]
+fn waits_cover_members_that_have_just_added_it_and_no_others() {
+    check(0..4, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let one = nodes[0].add_extension(RegistryExtension::new()).await.expect("added");
+        let two = nodes[1].add_extension(RegistryExtension::new()).await.expect("added");
+        one.set("k", "").expect("it fits");
+        one.flush().await.expect("the third is not waited for");
+        assert_eq!(holders(&two, "k"), [1]);
+        world.run_for(secs(60)).await;
+        let three = nodes[2].add_extension(RegistryExtension::new()).await.expect("added");
+        three.set("k", "").expect("it fits");
+        one.ready().await.expect("all answer");
+        assert_eq!(holders(&one, "k"), [1, 3]);
+    });
+}
+
+#[test]
+fn limits_are_checked_at_both_ends() {
+    log::install();
+    check(0..1, |world| async move {
+        let (warnings, nodes) = (Warnings::of_this_thread(), bare(&world, 2).await);
+        let small = RegistryExtension::new().member_len_max(100).timeout(secs(5));
+        let one = nodes[0].add_extension(small).await.expect("added");
+        let two = nodes[1].add_extension(RegistryExtension::new()).await.expect("added");
+        let again = nodes[1].add_extension(RegistryExtension::new()).await;
+        assert!(matches!(again, Err(InitError::Service(_))));
+        let value = vec![0; ENTRY_LEN_MAX - 3];
+        assert_eq!(two.set("four", &value), Err(SetError::TooLarge { len: ENTRY_LEN_MAX + 1 }));
+        (0..128).for_each(|key| two.set(format!("{key:03}"), &value).expect("it fits"));
+        let full = SetError::Full { len: MEMBER_LEN_DEFAULT + 1, len_max: MEMBER_LEN_DEFAULT };
+        assert_eq!(two.set("k", ""), Err(full));
+        one.ready().await.expect_err("the other has too much");
+        assert_eq!(warnings.of(1, "the same `member_len_max`").len(), 1);
+        (0..128).for_each(|key| assert!(two.remove(format!("{key:03}"))));
+        two.set("k", "").expect("there is room again");
+        one.ready().await.expect("it fits now");
+        assert_eq!(holders(&one, "k"), [2]);
+    });
+}
+
+#[test]
+fn it_works_within_a_leave_guard_and_ends_with_its_node() {
+    check(0..2, |world| async move {
+        let cluster = Cluster::start(&world, 3).await;
+        let (reader, leaver) = (cluster.at(0).registry, cluster.at(1).registry);
+        let (mut seen, mut own) = (reader.watch(""), leaver.watch("none"));
+        let (node, began) = (cluster.node(1), world.now());
+        let guard = node.leave_guard("hand-over").expect("in time");
+        let hand_over = async {
+            guard.leaving().await;
+            leaver.set("k", "moved").expect("it works");
+            leaver.flush().await.expect("all answer");
+            assert_eq!(due(&mut seen), ["k of 2 = moved"]);
+            drop(guard);
+        };
+        futures_lite::future::zip(node.leave(), hand_over).await.0.expect("it leaves");
+        assert!(world.now() - began < millis(500), "its streams do not delay the leave");
+        assert_eq!(seen.next().await, Some(Change::Removed { key: "k".into(), member: node.id() }));
+        assert_eq!((own.next().await, leaver.set("k", "")), (None, Err(SetError::Closed)));
+        assert_eq!(leaver.flush().await, Err(SyncError::Closed));
+        world.shut_down(0).await;
+        assert_eq!((seen.next().await, reader.list("")), (None, vec![]));
+    });
+}

@@ -1,0 +1,221 @@
+//! The oracle of the topics:
+//!
+//! - A subscription gets each publisher's messages in order, and none twice.
+//! - Where messages are missing, a gap is read after they were published and before the next one.
+//! - A missing tail is followed by a gap, if the subscriber's view has had the publisher.
+//! - While only keys change, a prompt subscriber gets no gap.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use chinwag::cluster::Epoch;
+use chinwag::{Member, NodeId, Watch, message};
+use chinwag_share::Item;
+use chinwag_sim::{check, millis, secs};
+use chinwag_tests::seeds;
+
+use super::super::cluster::{Cluster, Process, lock};
+use super::{HOSTS, SETTLES_WITHIN, Trouble};
+
+const TOPICS: [&str; 2] = ["kept", "renewed"];
+
+#[message]
+struct Note {
+    publisher: u32,
+    /// Counts from 1, for each publisher and topic.
+    number: u32,
+    padding: String,
+}
+
+/// A moment in the order of all events.
+type Tick = u64;
+
+struct Publisher {
+    process: Process,
+    run: (NodeId, Epoch),
+    started_at: Tick,
+    /// When each message of each topic was published.
+    published: [Vec<Tick>; 2],
+}
+
+/// What one subscription has read.
+struct Reader {
+    topic: usize,
+    /// The messages of each publisher when `subscribe` returned.
+    before: Vec<usize>,
+    /// The last message of each publisher, and when it was read.
+    last: BTreeMap<usize, (usize, Tick)>,
+    last_gaps: BTreeMap<NodeId, Tick>,
+    /// The view since `subscribe` returned.
+    watch: Watch,
+}
+
+#[derive(Default)]
+struct Oracle {
+    publishers: Vec<Publisher>,
+    /// The subscriptions that are open, by their process and topic.
+    readers: BTreeMap<(usize, usize), Reader>,
+    tick: Tick,
+    has_begun: bool,
+    is_over: bool,
+    messages: usize,
+    gaps: usize,
+}
+
+type Shared = Arc<Mutex<Oracle>>;
+
+impl Oracle {
+    fn tick(&mut self) -> Tick {
+        self.tick += 1;
+        self.tick
+    }
+
+    fn subscribed(&mut self, me: usize, topic: usize, watch: Watch) {
+        let before = self.publishers.iter().map(|it| it.published[topic].len()).collect();
+        let (last, last_gaps) = Default::default();
+        self.readers.insert((me, topic), Reader { topic, before, last, last_gaps, watch });
+    }
+
+    fn read(&mut self, me: usize, topic: usize, item: &Item<Note>) {
+        let now = self.tick();
+        let reader = self.readers.get_mut(&(me, topic)).expect("it has subscribed");
+        let (from, note) = match item {
+            Item::Message { from, body } => (from, body),
+            Item::Gap { from, .. } => {
+                self.gaps += usize::from(self.has_begun);
+                reader.last_gaps.insert(*from, now);
+                return;
+            }
+        };
+        self.messages += 1;
+        let (of, number) = (note.publisher.to_native() as usize, note.number.to_native() as usize);
+        let publisher = &self.publishers[of];
+        assert_eq!(*from, publisher.run.0);
+        assert!(number <= publisher.published[topic].len(), "its `publish` has not succeeded");
+        assert!(
+            reader.last.get(&of).is_none_or(|last| last.0 < number),
+            "{number} is out of order"
+        );
+        let (had, since) = reader.position(of);
+        if number > had + 1 {
+            let due = since.max(publisher.published[topic][number - 2]);
+            let is_reported = reader.last_gaps.get(from) > Some(&due);
+            assert!(is_reported, "{number} of {from} follows {had} without a gap");
+        }
+        reader.last.insert(of, (number, now));
+    }
+
+    fn assert_tails_are_reported(&mut self) {
+        for ((me, _), reader) in &mut self.readers {
+            if self.publishers[*me].process.node.upgrade().is_none() {
+                continue;
+            }
+            let runs = reader.runs_in_view();
+            for (of, publisher) in self.publishers.iter().enumerate() {
+                let (published, (had, since)) =
+                    (&publisher.published[reader.topic], reader.position(of));
+                let due = match published.last().filter(|_| published.len() > had) {
+                    Some(last) if publisher.process.node.upgrade().is_some() => *last,
+                    Some(_) if runs.contains(&publisher.run) => publisher.started_at,
+                    _ => continue,
+                };
+                let (from, count) = (publisher.run.0, published.len());
+                let is_reported = reader.last_gaps.get(&from) > Some(&due.max(since));
+                assert!(is_reported, "{had} of the {count} of {from} have come, and no gap");
+            }
+        }
+    }
+}
+
+impl Reader {
+    /// Returns the number of the publisher's message that the next one must follow, and when that
+    /// was read.
+    fn position(&self, publisher: usize) -> (usize, Tick) {
+        let before = self.before.get(publisher).copied().unwrap_or(0);
+        self.last.get(&publisher).copied().unwrap_or((before, 0))
+    }
+
+    fn runs_in_view(&mut self) -> BTreeSet<(NodeId, Epoch)> {
+        let mut members = self.watch.members().members().to_vec();
+        let events = std::iter::from_fn(|| self.watch.try_next());
+        members.extend(events.filter_map(|event| event.member().cloned()));
+        let publishes = |it: &&Member| it.state.is_live() && it.has("chinwag.topics", "1");
+        members.iter().filter(publishes).map(|member| (member.id, member.epoch)).collect()
+    }
+}
+
+async fn publish(oracle: Shared, process: Process, me: usize) {
+    let runtime = process.node.runtime();
+    let mut rng = runtime.rng();
+    while !lock(&oracle).is_over {
+        let topic = rng.index(TOPICS.len());
+        for _ in 0..=rng.below(3) {
+            let number = lock(&oracle).publishers[me].published[topic].len() + 1;
+            let [publisher, number] = [me, number].map(|it| u32::try_from(it).expect("few"));
+            let padding = " ".repeat(if rng.below(60) == 0 { 50_000 } else { 0 });
+            let note = Note { publisher, number, padding };
+            if process.topics.publish(TOPICS[topic], &note).await.is_err() {
+                return;
+            }
+            let oracle = &mut *lock(&oracle);
+            let now = oracle.tick();
+            oracle.publishers[me].published[topic].push(now);
+        }
+        let most = [2, 500][rng.index(2)];
+        runtime.sleep(millis(rng.below_u64(most))).await;
+    }
+}
+
+/// Reads one topic. The second topic's subscription is replaced now and then.
+async fn read(oracle: Shared, process: Process, me: usize, topic: usize, is_prompt: bool) {
+    let runtime = process.node.runtime();
+    let mut rng = runtime.rng();
+    while let Ok(mut notes) = process.topics.subscribe::<Note>(TOPICS[topic]).await {
+        let Some(watch) = process.node.upgrade().map(|node| node.watch()) else { return };
+        lock(&oracle).subscribed(me, topic, watch);
+        while topic == 0 || rng.below(15) > 0 {
+            let Some(item) = notes.next().await else { break };
+            lock(&oracle).read(me, topic, &item);
+            if !is_prompt && rng.below(300) == 0 && !lock(&oracle).is_over {
+                runtime.sleep(secs(10)).await;
+            }
+        }
+        lock(&oracle).readers.remove(&(me, topic));
+        drop(notes);
+        runtime.sleep(millis(rng.below_u64(2))).await;
+    }
+}
+
+fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
+    let node = process.node.upgrade().expect("it runs");
+    let (me, run) = (lock(oracle).publishers.len(), (node.id(), node.epoch()));
+    let (started_at, published) = (lock(oracle).tick(), Default::default());
+    lock(oracle).publishers.push(Publisher {
+        process: process.clone(),
+        run,
+        started_at,
+        published,
+    });
+    node.spawn(publish(oracle.clone(), process.clone(), me));
+    for topic in 0..TOPICS.len() {
+        node.spawn(read(oracle.clone(), process.clone(), me, topic, trouble == Trouble::Keys));
+    }
+}
+
+#[test]
+fn the_topics_keep_their_promises() {
+    check(seeds!(quick: 4, whole: 42), |world| async move {
+        let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));
+        let shared = oracle.clone();
+        let cluster =
+            Cluster::running(&world, HOSTS, move |it| program(&shared, it, trouble)).await;
+        lock(&oracle).has_begun = true;
+        trouble.strike(&cluster).await;
+        lock(&oracle).is_over = true;
+        world.run_for(secs(SETTLES_WITHIN)).await;
+        let oracle = &mut *lock(&oracle);
+        oracle.assert_tails_are_reported();
+        assert!(oracle.messages > 100, "the run is no empty one");
+        assert!(trouble != Trouble::Keys || oracle.gaps == 0, "new keys have caused a gap");
+    });
+}
