@@ -59,6 +59,12 @@ jobs:
         run: "cargo test --locked -p chinwag-tests --test share swarms::"
       - name: Their oracles detect planted defects
         run: fuzz/planted/broken-sharing
+      - name: The oracle of leases, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+        run: cargo test --locked -p chinwag-tests --test leases oracle::no_slot_is_held_twice
+      - name: The tests of leases detect planted defects
+        run: fuzz/planted/broken-leases
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6
