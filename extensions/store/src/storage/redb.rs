@@ -115,6 +115,11 @@ impl RedbStorage {
         unblock(move || {
             if !path.exists() {
                 create(&path)?;
+            } else if let Err(error) = sync_directory_of(&path)
+                && error.kind() != io::ErrorKind::PermissionDenied
+            {
+                // The process that created the file may have died before it synced the directory.
+                return Err(error.into());
             }
             let file = fs::OpenOptions::new().read(true).write(true).open(&path)?;
             if file.metadata()?.len() == 0 {

@@ -22,6 +22,8 @@ impl RedbStorage {
         if !disk.exists(&path)? {
             create(disk, &path)?;
         }
+        // At every start: the process that created the file may have died before this.
+        disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
         let held = Held::new(Backend::new(disk.open(&path)?)?);
         if held.len()? == 0 {
             return Err(RedbError::NotAStore);
@@ -37,8 +39,7 @@ fn create(disk: &Disk, path: &Path) -> Result<(), RedbError> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
     layout::prepare(&open(Backend::new(disk.create(&new)?)?)?)?;
-    disk.rename(&new, path)?;
-    Ok(disk.sync_dir(path.parent().unwrap_or(Path::new("")))?)
+    Ok(disk.rename(&new, path)?)
 }
 
 fn open(backend: impl StorageBackend) -> Result<Database, RedbError> {
