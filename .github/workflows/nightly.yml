@@ -32,6 +32,10 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: "cargo test --locked --release -p chinwag-tests --test store operations::"
+      - name: The store under an operator that makes several changes at once, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
+        run: "cargo test --locked --release -p chinwag-tests --test store operator::"
       - name: Well-behaved programs, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199

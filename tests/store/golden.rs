@@ -113,7 +113,7 @@ async fn the_roster_is_kept_in_the_layout_of_the_release() {
         until_listed(&storage, (5, 0)).await;
         other.leave().await.expect("it leaves");
         until_listed(&storage, (5, LEFT | WAITING)).await;
-        // docs/protocol.md §6.3.12: whoever had left before the upgrade is removed.
+        // docs/protocol.md §6.9.2: whoever had left before the upgrade is removed.
         expected.iter_mut().filter(|(_, flags)| *flags == LEFT).for_each(|it| it.1 |= LOST);
         expected.push((5, LEFT | WAITING));
         assert_eq!(standings(&storage).await, expected, "{release}");

@@ -1,8 +1,8 @@
-//! Replicas that begin with an empty storage (docs/protocol.md §6.3.11, §6.4.6).
+//! Replicas that begin with an empty storage (docs/protocol.md §6.4.6, §6.8.5).
 
 use std::sync::{Arc, Mutex};
 
-use chinwag::Consistency::{All, LocalQuorum, None as Local, Quorum};
+use chinwag::Consistency::{All, LocalQuorum, None as Local, One, Quorum};
 use chinwag::{Bytes, Metadata};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{check, millis, secs};
@@ -102,7 +102,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
         let fleet = Fleet::start(&world, 3, 3, plain).await;
         fleet.stop(2, Stop::Crash, Some(secs(2))).await;
         fleet.keyspace(0).put(1, "acknowledged", Quorum).await.expect("two of three");
-        fleet.stop(0, Stop::Crash, Some(secs(40))).await;
+        fleet.stop(0, Stop::Crash, Some(secs(90))).await;
         fleet.replace_disk(1, Stop::Crash).await;
         world.run_for(secs(20)).await;
         // The state is saved: a restart does not end it.
@@ -117,7 +117,8 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
                 assert!(matches!(refused, ReadError::Select(_)), "{refused}");
             }
         }
-        fleet.keyspace(1).put(2, "x", Quorum).await.expect("a joining replica takes writes");
+        fleet.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");
+        fleet.keyspace(1).put(2, "x", One).await.expect("a joining replica takes writes");
         if world.seed() == 0 {
             fleet.ready(1).await;
             assert_eq!(
@@ -128,7 +129,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
             fleet.store(2).forget(id_of(0)).await.expect("it is away");
             fleet.store(1).forget(id_of(0)).await.expect("it is away");
             assert_eq!(fleet.keyspace(2).get(2, Quorum).await.expect("of two"), bytes("x"));
-            assert!(fleet.store(1).is_ready());
+            fleet.ready(1).await;
         }
     });
 }

@@ -282,7 +282,7 @@ async fn three_that_forget(world: &World) -> Stores {
     Stores::start(world, 3, open, |extension| quick(extension).forget_after(secs(20))).await
 }
 
-/// docs/protocol.md §6.5.5: a restart does not begin the wait for a replica anew that was
+/// docs/protocol.md §6.8.6: a restart does not begin the wait for a replica anew that was
 /// forgotten.
 #[test]
 fn who_was_forgotten_stays_so_when_others_restart() {
@@ -332,9 +332,9 @@ fn who_was_forgotten_and_came_back_counts_again() {
     });
 }
 
-/// docs/protocol.md §6.1.4: a member that says that it is a replica, and has never spoken as one,
-/// counts as long as it is live, and holds back no purge when it has died. A damaged datagram can
-/// make up such a member, or one that is back after it has left.
+/// docs/protocol.md §6.3.8: a member that says that it is a replica, and has never spoken as one,
+/// counts for `All` as long as it is live, and holds back no purge when it has died. A damaged
+/// datagram can make up such a member, or one that is back after it has left.
 #[test]
 fn who_has_never_spoken_counts_no_more_when_it_has_died() {
     for has_left in [false, true] {
@@ -346,6 +346,7 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
                 stores.push(node.add_extension(extension).await.expect("it starts"));
             }
             let keyspace = stores[0].keyspace("k").expect("a name");
+            stores[0].ready().await.expect("it runs");
             stores.truncate(3);
             let see = async |count: usize| {
                 let until = world.now() + secs(60);
@@ -366,7 +367,7 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
             drop(silent);
             see(3).await;
             world.run_for(secs(3)).await;
-            keyspace.delete(1, Quorum).await.expect("three of four");
+            keyspace.delete(1, Quorum).await.expect("it is no voter");
             world.now_goes_wrong().crash(3);
             see(2).await;
             for store in &stores {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod datacake;
+mod deployment;
 mod failing;
 mod fleet;
 mod golden;
@@ -12,9 +13,12 @@ mod levels;
 mod looking;
 mod on_disk;
 mod operations;
+mod operator;
 mod oracle;
 mod removal;
+mod roster;
 mod slow_host;
 mod stories;
 mod suite;
 mod swarm;
+mod watching;

@@ -63,6 +63,10 @@ impl Operator<'_> {
         match operation {
             Add => self.add(if count == 1 && self.spare + 1 < HOSTS { 2 } else { 1 }).await,
             ReplaceDisk => {
+                // With one of three voters away, another one must not be emptied.
+                if let Some(leaver) = self.leaver.take() {
+                    self.forget(leaver).await;
+                }
                 self.fleet.replace_disk(host, how).await;
                 self.catches_up(host).await;
             }
@@ -251,7 +255,7 @@ async fn run(world: &World) -> (Vec<Operation>, usize) {
     (operations, user_log.looked())
 }
 
-/// docs/protocol.md §6.3.6, §6.3.10 to §6.3.12.
+/// docs/protocol.md §6.3.6, §6.3.10, §6.8.
 #[test]
 fn no_read_misses_a_write_while_replicas_come_and_go() {
     let met = Mutex::new((BTreeMap::<Operation, usize>::new(), 0));

@@ -1,4 +1,4 @@
-//! Replicas that leave, die and are forgotten (docs/protocol.md §6.3.12).
+//! Replicas that leave, die and are forgotten (docs/protocol.md §6.8.4, §6.8.6).
 
 use chinwag::Consistency::{All, Quorum};
 use chinwag_sim::{check, secs};
@@ -21,14 +21,17 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
         let refused = keyspace.put(2, "alone", Quorum).await.expect_err("one of three");
         assert!(matches!(refused, WriteError::Select(_)), "{refused}");
         assert!(refused.to_string().contains("`Store::forget`"), "{refused}");
-        assert_eq!(store.missing(), [id_of(1)]);
+        assert_eq!(store.missing(), [id_of(0), id_of(1)]);
         assert!(store.roster().into_values().eq([Left, Left, Ready]));
 
         // A restart does not change it, and the operator's word does.
         fleet.stop(2, Stop::Crash, Some(secs(1))).await;
         world.run_for(secs(8)).await;
         fleet.keyspace(2).put(2, "alone", Quorum).await.expect_err("one of three");
-        fleet.store(2).forget(id_of(1)).await.expect("it has left");
+        for missing in fleet.store(2).missing() {
+            fleet.keyspace(2).put(2, "alone", Quorum).await.expect_err("a voter is missing");
+            fleet.store(2).forget(missing).await.expect("it has left");
+        }
         fleet.keyspace(2).put(2, "alone", Quorum).await.expect("it is all there is");
         assert!(fleet.store(2).is_ready());
     });

@@ -210,7 +210,7 @@ fn a_forgotten_replica_is_cleansed() {
     });
 }
 
-/// docs/protocol.md §6.5.5: when most replicas are restarted together, the one that is left purges
+/// docs/protocol.md §6.5.3: when most replicas are restarted together, the one that is left purges
 /// nothing without them. They would be a majority that knows nothing of it, and the two sides would
 /// refuse each other for ever.
 #[test]
@@ -236,15 +236,15 @@ fn nobody_is_forgotten_while_most_restart() {
     });
 }
 
-/// docs/protocol.md §6.5.5: a cluster that has shrunk to one replica purges again after a while.
+/// docs/protocol.md §6.8.6: a store that has shrunk to two replicas purges again after a while.
 #[test]
-fn replicas_that_have_left_hold_back_purges_for_an_hour() {
+fn a_leaver_among_three_holds_back_purges_for_an_hour() {
     check(0..1, |world| async move {
         let disks = Disks::default();
         let open = move |node: &chinwag::Node| Disk::new(disks.of(node.id()), node);
         let store = Stores::start(&world, 3, open, quick).await.at(0).expect("started");
         store.keyspace("k").expect("a name").delete(1, All).await.expect("all are there");
-        (1..3).for_each(|host| world.now_goes_wrong().leave(host));
+        world.now_goes_wrong().leave(2);
         for (time, purged) in [(3_500, 0), (200, 1)] {
             world.run_for(secs(time)).await;
             assert_eq!(store.stats().purged, purged);
@@ -252,7 +252,7 @@ fn replicas_that_have_left_hold_back_purges_for_an_hour() {
     });
 }
 
-/// docs/protocol.md §6.5.8: a purge without replicas that restart fails, because only replicas
+/// docs/protocol.md §6.5.3: a purge without replicas that restart fails, because only replicas
 /// whose clocks are ahead confirm it. What these have noted keeps nobody out, however many they
 /// are.
 #[test]

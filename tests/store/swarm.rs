@@ -112,7 +112,7 @@ pub(crate) struct Scene<S> {
     /// In what all are to be alike in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
     /// Whether replicas that are away for some seconds, or leave, are forgotten (docs/protocol.md
-    /// §6.5.5).
+    /// §6.8.6).
     pub(crate) forgets: bool,
 }
 
@@ -280,7 +280,7 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
     });
 }
 
-/// docs/protocol.md §6.5.5, §6.5.6: what all replicas have had is kept, and all become equal and
+/// docs/protocol.md §6.5.6, §6.8.6: what all replicas have had is kept, and all become equal and
 /// take writes again.
 #[test]
 fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {

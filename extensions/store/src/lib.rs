@@ -24,7 +24,7 @@ mod storage;
 mod sync;
 
 pub use api::extension::StoreExtension;
-pub use api::keyspace::{Keyspace, Page, Written};
+pub use api::keyspace::{Keyspace, Page, Update, Watcher, Written};
 pub use api::operator;
 pub use api::store::Store;
 pub use chinwag::{Bytes, Consistency};
@@ -33,7 +33,9 @@ pub use model::key::{IntoKey, Key, KeyError};
 pub use model::limits;
 pub use model::stats::Stats;
 pub use replica::OpenError;
-pub use replica::error::{ForgetError, IsKept, LimitError, ReadError, TooFew, WriteError};
+pub use replica::error::{
+    ForgetError, IsKept, LimitError, ReadError, RetireError, TooFew, WriteError,
+};
 pub use replica::repair::{Repaired, repair};
 pub use roster::census::ReplicaState;
 pub use storage::Storage;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::protocol::rng::{Rng, mix};
 use chinwag::{ClusterExtension, Node};
 
 use super::operator::Operator;
@@ -14,9 +13,11 @@ use crate::storage::Storage;
 use crate::storage::any::AnyStorage;
 use crate::sync::exchanger::Exchanger;
 use crate::sync::janitor::Janitor;
+use crate::sync::proposer::Proposer;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 use crate::sync::spread::Spread;
+use crate::sync::{departure, upkeep};
 
 /// A replica of the store, to be added to a node:
 /// `node.add_extension(StoreExtension::new(storage)).await?` gives the [`Store`].
@@ -64,7 +65,7 @@ impl StoreExtension {
     }
 
     /// For how long a replica that is away without having left counts for levels and holds back all
-    /// purges (docs/protocol.md §6.3.12), unless [`Store::forget`] removes it sooner. Default a
+    /// purges (docs/protocol.md §6.8.6), unless [`Store::forget`] removes it sooner. Default a
     /// week.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
@@ -74,9 +75,8 @@ impl StoreExtension {
 }
 
 impl StoreExtension {
-    /// Fixes how many replicas `Quorum` and `All` count, this one included, or as many as are live
-    /// if these are more (docs/protocol.md §6.3.8). By default they count the durable roster. The
-    /// number must be the same on all replicas.
+    /// Says how many replicas there are, this one included. It acts as
+    /// [`replicas_at_least`](Self::replicas_at_least), and overrides that.
     #[must_use]
     pub fn replicas(mut self, count: usize) -> Self {
         self.config.replicas = Some(count);
@@ -84,7 +84,7 @@ impl StoreExtension {
     }
 
     /// Says how many replicas there are at least, this one included: `Quorum` and `All` count so
-    /// many before the durable roster names them (docs/protocol.md §6.3.8). Default 1: a replica
+    /// many even if the roster has fewer voters (docs/protocol.md §6.3.8). Default 1: a replica
     /// that starts first, and alone, is all there is.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
@@ -101,11 +101,9 @@ impl ClusterExtension for StoreExtension {
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);
         let (spread, bell) = Spread::new(config.timeout);
-        let now = node.now();
-        let (shared, open) = Shared::new(replica.clone(), Arc::new(spread), config, now.mono);
-        let shared = Arc::new(shared);
+        let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
-        node.add_service(StoreService { replica: replica.clone() }).map_err(OpenError::Service)?;
+        node.add_service(StoreService::new(shared.clone())).map_err(OpenError::Service)?;
         let store = Store { shared: shared.clone() };
         if let Err(error) = node.add_service(Operator { store: store.clone() }) {
             node.remove_service::<StoreService>();
@@ -115,10 +113,17 @@ impl ClusterExtension for StoreExtension {
             Store::remove_services(node);
             return Err(OpenError::Metadata(error));
         }
-        let seed = mix(node.id().get() ^ mix(node.epoch().get() ^ now.mono.as_nanos()));
+        let runtime = node.runtime();
+        let proposer = Proposer::new(shared.clone(), runtime.rng());
         node.spawn(async move { _ = Janitor::new(replica).run().await });
-        node.spawn(Exchanger::new(shared.clone(), Rng::new(seed), watch, bell, open).run());
-        node.spawn(async move { _ = shared.upkeep().await });
+        node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, bell).run());
+        node.spawn(async move { _ = proposer.run().await });
+        // It fails only if the node is leaving already.
+        if let Ok(guard) = node.leave_guard("chinwag-store") {
+            let shared = shared.clone();
+            node.spawn(async move { _ = departure::on_leave(&shared, guard).await });
+        }
+        node.spawn(async move { _ = upkeep::run(shared).await });
         Ok(store)
     }
 }

@@ -4,7 +4,7 @@ use chinwag::protocol::__into_status;
 
 use crate::model::key::KeyError;
 use crate::replica::OpenError;
-use crate::replica::error::{ForgetError, LimitError, ReadError, TooFew, WriteError};
+use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError, TooFew, WriteError};
 use crate::storage::any::StorageError;
 
 __into_status!(
@@ -13,6 +13,7 @@ __into_status!(
     LimitError,
     OpenError,
     ReadError,
+    RetireError,
     StorageError,
     TooFew,
     WriteError,

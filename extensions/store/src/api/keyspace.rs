@@ -2,6 +2,7 @@
 
 mod looking;
 mod reading;
+mod watching;
 mod writing;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
 pub use looking::Page;
+pub use watching::{Update, Watcher};
 pub use writing::Written;
 
 /// The documents of one name on all replicas. Cheap to clone.

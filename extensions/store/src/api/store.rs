@@ -10,9 +10,9 @@ use super::keyspace::Keyspace;
 use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
-use crate::replica::error::{ForgetError, LimitError, ReadError};
+use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError};
 use crate::roster::census::ReplicaState;
-use crate::roster::phase::Phase;
+use crate::sync::departure;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
@@ -50,7 +50,9 @@ impl Store {
     /// Every replica that this one knows of, itself included, with its state as seen from here.
     pub fn roster(&self) -> BTreeMap<NodeId, ReplicaState> {
         let replica = &self.shared.replica;
-        let Ok(mut states) = replica.states() else { return BTreeMap::new() };
+        let Ok(mut states) = replica.census(|census| census.states()) else {
+            return BTreeMap::new();
+        };
         let own = if self.is_joining() { ReplicaState::Joining } else { ReplicaState::Ready };
         states.insert(replica.me, own);
         states
@@ -59,22 +61,44 @@ impl Store {
     /// The replicas that `Quorum` counts and that are not live. When a read or write finds too few
     /// replicas, start these, or [`forget`](Self::forget) those that are gone for good.
     pub fn missing(&self) -> Vec<NodeId> {
-        let count = self.shared.replica.count();
-        count.map(|count| count.missing()).unwrap_or_default()
+        self.shared.replica.census(|census| census.missing()).unwrap_or_default()
     }
 
-    /// Removes a replica that is gone for good: it no longer counts for levels or holds back
-    /// purges, also after a restart. Call it on each replica; one that misses the call follows once
-    /// most others have had it. A replica that comes back after all counts again.
+    /// Removes a replica that is gone for good, so that it no longer counts for levels or holds
+    /// back purges. A replica that comes back after all joins again.
     ///
-    /// Writes that only removed replicas had are lost, and removed replicas that run together
-    /// behind a partition can form a quorum of their own. So remove one at a time if you can, and
-    /// never one that may still be running.
+    /// If a majority of the voters is live, one call is enough, and it waits for the removal for up
+    /// to the [`timeout`](crate::StoreExtension::timeout). Otherwise this replica saves the mark,
+    /// and the removal follows once every missing voter is forgotten here.
+    ///
+    /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
+    /// still run. So never forget a replica that may be running.
     ///
     /// # Errors
     /// [`ForgetError`] if the replica is live or unknown, or the storage fails.
     pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), ForgetError> {
-        self.shared.forget(id.into()).await
+        // In a task: it locks the state, and the user may stop polling this future.
+        self.shared.replica.to_the_end(departure::forget(self.shared.clone(), id.into())).await?
+    }
+
+    /// Removes this replica for good, and [closes](Self::close) the store. It first hands its
+    /// documents to a voter. Any number of replicas may retire at once, and no `Quorum` write is
+    /// lost. The storage may be deleted afterwards; a store that is opened on it joins again.
+    ///
+    /// It has no deadline, and waits while no majority of the other voters is live. If the future
+    /// is dropped, the replica stays.
+    ///
+    /// # Errors
+    /// [`RetireError::Last`] if there is no other replica, and [`RetireError::Closed`] if the store
+    /// was closed or its node ended first.
+    pub async fn retire(&self) -> Result<(), RetireError> {
+        let store = self.clone();
+        let retired = self.shared.replica.while_wanted(async move {
+            let _retiring = departure::retire(&store.shared).await?;
+            store.clone().close().await;
+            Ok(())
+        });
+        retired.await?
     }
 
     /// Waits until this replica has caught up once since it started: then it has whatever was
@@ -86,21 +110,27 @@ impl Store {
     /// # Errors
     /// [`ReadError::Closed`] if the node ended first.
     pub async fn ready(&self) -> Result<(), ReadError> {
-        self.shared.readiness.check();
-        self.shared.readiness.wait().await;
-        if self.is_ready() { Ok(()) } else { Err(ReadError::Closed) }
+        loop {
+            let stirred = self.shared.replica.stirred();
+            if self.is_ready() {
+                return Ok(());
+            }
+            drop(self.shared.replica.node()?);
+            stirred.await;
+        }
     }
 
     /// Returns whether [`Store::ready`] would not wait.
     pub fn is_ready(&self) -> bool {
         self.shared.readiness.check();
-        self.shared.readiness.is_ready()
+        self.shared.replica.is_ready()
     }
 
     /// A replica that is alone has nothing to catch up with, although it does not vote yet.
     fn is_joining(&self) -> bool {
-        self.shared.replica.phase() != Phase::Voting
-            && !(self.is_ready() && self.replicas().is_empty())
+        let replica = &self.shared.replica;
+        replica.is_joining()
+            && !(self.is_ready() && replica.census(|it| it.is_alone()).unwrap_or(false))
     }
 
     pub(super) fn remove_services(node: &Node) {

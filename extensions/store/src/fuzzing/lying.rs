@@ -16,8 +16,7 @@ use crate::replica::wire::{
     ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned, Ticket,
 };
 use crate::roster::claims::{StampClaim, later};
-use crate::roster::phase::{self, Phase};
-use crate::roster::{AbsenceClaim, RosterClaim};
+use crate::roster::ledger::{self, AbsenceClaim, LedgerClaim};
 use crate::sync::service::StoreService;
 
 mod honest;
@@ -64,7 +63,7 @@ impl Liar {
         let lies = Lies { draw: Box::new(draw), wall, epoch, honest };
         let liar = Self(Arc::new(Mutex::new(lies)));
         node.add_service(liar.clone()).map_err(OpenError::Service)?;
-        node.set_metadata_entry(members::ENTRY.0, members::ENTRY.1).map_err(OpenError::Metadata)?;
+        node.set_metadata_entry(members::KEY, "1").map_err(OpenError::Metadata)?;
         Ok(liar)
     }
 
@@ -226,7 +225,7 @@ impl Lies {
         AbsenceClaim { generation: self.number().into(), horizon: self.number().into() }
     }
 
-    fn roster(&mut self) -> RosterClaim {
+    fn roster(&mut self) -> LedgerClaim {
         if self.is() {
             // Within all bounds, and a lie all the same.
             let stamp = self.stamp().min(later(self.wall, HOUR).get());
@@ -236,9 +235,9 @@ impl Lies {
             let (cleansed, wall) = (generation.into(), WallTime::from_nanos(self.number()).into());
             let floor = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
             let (left, is_cleansed) = (self.some(4, Self::node), self.is());
-            return RosterClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
+            return LedgerClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
         }
-        RosterClaim {
+        LedgerClaim {
             members: self.some(9, |lies| (lies.node(), lies.absence())),
             left: self.some(9, Self::node),
             rest: self.absence(),
@@ -251,9 +250,8 @@ impl Lies {
 
     /// Any phase with any leavers, perhaps cut short.
     fn header(&mut self) -> Vec<u8> {
-        let phase = [Phase::Joining, Phase::Founding, Phase::Voting, Phase::Voting][self.index(4)];
-        let mut header =
-            phase::header(phase, self.is(), &self.some(3, |lies| NodeId::new(lies.node())));
+        let mut header = vec![b"jfe111"[self.index(6)]];
+        header.extend(self.some(3, Self::node).into_iter().flat_map(u64::to_le_bytes));
         header.truncate(self.index(60));
         header
     }
@@ -298,7 +296,7 @@ impl Handler<Read> for Liar {
 impl Handler<Roots> for Liar {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
         let mut lies = lock(&self.0);
-        cx.set_header(phase::HEADER, &lies.header()).expect("it is short");
+        cx.set_header(ledger::HEADER, &lies.header()).expect("it is short");
         let roster = lies.roster();
         Ok(RootsReply { roster, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
     }

@@ -16,6 +16,13 @@ pub(crate) struct Config {
     pub(crate) replicas_min: usize,
 }
 
+impl Config {
+    /// Returns the fewest replicas that a level counts.
+    pub(crate) fn counted_min(&self) -> usize {
+        self.replicas.unwrap_or(self.replicas_min)
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {

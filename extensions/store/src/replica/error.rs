@@ -222,3 +222,21 @@ impl From<Failure> for ForgetError {
         }
     }
 }
+
+/// Why [`Store::retire`](crate::Store::retire) failed.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RetireError {
+    /// No other replica is there to take the documents. The store stays open.
+    #[error("this is the last replica: add another one first, or close the store instead")]
+    Last,
+    /// The node ended, or the store was closed. The replica may still be a voter.
+    #[error("the replica has ended")]
+    Closed,
+}
+
+impl From<Failure> for RetireError {
+    fn from(_: Failure) -> Self {
+        Self::Closed
+    }
+}

@@ -59,6 +59,18 @@ impl Index {
         self.entries.get(&(hash_of(key), key.clone())).map(|held| held.version)
     }
 
+    /// Returns the version of the key's document, unless that is a tombstone.
+    pub(crate) fn document(&self, key: &Key) -> Option<Version> {
+        let held = self.entries.get(&(hash_of(key), key.clone()))?;
+        (!held.is_tombstone).then_some(held.version)
+    }
+
+    /// Returns the keys that have a document and begin with `prefix`, in the order of hashes.
+    pub(crate) fn prefixed<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Key> {
+        let documents = self.entries.iter().filter(|(_, held)| !held.is_tombstone);
+        documents.map(|((_, key), _)| key).filter(move |key| key.as_bytes().starts_with(prefix))
+    }
+
     /// Takes in that this is stored, unless something newer is.
     pub(crate) fn put(&mut self, entry: Entry) {
         let Entry { key, version, is_tombstone } = entry;

@@ -1,22 +1,38 @@
 //! Which members are replicas (docs/protocol.md §6.1.1).
 
+use std::collections::BTreeMap;
+
 use chinwag::{Member, Node, NodeId, State};
 
-use crate::roster::census::Sighting;
-use crate::roster::phase::Phase;
+use crate::roster::census::{Heard, Peer};
 
-/// The entry of metadata that says that a member is a replica, and its value for a voter.
-pub(crate) const ENTRY: (&str, &str) = ("store", Phase::Voting.as_str());
+/// The key of the metadata entry that says that a member is a replica.
+pub(crate) const KEY: &str = "store";
 
-/// Returns what gossip says of a member, if it is a replica.
-pub(crate) fn sighting(member: &Member) -> Option<Sighting<'_>> {
-    let phase = Phase::parse(member.metadata.get(ENTRY.0)?.as_bytes());
-    let (id, epoch, data_center) = (member.id, member.epoch.get(), member.data_center());
-    Some(Sighting { id, epoch, phase, data_center })
+/// Returns the value of that entry. Both have one byte, so a change always fits. Earlier releases
+/// write neither, and read them as joining and voting.
+pub(crate) const fn value(is_joining: bool) -> &'static str {
+    if is_joining { "e" } else { "2" }
+}
+
+fn is_old(value_of_entry: &str) -> bool {
+    matches!(value_of_entry, "1" | "j" | "f")
+}
+
+/// Returns what is known of a member, if it is a replica.
+pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -> Option<Peer<'a>> {
+    let entry = member.metadata.get(KEY)?;
+    Some(Peer {
+        id: member.id,
+        data_center: member.data_center(),
+        is_old: is_old(entry),
+        says_joining: matches!(entry, "e" | "j" | "f"),
+        heard: heard.get(&member.id).filter(|heard| heard.epoch == member.epoch.get()),
+    })
 }
 
 pub(crate) fn is_replica(member: &Member) -> bool {
-    member.metadata.get(ENTRY.0).is_some()
+    member.metadata.get(KEY).is_some()
 }
 
 /// Whether a node that has just started has found the cluster, or looks for none.
@@ -30,9 +46,11 @@ pub(crate) fn replicas(node: &Node) -> Vec<NodeId> {
     members.members().iter().filter(|member| is_replica(member)).map(|member| member.id).collect()
 }
 
-/// The members that have left and are still remembered.
-pub(crate) fn leavers(node: &Node) -> Vec<NodeId> {
+/// Returns the members that have left and are still remembered, each with whether it had a store
+/// of an earlier release.
+pub(crate) fn leavers(node: &Node) -> Vec<(NodeId, bool)> {
     let members = node.members();
     let gone = members.gone().iter().map(|gone| &gone.member);
-    gone.filter(|member| member.state == State::Left).map(|member| member.id).collect()
+    let leaver = |member: &Member| (member.id, member.metadata.get(KEY).is_some_and(is_old));
+    gone.filter(|member| member.state == State::Left).map(leaver).collect()
 }

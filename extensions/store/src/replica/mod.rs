@@ -1,16 +1,16 @@
 //! [`Replica`]: what one node holds, and the rules by which it takes in, gives out and forgets.
 
-mod counting;
 pub(crate) mod error;
 mod gate;
 mod hearing;
 pub(crate) mod index;
-mod joining;
 pub(crate) mod members;
 pub(crate) mod repair;
+mod saving;
 mod shelf;
-mod taking;
+pub(crate) mod taking;
 mod tasks;
+pub(crate) mod watchers;
 pub(crate) mod wire;
 
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_channel::Receiver;
 use chinwag::{Bytes, Clock, Code, Node, NodeId, Status, WeakNode};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use crate::model::config::Config;
 use crate::model::document::{Document, Entry};
@@ -32,14 +34,14 @@ use crate::model::{Logged, lock};
 use crate::replica::index::{Contents, Index};
 use crate::replica::shelf::Shelf;
 use crate::replica::wire::{Doc, Invalid, Origin, OriginClaim, ReadTurn, Ticket};
+use crate::roster::census::Heard;
 use crate::roster::claims::{Bounds, later};
-use crate::roster::votes::Votes;
-use crate::roster::{self, Change, Roster};
+use crate::roster::clocks::Clocks;
+use crate::roster::state::State;
 use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
 
-use counting::FedCensus;
 use gate::Gate;
-use joining::Joining;
+use watchers::Watchers;
 
 /// One replica. Tasks and handlers share it; it does not keep its node alive.
 pub(crate) struct Replica {
@@ -67,17 +69,22 @@ pub(crate) struct Replica {
     purges: AtomicU64,
     /// A permit for each byte of documents that may be on its way into the storage.
     room: Arc<tokio::sync::Semaphore>,
-    /// What is stored of it, or will be before anybody relies on more.
-    roster: Mutex<Arc<Roster>>,
-    /// Held while the roster or the phase is changed and saved.
-    saving: tokio::sync::Mutex<()>,
+    /// Locked after `shelves`.
+    watchers: Watchers,
+    /// The marks as they are saved.
+    state: Mutex<Arc<State>>,
+    /// Held while the state is changed and saved. It is set while a save has not succeeded.
+    saving: tokio::sync::Mutex<bool>,
     turns: AtomicU64,
     pub(crate) config: Config,
     /// What the other replicas have said last.
-    votes: Mutex<Votes>,
-    /// Locked before `votes`.
-    census: Mutex<FedCensus>,
-    joining: Joining,
+    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    clocks: Mutex<Clocks>,
+    /// Whether the node's metadata is to say that it has this replica.
+    is_advertised: Mutex<bool>,
+    is_ready: AtomicBool,
+    /// Wakes the tasks that wait for a change of the census.
+    stir: Notify,
 }
 
 /// Documents read at once where their lengths are not known: 16 MiB at worst.
@@ -115,7 +122,7 @@ impl Replica {
         config: Config,
     ) -> Result<Self, OpenError> {
         let keyspaces = storage.keyspaces().await.map_err(OpenError::Storage)?;
-        let (joining, roster) = Joining::open(&*storage, keyspaces.is_empty()).await?;
+        let state = saving::load(node, &*storage, keyspaces.is_empty()).await?;
         let (storage, is_dropped) = Opened::new(storage);
         // Turns and purges are counted from here on: past those of a store that was closed in the
         // same run.
@@ -135,13 +142,16 @@ impl Replica {
             gate: tokio::sync::RwLock::new(Gate::new(first)),
             purges: AtomicU64::new(first),
             room: Arc::new(tokio::sync::Semaphore::new(TAKEN_LEN_MAX)),
-            roster: Mutex::new(Arc::new(roster)),
-            saving: tokio::sync::Mutex::new(()),
+            watchers: Watchers::default(),
+            state: Mutex::new(Arc::new(state)),
+            saving: tokio::sync::Mutex::new(false),
             turns: AtomicU64::new(first),
             config,
-            votes: Mutex::default(),
-            census: Mutex::new(FedCensus::new(config)),
-            joining,
+            heard: Mutex::default(),
+            clocks: Mutex::default(),
+            is_advertised: Mutex::default(),
+            is_ready: AtomicBool::new(false),
+            stir: Notify::new(),
         };
         for keyspace in keyspaces {
             let index = replica.read_index(&keyspace).await.map_err(OpenError::Storage)?;
@@ -170,6 +180,11 @@ impl Replica {
     pub(crate) async fn close(&self, wake: impl FnOnce()) {
         self.release();
         wake();
+        self.closed().await;
+    }
+
+    /// Waits until the storage has been dropped.
+    pub(crate) async fn closed(&self) {
         let _dropped = self.is_dropped.recv().await;
     }
 
@@ -178,6 +193,18 @@ impl Replica {
         // Its drop is user code, and runs after the lock is released.
         let storage = lock(&self.storage).take();
         drop(storage);
+        self.stir();
+        self.watchers.wake_all();
+    }
+
+    /// Wakes the tasks that wait for a change of the state or of the live replicas.
+    pub(crate) fn stir(&self) {
+        self.stir.notify_waiters();
+    }
+
+    /// Returns a future that is ready after the next [`Replica::stir`], also if it is polled later.
+    pub(crate) fn stirred(&self) -> Notified<'_> {
+        self.stir.notified()
     }
 
     /// Counts a message of a peer that is not allowed, and returns the error that names the field
@@ -195,7 +222,8 @@ impl Replica {
     /// What a message says of this replica. Taken before what is in the message is read, or its
     /// versions chosen (docs/protocol.md §6.5.2). `ticket` is the receiver's, if it has given one.
     pub(crate) fn origin(&self, ticket: Option<Ticket>) -> Result<OriginClaim, Failure> {
-        let (turn, cleansed) = (self.turn()?, self.roster().cleansed);
+        let turn = self.turn()?;
+        let cleansed = lock(&self.state).ledger.cleansed;
         Ok(Origin { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
     }
 
@@ -210,58 +238,6 @@ impl Replica {
         Ok(Bounds::at(self.node()?.now().wall))
     }
 
-    // ---- the roster ----
-
-    pub(crate) fn roster(&self) -> Arc<Roster> {
-        lock(&self.roster).clone()
-    }
-
-    /// Changes the roster, and is ready when the change is durable.
-    pub(crate) async fn amend<T>(
-        &self,
-        change: impl FnOnce(&mut Roster) -> T + Send,
-    ) -> Result<T, StorageError> {
-        let _saving = self.saving.lock().await;
-        let before = self.roster();
-        let mut roster = Roster::clone(&before);
-        let result = change(&mut roster);
-        if roster != *before {
-            // Given up in between, the storage has more than this replica knows of: more than it
-            // has promised.
-            let saved = self.storage()?.save_mark(roster::MARK, roster.to_mark()).await;
-            self.counted(saved)?;
-            *lock(&self.roster) = Arc::new(roster);
-        }
-        Ok(result)
-    }
-
-    /// Notes that `node` has spoken to this replica, before it is given documents (docs/protocol.md
-    /// §6.1.4). `false`: the roster has no room.
-    pub(crate) async fn meet(&self, node: NodeId) -> Result<bool, StorageError> {
-        if node == self.me || self.roster().has_met(node) {
-            return Ok(true);
-        }
-        let amended = self.amend(|roster| {
-            let has_room = roster.add(node, |node| self.is_live(node));
-            // Its last words may be heard after it has left.
-            if self.leavers().contains(&node) {
-                roster.record(node, Change::Left);
-            } else if self.peers().contains(&node)
-                && let Some(standing) = roster.members.get_mut(&node)
-            {
-                (standing.has_left, standing.is_lost) = (false, false);
-            }
-            has_room
-        });
-        amended.await
-    }
-
-    /// As [`Replica::meet`]. That there is no room is an error.
-    pub(crate) async fn must_meet(&self, node: NodeId) -> Result<(), Status> {
-        let has_room = self.meet(node).await.map_err(Failure::Storage)?;
-        if has_room { Ok(()) } else { Err(Status::new(Code::AppError, "the roster is full")) }
-    }
-
     pub(crate) fn is_live(&self, node: NodeId) -> bool {
         node == self.me
             || self.node.upgrade().is_some_and(|view| view.members().get(node).is_some())
@@ -270,11 +246,6 @@ impl Replica {
     /// The other live replicas.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
-    }
-
-    /// The members that have left, as far as the membership remembers.
-    fn leavers(&self) -> Vec<NodeId> {
-        self.node.upgrade().map_or_else(Vec::new, |node| members::leavers(&node))
     }
 
     // ---- giving out ----
@@ -381,7 +352,7 @@ impl Replica {
     }
 
     /// Whether nothing is held, and nothing is on its way into the storage.
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         lock(&self.shelves).values().all(Shelf::is_empty)
     }
 

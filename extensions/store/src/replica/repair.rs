@@ -10,7 +10,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, STAMP_AHEAD_MAX};
 use crate::replica::OpenError;
 use crate::roster::claims::later;
-use crate::roster::{self, Roster};
+use crate::roster::ledger::{self, Ledger};
 use crate::storage::Storage;
 use crate::storage::any::StorageError;
 
@@ -37,10 +37,10 @@ pub struct Repaired {
 pub async fn repair(storage: &impl Storage, wall: WallTime) -> Result<Repaired, OpenError> {
     let failed = |error| OpenError::Storage(StorageError::new(error));
     let mut repaired = Repaired::default();
-    if let Some(mark) = storage.load_mark(roster::MARK).await.map_err(failed)? {
-        let mut roster = Roster::from_mark(mark).ok_or(OpenError::Mark)?;
-        if roster.put_right(wall) {
-            storage.save_mark(roster::MARK, roster.to_mark()).await.map_err(failed)?;
+    if let Some(mark) = storage.load_mark(ledger::MARK).await.map_err(failed)? {
+        let mut ledger = Ledger::from_mark(mark).ok_or(OpenError::Mark)?;
+        if ledger.put_right(wall) {
+            storage.save_mark(ledger::MARK, ledger.to_mark()).await.map_err(failed)?;
             repaired.roster = true;
         }
     }

@@ -13,14 +13,24 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{CLOCK_APART_MAX, TAKEN_LEN_MAX};
 use crate::model::lock;
+use crate::replica::index::Index;
 use crate::replica::shelf::Shelf;
 use crate::replica::wire::{Origin, OriginClaim, ReadTurn, ReplicateReply, Ticket};
+use crate::roster::badge::Badge;
 use crate::roster::claims::later;
 use crate::storage::any::StorageError;
 
 /// A write that is durable here: what its documents say of their sender, the documents, and what
 /// `kept` gave.
-type Kept<T> = (OriginClaim, Vec<(Key, Document)>, T);
+type Kept<T> = ((OriginClaim, Badge), Vec<(Key, Document)>, T);
+
+/// The replica that has sent documents, as it was before it read them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) id: NodeId,
+    pub(crate) origin: Origin,
+    pub(crate) badge: Badge,
+}
 
 /// Returns the bytes of room that documents with these keys and lengths of values need.
 fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
@@ -31,52 +41,48 @@ fn room_for<'a>(documents: impl Iterator<Item = (&'a Key, usize)>) -> u32 {
 }
 
 impl Replica {
-    /// Takes in documents of another replica (docs/protocol.md §6.5.2, §6.5.6), to the end even if
+    /// Takes in documents of another replica (docs/protocol.md §6.5.2, §6.5.5), to the end even if
     /// the caller stops waiting.
     pub(crate) async fn take(
         self: &Arc<Self>,
-        from: NodeId,
-        origin: Origin,
+        from: Sender,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Failure> {
         let value_of = |document: &(Key, Document)| document.1.value.as_ref().map_or(0, Bytes::len);
         let len = room_for(documents.iter().map(|it| (&it.0, value_of(it))));
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
-        let taken = async move { replica.take_in(from, origin, &keyspace, documents).await };
+        let taken = async move { replica.take_in(from, &keyspace, documents).await };
         Ok(self.with_room(len, taken).await??)
     }
 
     async fn take_in(
         &self,
-        from: NodeId,
-        origin: Origin,
+        from: Sender,
         keyspace: &str,
-        documents: Vec<(Key, Document)>,
+        mut documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, StorageError> {
-        if !self.meet(from).await? {
-            return Ok(ReplicateReply::Full);
-        }
         let gate = self.enter(keyspace).await?;
         let epoch = self.node.upgrade().map_or(0, |node| node.epoch().get());
-        if !gate.admits(from, &origin, epoch) {
+        if !gate.admits(from.id, &from.origin, epoch) {
             self.counters().stale += 1;
             return Ok(ReplicateReply::Stale { ticket: Ticket { epoch, purges: gate.purges() } });
-        }
-        if origin.cleansed < self.roster().absence(from).generation {
-            self.counters().forgotten += 1;
-            return Ok(ReplicateReply::Forgotten);
         }
         if !self.make_room(keyspace) {
             return Ok(ReplicateReply::Full);
         }
-        let is_newer = |(key, document): &&(Key, Document)| {
-            self.index(keyspace, |index| index.version(key))
-                .is_some_and(|held| held > document.version)
-        };
-        let newer = u32::try_from(documents.iter().filter(is_newer).count()).unwrap_or(u32::MAX);
+        let held = |key: &Key| self.index(keyspace, |index| index.version(key));
+        let newer = documents.iter().filter(|(key, it)| held(key) > Some(it.version)).count();
+        let count = documents.len();
+        if let Some(floor) = self.state().floor_for(from.id, &from.badge, from.origin.cleansed) {
+            documents.retain(|(key, it)| it.version.stamp > floor || held(key) >= Some(it.version));
+        }
         self.store(keyspace, &documents).await?;
-        Ok(ReplicateReply::Kept { newer })
+        if documents.len() < count {
+            self.counters().forgotten += 1;
+            return Ok(ReplicateReply::Forgotten);
+        }
+        Ok(ReplicateReply::Kept { newer: u32::try_from(newer).unwrap_or(u32::MAX) })
     }
 
     /// Writes for a user of this node: chooses the versions, and keeps the documents durably
@@ -124,10 +130,9 @@ impl Replica {
         values: Vec<(Key, Option<Bytes>)>,
         kept: impl FnOnce(&[(Key, Document)]) -> T,
     ) -> Result<Kept<T>, WriteError> {
-        self.found().await?;
         let _gate = self.enter(keyspace).await?;
         // Under the gate, so that no purge lies between the turn and the look at what is held.
-        let origin = self.origin(None)?;
+        let origin = (self.origin(None)?, self.badge());
         let wall = self.node()?.now().wall;
         if self.is_clock_wrong()? {
             return Err(WriteError::Clock);
@@ -153,7 +158,7 @@ impl Replica {
         wall: WallTime,
         values: Vec<(Key, Option<Bytes>)>,
     ) -> Option<Vec<(Key, Document)>> {
-        let floor = self.roster().floor;
+        let floor = self.state().ledger.floor;
         let mut documents = Vec::with_capacity(values.len());
         for (key, value) in values {
             // The causal clock never runs back. After a jump of the wall clock far ahead and back
@@ -184,10 +189,11 @@ impl Replica {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }
-        self.shelf(keyspace, |shelf| {
-            documents
-                .iter()
-                .for_each(|(key, document)| shelf.index.put(document.entry(key.clone())));
+        self.watched(keyspace, |shelf, watching| {
+            for (key, document) in documents {
+                let put = |index: &mut Index| index.put(document.entry(key.clone()));
+                watching.change(&mut shelf.index, key, put);
+            }
         });
         Ok(())
     }
@@ -219,7 +225,15 @@ impl Replica {
         Ok(self.to_the_end(purged).await??)
     }
 
-    /// Drops documents that were purged, or may have been, while this replica was forgotten
+    /// Raises the floor before a cleansing, and waits for the documents that were let in under the
+    /// lower one (docs/protocol.md §6.5.6).
+    pub(crate) async fn raise_floor(&self, floor: Timestamp) -> Result<(), Failure> {
+        self.amend(|state| state.raise_floor(floor)).await?;
+        drop(self.gate.write().await);
+        Ok(())
+    }
+
+    /// Drops documents that were purged, or may have been, while this replica was no voter
     /// (docs/protocol.md §6.5.6). Says how many.
     pub(crate) async fn cleanse(
         self: &Arc<Self>,
@@ -230,7 +244,9 @@ impl Replica {
         let (replica, keyspace) = (self.clone(), keyspace.to_owned());
         let dropped = async move {
             let _gate = replica.gate.write().await;
-            let is_old = |(_, version): &(Key, Version)| version.stamp <= horizon;
+            // It may have become a founder meanwhile, and a voter drops nothing.
+            let is_joining = replica.is_joining();
+            let is_old = |(_, version): &(Key, Version)| is_joining && version.stamp <= horizon;
             let old = documents.into_iter().filter(is_old).collect();
             let count = replica.forget(&keyspace, old).await?;
             replica.counters().dropped += count as u64;
@@ -253,8 +269,11 @@ impl Replica {
             self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
             return Err(error);
         }
-        Ok(self.shelf(keyspace, |shelf| {
-            entries.iter().filter(|(key, version)| shelf.index.purge(key, *version)).count()
+        Ok(self.watched(keyspace, |shelf, watching| {
+            let purge = |(key, version): &&(Key, Version)| {
+                watching.change(&mut shelf.index, key, |index| index.purge(key, *version))
+            };
+            entries.iter().filter(purge).count()
         }))
     }
 
@@ -284,12 +303,15 @@ impl Replica {
         let _gate = self.gate.write().await;
         if self.is_doubtful(keyspace) {
             let index = self.read_index(keyspace).await?;
-            self.shelf(keyspace, |shelf| (shelf.index, shelf.is_doubtful) = (index, false));
+            self.watched(keyspace, |shelf, watching| {
+                watching.replace(&mut shelf.index, index);
+                shelf.is_doubtful = false;
+            });
         }
         Ok(())
     }
 
-    fn shelf<T>(&self, keyspace: &str, act: impl FnOnce(&mut Shelf) -> T) -> T {
+    pub(super) fn shelf<T>(&self, keyspace: &str, act: impl FnOnce(&mut Shelf) -> T) -> T {
         act(lock(&self.shelves).entry(keyspace.to_owned()).or_default())
     }
 }

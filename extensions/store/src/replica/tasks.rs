@@ -36,7 +36,7 @@ impl Replica {
 
     /// Runs `work` in a task of the node. It goes on if the caller's future is not polled, and ends
     /// if that is dropped.
-    pub(super) async fn while_wanted<T: Send + 'static>(
+    pub(crate) async fn while_wanted<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Failure> {

@@ -11,9 +11,10 @@ use crate::model::limits::{
 };
 use crate::model::range::Range;
 use crate::replica::index::{Contents, Listed};
-use crate::roster::claims::{Bounds, GenerationClaim, StampClaim, TurnClaim};
+use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
 pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
-use crate::roster::{self, Absence};
+use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
+use crate::roster::{Roster, RosterClaim};
 
 /// What every message with documents says of its sender.
 #[message]
@@ -78,9 +79,9 @@ pub(crate) enum ReplicateReply {
     /// They were read before their sender confirmed a purge. Read them again, and show the
     /// ticket.
     Stale { ticket: Ticket },
-    /// Things were purged without the sender, which is to cleanse itself.
+    /// The sender is no voter, and some of the documents may be older than a purged tombstone.
     Forgotten,
-    /// Its roster is full, or it has no room for another keyspace.
+    /// It has no room for another keyspace.
     Full,
 }
 
@@ -105,12 +106,12 @@ pub(crate) struct ReadReply {
 /// The start of an exchange.
 #[message(name = "roots", reply = RootsReply, idempotent)]
 pub(crate) struct Roots {
-    pub(crate) roster: roster::RosterClaim,
+    pub(crate) roster: LedgerClaim,
 }
 
 #[message]
 pub(crate) struct RootsReply {
-    pub(crate) roster: roster::RosterClaim,
+    pub(crate) roster: LedgerClaim,
     /// Each keyspace and the sum of it.
     pub(crate) roots: Vec<(String, u64)>,
 }
@@ -174,8 +175,8 @@ pub(crate) struct Confirm {
     pub(crate) origin: OriginClaim,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// Without whom.
-    pub(crate) without: Vec<(u64, roster::AbsenceClaim)>,
+    /// The absent replicas. Only earlier releases name any.
+    pub(crate) without: Vec<(u64, AbsenceClaim)>,
 }
 
 #[message]
@@ -185,7 +186,7 @@ pub(crate) struct Confirmed {
     pub(crate) stale: Option<Ticket>,
     /// What it sends from now on has this turn or a later one.
     pub(crate) origin: OriginClaim,
-    pub(crate) roster: roster::RosterClaim,
+    pub(crate) roster: LedgerClaim,
 }
 
 /// All have confirmed: forget them.
@@ -195,6 +196,94 @@ pub(crate) struct Purge {
     pub(crate) tombstones: Vec<Named>,
     /// Of which turn on messages of each node are taken.
     pub(crate) turns: Vec<(u64, TurnClaim)>,
+}
+
+/// Adopt this roster if it is newer, and vote on the next one (docs/protocol.md §6.8.3).
+#[message(name = "agree", reply = Agreed, idempotent)]
+pub(crate) struct Agree {
+    pub(crate) roster: RosterClaim,
+    pub(crate) motion: MotionClaim,
+}
+
+#[message]
+pub(crate) enum MotionClaim {
+    Greet,
+    Prepare { ballot: GenerationClaim, removes: Option<u64> },
+    Accept { ballot: GenerationClaim, next: RosterClaim },
+}
+
+/// What a replica asks of another one about the roster.
+#[derive(Clone, Debug)]
+pub(crate) enum Motion {
+    /// Both adopt the newer roster, and nothing else happens.
+    Greet,
+    /// Promise this ballot to a proposer that wants to remove the voter `removes`, if any.
+    Prepare {
+        ballot: u64,
+        removes: Option<NodeId>,
+    },
+    Accept {
+        ballot: u64,
+        next: Roster,
+    },
+}
+
+#[message]
+pub(crate) struct Agreed {
+    pub(crate) roster: RosterClaim,
+    pub(crate) is_granted: bool,
+    pub(crate) promised: GenerationClaim,
+    pub(crate) accepted: Option<(GenerationClaim, RosterClaim)>,
+    /// Since when each absent voter has been away.
+    pub(crate) away: Vec<(u64, ClockClaim)>,
+}
+
+/// The answer to a [`Motion`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Vote {
+    pub(crate) is_granted: bool,
+    pub(crate) promised: u64,
+    pub(crate) accepted: Option<(u64, Roster)>,
+}
+
+impl From<&Motion> for MotionClaim {
+    fn from(motion: &Motion) -> Self {
+        match motion {
+            Motion::Greet => Self::Greet,
+            Motion::Prepare { ballot, removes } => {
+                Self::Prepare { ballot: (*ballot).into(), removes: removes.map(NodeId::get) }
+            }
+            Motion::Accept { ballot, next } => {
+                Self::Accept { ballot: (*ballot).into(), next: next.to_claim() }
+            }
+        }
+    }
+}
+
+impl ArchivedMotionClaim {
+    pub(crate) fn check(&self) -> Result<Motion, Invalid> {
+        Ok(match self {
+            Self::Greet => Motion::Greet,
+            Self::Prepare { ballot, removes } => {
+                let removes = removes.as_ref().map(|id| NodeId::new(id.to_native()));
+                Motion::Prepare { ballot: ballot.check("a ballot")?, removes }
+            }
+            Self::Accept { ballot, next } => {
+                Motion::Accept { ballot: ballot.check("a ballot")?, next: next.check()? }
+            }
+        })
+    }
+}
+
+impl ArchivedAgreed {
+    pub(crate) fn check(&self) -> Result<(Roster, Vote), Invalid> {
+        let accepted = match self.accepted.as_ref() {
+            Some(accepted) => Some((accepted.0.check("a ballot")?, accepted.1.check()?)),
+            None => None,
+        };
+        let promised = self.promised.check("a ballot")?;
+        Ok((self.roster.check()?, Vote { is_granted: self.is_granted, promised, accepted }))
+    }
 }
 
 impl From<Origin> for OriginClaim {
@@ -354,20 +443,6 @@ pub(crate) fn turns(
         return Err(Invalid("the number of turns"));
     }
     Ok(turns.iter().map(|it| (NodeId::new(it.0.to_native()), it.1.of_third())).collect())
-}
-
-/// Whom a purge is to be without.
-pub(crate) fn without(
-    without: &Archived<Vec<(u64, roster::AbsenceClaim)>>,
-    bounds: &Bounds,
-) -> Result<Vec<(NodeId, Absence)>, Invalid> {
-    if without.len() > ROSTER_MAX {
-        return Err(Invalid("the number of nodes that are absent"));
-    }
-    let absence = |it: &Archived<(u64, roster::AbsenceClaim)>| {
-        Ok((NodeId::new(it.0.to_native()), it.1.check(bounds, "an absence")?))
-    };
-    without.iter().map(absence).collect()
 }
 
 impl From<Contents> for Compared {

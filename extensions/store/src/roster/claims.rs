@@ -93,7 +93,7 @@ impl ArchivedStampClaim {
     }
 }
 
-/// The generation of an absence.
+/// The generation of an absence, the number of a roster, or a ballot.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GenerationClaim(u64);
@@ -160,8 +160,8 @@ impl From<WallTime> for ClockClaim {
 }
 
 impl ArchivedClockClaim {
-    /// The reading, for a vote.
-    pub(crate) fn for_vote(&self) -> WallTime {
+    /// Returns the reading. Any time is allowed.
+    pub(crate) fn reading(&self) -> WallTime {
         WallTime::from_nanos(self.0.to_native().saturating_mul(1_000))
     }
 }

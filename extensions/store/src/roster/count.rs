@@ -1,126 +1,115 @@
-//! [`Count`]: the replicas that count at one moment, and how many answers a level needs of them
-//! (docs/protocol.md §6.3.8, §6.3.11).
+//! [`Group`]: how many answers a level needs, and from whom (docs/protocol.md §6.3.8).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chinwag::{Consistency, NodeId};
 
-use super::phase::Phase;
+use super::census::{Census, Peer};
 
-/// Another replica that counts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seat {
-    pub(crate) id: NodeId,
-    pub(crate) is_live: bool,
-    /// Whether reads need not wait for its vote, as far as is known before it answers.
-    pub(crate) is_joining: bool,
-    /// `None` if this run has not seen the replica: it counts in the local data centre.
-    pub(crate) data_center: Option<Arc<str>>,
-}
-
-/// The replicas that count.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Count {
-    /// Their number, with the local one and those that are only configured.
-    pub(crate) total: usize,
-    pub(crate) own: Phase,
-    /// The others that are known: first the live ones.
-    pub(crate) seats: Vec<Seat>,
-}
-
-/// The replicas of which a level needs some: all of them, or those of one data centre.
+/// Replicas of which a level needs some: all of them, or those of one data centre.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// How many of the other replicas must answer.
+    /// How many other replicas must answer.
     pub(crate) needed: usize,
-    /// Whether a read also needs a majority of the voters.
-    is_quorum: bool,
-    /// The phase of the local replica, if it is in the group.
-    own: Option<Phase>,
-    pub(crate) seats: Vec<Seat>,
+    /// The other live replicas whose answers would count.
+    pub(crate) live: Vec<NodeId>,
 }
 
-/// Whether a level depends on how many replicas there are.
-pub(crate) const fn counts(level: Consistency) -> bool {
-    !matches!(level, Consistency::None | Consistency::One | Consistency::Two | Consistency::Three)
+/// Which answers count for a level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Counted {
+    /// Every answer counts.
+    #[default]
+    Copies,
+    /// The answer of any replica counts that holds the same roster.
+    Replicas,
+    /// The answer of a voter counts that holds the same roster and is not joining.
+    Voters,
 }
 
-impl Count {
-    /// Returns the replicas that count and are not live.
-    pub(crate) fn missing(&self) -> Vec<NodeId> {
-        self.seats.iter().filter(|seat| !seat.is_live).map(|seat| seat.id).collect()
+impl Counted {
+    pub(crate) const fn of(level: Consistency) -> Self {
+        use Consistency::{All, EachQuorum, LocalQuorum, None, One, Quorum, Three, Two};
+        match level {
+            None | One | Two | Three => Self::Copies,
+            All => Self::Replicas,
+            Quorum | LocalQuorum | EachQuorum => Self::Voters,
+        }
     }
+}
 
-    /// Returns what `level` needs at a replica in the data centre `local`.
-    pub(crate) fn groups(self, level: Consistency, local: &str) -> Vec<Group> {
-        let needed = match level {
-            Consistency::None => return Vec::new(),
-            Consistency::One => 1,
-            Consistency::Two => 2,
-            Consistency::Three => 3,
-            Consistency::Quorum => self.total / 2,
-            Consistency::All => self.total - 1,
-            Consistency::LocalQuorum | Consistency::EachQuorum => {
-                return self.by_data_center(local, level == Consistency::EachQuorum);
+impl Census<'_> {
+    /// Returns what `level` needs. Without a roster, a level that counts lacks at least one answer.
+    pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
+        let any =
+            |needed| vec![Group { needed, live: self.peers.iter().map(|it| it.id).collect() }];
+        let (voters, least) = (self.roster().voters(), self.config.counted_min());
+        match level {
+            Consistency::None => Vec::new(),
+            Consistency::One => any(1),
+            Consistency::Two => any(2),
+            Consistency::Three => any(3),
+            _ if !self.roster().exists() => {
+                let total = least.max(1 + self.peers.len() + self.missing().len());
+                let needed = if level == Consistency::All { total - 1 } else { total / 2 };
+                vec![Group { needed: needed.max(1), live: Vec::new() }]
             }
-        };
-        let is_quorum = level == Consistency::Quorum;
-        vec![Group { needed, is_quorum, own: Some(self.own), seats: self.seats }]
+            Consistency::All => {
+                let away = self.missing().into_iter().filter(|id| !self.has_left(*id)).count();
+                let lacks_voter = usize::from(self.voting().is_empty());
+                any((self.peers.len() + away.max(lacks_voter)).max(least.saturating_sub(1)))
+            }
+            Consistency::Quorum => vec![self.majority(voters.len().max(least), |_| true)],
+            Consistency::LocalQuorum => self.by_data_center(false),
+            Consistency::EachQuorum => self.by_data_center(true),
+        }
     }
 
     /// Returns the majority of the local data centre, and then of each other one if `with_others`.
-    fn by_data_center(self, local: &str, with_others: bool) -> Vec<Group> {
-        let (mut here, mut others) = (Vec::new(), BTreeMap::<Arc<str>, Vec<Seat>>::new());
-        for seat in self.seats {
-            match seat.data_center.clone().filter(|name| **name != *local) {
-                Some(name) => others.entry(name).or_default().push(seat),
-                None => here.push(seat),
-            }
-        }
-        let total = self.total - others.values().map(Vec::len).sum::<usize>();
-        // The local replica is one of its own majority.
-        let here = Group { needed: total / 2, is_quorum: true, own: Some(self.own), seats: here };
-        let other = |seats: Vec<Seat>| Group {
-            needed: seats.len() / 2 + 1,
-            is_quorum: true,
-            own: None,
-            seats,
+    /// Replicas that are only a configured number count as local, as do voters of an unknown data
+    /// centre. For `with_others`, the latter are a data centre of their own.
+    fn by_data_center(&self, with_others: bool) -> Vec<Group> {
+        let (voters, local) = (self.roster().voters(), Some(self.data_center));
+        let site = |id: NodeId| {
+            let site = voters.get(&id)?.data_center.as_deref();
+            if with_others { site } else { site.or(local) }
         };
-        [here].into_iter().chain(others.into_values().filter(|_| with_others).map(other)).collect()
+        let mut sizes = BTreeMap::new();
+        voters.keys().for_each(|id| *sizes.entry(site(*id)).or_insert(0) += 1);
+        let configured = self.config.counted_min().saturating_sub(voters.len());
+        let here = (local, sizes.remove(&local).unwrap_or(0) + configured);
+        let sites = [here].into_iter().chain(sizes.into_iter().filter(|_| with_others));
+        sites.map(|(name, size)| self.majority(size, |id| site(id) == name)).collect()
+    }
+
+    /// Returns the majority of `size` voters, which `is_among` picks.
+    fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> Group {
+        let own = usize::from(self.state.is_voting() && is_among(self.state.me));
+        let live = self.voting_peers().map(|peer| peer.id).filter(|id| is_among(*id));
+        Group { needed: size / 2 + 1 - own, live: live.collect() }
+    }
+
+    /// Returns whether a level that has too few replicas may get them in a moment, because the
+    /// roster is about to change.
+    pub(crate) fn is_in_flux(&self) -> bool {
+        let (voters, least) = (self.roster().voters().len(), self.config.counted_min());
+        let live = self.peers.len() + 1;
+        if !self.roster().exists() {
+            return 2 * live > least.max(live + self.missing().len());
+        }
+        let is_joining = !self.state.is_voting() || !self.peers.iter().all(|it| self.votes(it));
+        let is_shrinking = || 2 * self.voting().len() <= voters && self.may_change();
+        let is_moving = |peer: &Peer<'_>| self.has_moved(peer.id, peer.data_center);
+        2 * live > least
+            && (is_joining && 2 * live > voters
+                || is_shrinking()
+                || self.has_moved(self.state.me, self.data_center)
+                || self.peers.iter().any(is_moving))
+    }
+
+    /// Returns whether the roster has the voter `id` in another data centre than this one.
+    pub(super) fn has_moved(&self, id: NodeId, data_center: &str) -> bool {
+        let voter = self.roster().voters().get(&id);
+        voter.is_some_and(|voter| voter.data_center.as_deref() != Some(data_center))
     }
 }
-
-impl Group {
-    /// Returns how many more answers a read needs at least. `answer` gives the phase in which a
-    /// replica has answered, if it has.
-    pub(crate) fn lacking(&self, answer: impl Fn(NodeId) -> Option<Phase>) -> usize {
-        let answered = self.seats.iter().filter(|seat| answer(seat.id).is_some()).count();
-        self.needed.saturating_sub(answered).max(self.lacking_votes(answer))
-    }
-
-    /// Returns how many more answers are needed for a majority of the voters. Where there is no
-    /// voter, every live replica must answer.
-    pub(crate) fn lacking_votes(&self, answer: impl Fn(NodeId) -> Option<Phase>) -> usize {
-        if !self.is_quorum {
-            return 0;
-        }
-        let is_emptied = |seat: &Seat| {
-            !seat.is_joining && answer(seat.id).is_some_and(|phase| phase != Phase::Voting)
-        };
-        // A voter may have been emptied because another replica had caught up. So no other one is
-        // taken for joining unless it says so.
-        let is_outdated = self.seats.iter().any(is_emptied);
-        let has_voted = |seat: &&Seat| answer(seat.id) == Some(Phase::Voting);
-        let voted = usize::from(self.own == Some(Phase::Voting))
-            + self.seats.iter().filter(has_voted).count();
-        let silent = || self.seats.iter().filter(|seat| answer(seat.id).is_none());
-        match voted + silent().filter(|seat| is_outdated || !seat.is_joining).count() {
-            0 => silent().filter(|seat| seat.is_live).count(),
-            voters => (voters / 2 + 1).saturating_sub(voted),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests;

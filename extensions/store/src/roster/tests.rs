@@ -1,135 +1,325 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chinwag::protocol::time::{WallTime, nanos};
+use chinwag::{Consistency, Timestamp, View};
+
+use super::badge::{Badge, Holder, Phase};
+use super::census::{Census, Heard, Peer};
+use super::changes::Intent;
+use super::join::JoinMark;
+use super::ledger::{Absence, Statement};
+use super::state::{Agreement, State};
 use super::*;
+use crate::model::config::Config;
 
-fn stamp(raw: u64) -> Timestamp {
-    Timestamp::from_raw(raw)
+const ORIGIN: Lineage = Lineage::drawn(6);
+const DRAWN: Lineage = Lineage::drawn(98);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+fn id(number: u64) -> NodeId {
+    NodeId::new(number)
 }
 
-fn node(id: u64) -> NodeId {
-    NodeId::new(id)
+/// Replicas from 10 on are in another data centre.
+fn site(number: u64) -> &'static str {
+    if number < 10 { "near" } else { "far" }
 }
 
-fn roster_of(nodes: impl IntoIterator<Item = u64>) -> Roster {
-    let mut roster = Roster::default();
-    nodes.into_iter().for_each(|id| assert!(roster.add(node(id), |_| true)));
-    roster
+fn voter(number: u64) -> Voter {
+    Voter { storage: StorageId(100 + number), data_center: Some(site(number).into()) }
+}
+
+fn roster(number: u64, origin: Lineage, voters: &[u64]) -> Roster {
+    Roster::new(number, origin, voters.iter().map(|it| (id(*it), voter(*it))).collect())
+}
+
+fn ids(numbers: &[u64]) -> BTreeSet<NodeId> {
+    numbers.iter().copied().map(id).collect()
+}
+
+/// Returns replica 1 with an empty storage.
+fn empty() -> State {
+    let join = JoinMark { is_joining: true, ..JoinMark::default() };
+    State::open(id(1), (Default::default(), None, join), voter(1).storage)
+}
+
+/// Returns replica 1 once it has adopted a roster of these voters.
+fn holding(voters: &[u64]) -> State {
+    let mut state = empty();
+    state.handle_roster(&roster(7, ORIGIN, voters));
+    state
+}
+
+/// How another replica appears.
+#[derive(Clone, Copy, Debug)]
+enum Other {
+    Votes(u64),
+    Joins(u64),
+    Emptied(u64),
+    Old(u64),
+    Left(u64),
+    LeftOld(u64),
+    Forgotten(u64),
+}
+
+use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Old, Votes};
+
+/// Gives `ask` the census of `state` beside `others`. Absences begin at the time 0.
+fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
+    let (mut state, mut live, mut leavers) = (state.clone(), Vec::new(), Vec::new());
+    for &other in others {
+        let roster = state.roster().id();
+        let holder = |number| Some(Holder { storage: voter(number).storage, roster });
+        let (number, phase, holder) = match other {
+            Votes(number) => (number, Phase::Ready, holder(number)),
+            Joins(number) => (number, Phase::Joining, holder(number)),
+            Emptied(number) => (number, Phase::Joining, holder(number + 50)),
+            Old(number) => (number, Phase::Ready, None),
+            Left(number) | LeftOld(number) => {
+                leavers.push((id(number), matches!(other, LeftOld(_))));
+                continue;
+            }
+            Forgotten(number) => {
+                state.ledger.remove(id(number));
+                continue;
+            }
+        };
+        let statement = Some(Statement { is_cleansed: true, ..Statement::default() }.into());
+        live.push((
+            number,
+            Heard { epoch: 1, badge: Badge { phase, holder }, statement, was_joining: false },
+        ));
+    }
+    let config = Config { replicas_min: least, ..Config::default() };
+    let peers = || {
+        let peers = live.iter().map(|(number, heard)| Peer {
+            id: id(*number),
+            data_center: site(*number),
+            is_old: heard.badge.holder.is_none(),
+            says_joining: heard.badge.is_joining(),
+            heard: Some(heard),
+        });
+        peers.collect()
+    };
+    let before = Census { state: &state, config: &config, data_center: site(1), peers: peers() };
+    let state = before.reviewed(WallTime::from_nanos(0), &leavers);
+    ask(&Census { state: &state, config: &config, data_center: site(1), peers: peers() })
+}
+
+/// docs/protocol.md §6.8.1.
+#[test]
+fn a_replica_outside_a_newer_roster_is_joining() {
+    let mut state = holding(&[1, 2, 3]);
+    assert!(state.is_voting(), "it is a founder");
+    state.handle_roster(&roster(6, ORIGIN, &[2, 3]));
+    assert!(state.is_voting(), "that roster is older");
+    state.handle_roster(&roster(8, ORIGIN, &[2, 3]));
+    assert!(state.join.is_joining && !state.agreement.keeps_all);
+    state.handle_roster(&roster(9, ORIGIN, &[1, 2, 3]));
+    assert!(state.is_seated() && !state.is_voting(), "it has yet to cleanse itself");
+    state.handle_roster(&roster(10, DRAWN, &[2, 3]));
+    assert!(state.agreement.keeps_all, "another store may never have had its documents");
+    state.finish_joining();
+    let reopened =
+        State::open(id(1), (state.ledger, Some(state.agreement), state.join), StorageId(5));
+    assert!(reopened.join.is_joining && reopened.agreement.storage == voter(1).storage);
+}
+
+/// docs/protocol.md §6.8.3.
+#[test]
+fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
+    let mut state = holding(&[1, 2, 3]);
+    let (under, next) = (state.roster().id(), roster(8, ORIGIN, &[1, 2]));
+    assert!(state.handle_prepare(under, 5));
+    assert!(!state.handle_prepare(under, 5) && !state.handle_prepare(next.id(), 6));
+    assert!(!state.handle_accept(under, 4, next.clone()));
+    assert!(!state.handle_accept(under, 5, roster(9, ORIGIN, &[1])), "it skips a number");
+    assert!(state.handle_accept(under, 5, next.clone()) && state.handle_prepare(under, 6));
+    assert_eq!(state.agreement.accepted, Some((5, next.clone())));
+    state.handle_roster(&next);
+    assert_eq!((state.agreement.promised, &state.agreement.accepted), (0, &None));
+    assert!(!state.handle_prepare(under, 7) && state.handle_prepare(next.id(), 1));
+    state.start_joining();
+    assert!(
+        !state.handle_prepare(next.id(), 2) && !state.handle_confirm(next.id(), Timestamp::MAX)
+    );
+}
+
+/// docs/protocol.md §6.3.8: the voters, the others, `replicas_at_least`, the level, and of each
+/// group the answers that are needed of others and those that can be had.
+#[test]
+fn levels_count_voters() {
+    use Consistency::{All, EachQuorum, LocalQuorum, One, Quorum};
+    type Row<'a> = (&'a [u64], &'a [Other], usize, Consistency, &'a [(usize, usize)]);
+    let rows: [Row<'_>; 13] = [
+        (&[1, 2, 3], &[Votes(2), Votes(3)], 1, Quorum, &[(1, 2)]),
+        (&[1, 2, 3], &[Left(2), Left(3)], 1, Quorum, &[(1, 0)]),
+        (&[1, 2, 3], &[Joins(2), Emptied(3), Joins(4)], 1, Quorum, &[(1, 0)]),
+        (&[1, 2, 3], &[Old(2), Old(4)], 1, Quorum, &[(1, 1)]),
+        (&[1, 2], &[Votes(2)], 5, Quorum, &[(2, 1)]),
+        (&[2, 3, 4], &[Votes(2), Votes(3)], 1, Quorum, &[(2, 2)]),
+        (&[1, 2, 3], &[Joins(4)], 1, One, &[(1, 1)]),
+        (&[1, 2, 3], &[Votes(2), Left(3), Joins(4)], 1, All, &[(2, 2)]),
+        (&[1, 2, 3], &[Votes(2)], 1, All, &[(2, 1)]),
+        (&[2], &[Left(2), Joins(3)], 1, All, &[(2, 1)]),
+        (&[1, 2, 10, 11], &[Votes(2)], 1, EachQuorum, &[(1, 1), (2, 0)]),
+        (&[1, 10, 11], &[], 1, LocalQuorum, &[(0, 0)]),
+        (&[10, 11], &[Votes(10), Votes(11)], 1, LocalQuorum, &[(1, 0)]),
+    ];
+    for (voters, others, least, level, expected) in rows {
+        let groups = with(&holding(voters), others, least, |census| census.groups(level));
+        let counts: Vec<_> = groups.iter().map(|it| (it.needed, it.live.len())).collect();
+        assert_eq!(counts, expected, "{voters:?} {others:?} {level:?}");
+    }
+}
+
+/// docs/protocol.md §6.8.4 to §6.8.6, §6.9.3: the voters, the others, the intent of replica 1, the
+/// hours that have passed, and the change that it proposes.
+#[test]
+fn a_replica_proposes_one_change() {
+    use Intent::{HandOver, Leave, Retire, Stay};
+    let remove = |number| Some(Change::Remove(id(number)));
+    let seat = |number, voter| Some(Change::Seat(id(number), voter));
+    let old = Voter { storage: StorageId::UPGRADED, ..voter(4) };
+    type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<Change>);
+    let rows: [Row<'_>; 21] = [
+        (&[1, 2, 3], &[Votes(2)], Stay, 167, None),
+        (&[1, 2, 3], &[Votes(2)], Stay, 168, remove(3)),
+        (&[1, 2, 3], &[], Stay, 168, None),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 0, None),
+        (&[1, 2, 3], &[Votes(2), Left(3)], Stay, 1, remove(3)),
+        (&[1, 2, 3, 4], &[Votes(2), Votes(3), Left(4)], Stay, 0, remove(4)),
+        (&[1, 2, 3], &[Votes(2), Emptied(3)], Stay, 0, remove(3)),
+        (&[1, 2, 3], &[Forgotten(2)], Stay, 0, None),
+        (&[1, 2, 3], &[Forgotten(2), Emptied(3)], Stay, 0, remove(2)),
+        (&[1, 2], &[Left(2)], Stay, 168, None),
+        (&[1, 2], &[LeftOld(2)], Stay, 0, remove(2)),
+        (&[1, 2, 3], &[Old(2), Old(3), Old(4)], Stay, 0, seat(4, old)),
+        (&[1, 2, 3], &[Old(2), Old(4)], Stay, 0, None),
+        (&[1, 2, 3], &[Votes(2), Votes(3)], Leave, 0, None),
+        (&[1, 2, 3], &[Votes(2), Votes(3)], Retire, 0, remove(1)),
+        (&[1, 2, 3], &[Votes(2)], Retire, 0, None),
+        (&[1, 2], &[Votes(2)], Leave, 0, remove(1)),
+        (&[1, 2], &[Votes(2)], HandOver, 0, None),
+        (&[1], &[Joins(2)], Retire, 0, None),
+        (&[2, 3, 4], &[Votes(2), Votes(3)], Stay, 0, remove(4)),
+        (&[2, 3, 10], &[Votes(2), Votes(3)], Stay, 0, seat(1, voter(1))),
+    ];
+    for (voters, others, intent, hours, expected) in rows {
+        let wall = WallTime::from_nanos(nanos(HOUR * hours));
+        let change = with(&holding(voters), others, 1, |census| census.change(intent, wall, true));
+        assert_eq!(change, expected, "{voters:?} {others:?} {intent:?} {hours}");
+    }
+    let early = |census: &Census<'_>| census.change(Stay, WallTime::from_nanos(0), false);
+    assert_eq!(with(&holding(&[2]), &[Votes(2)], 1, early), None, "it has not copied");
+}
+
+/// docs/protocol.md §6.8.4.
+#[test]
+fn a_change_by_a_minority_draws_an_origin() {
+    let origin = |voters: &[u64], others: &[Other]| {
+        with(&holding(voters), others, 1, |it| {
+            it.proposal(Change::Remove(id(2)), DRAWN).id().origin
+        })
+    };
+    assert_eq!(origin(&[1, 2], &[Forgotten(2)]), ORIGIN);
+    assert_eq!(origin(&[1, 2, 3], &[Forgotten(2), Forgotten(3)]), DRAWN);
+    with(&holding(&[1, 2, 3, 4]), &[Votes(2), Emptied(3)], 1, |census| {
+        assert!(!census.decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2])));
+        assert!(census.objects(id(4), id(2)) && !census.objects(id(2), id(2)));
+        assert!(!census.objects(id(2), id(3)) && !census.objects(id(2), id(4)));
+    });
+}
+
+/// docs/protocol.md §6.8.7, §6.9.2.
+#[test]
+fn a_store_is_founded_only_where_none_can_be() {
+    let founded = |state: &State, others: &[Other], least| {
+        let roster = with(state, others, least, |census| census.founding(DRAWN))?;
+        Some((roster.id().number, roster.id().origin, roster.voters().len()))
+    };
+    assert_eq!(founded(&empty(), &[Joins(2)], 3), Some((2, DRAWN, 2)));
+    assert_eq!(founded(&empty(), &[Joins(2)], 4), None);
+    assert_eq!(founded(&empty(), &[Joins(0)], 1), None, "the lowest id founds");
+    assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2)], 1), None);
+    assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
+    assert_eq!(founded(&empty(), &[Old(2)], 1), Some((1, Lineage::UPGRADED, 1)));
+    let mut upgraded = State::open(id(1), Default::default(), StorageId(5));
+    [2, 3].into_iter().for_each(|number| upgraded.ledger.meet(id(number)));
+    assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
+    assert_eq!(founded(&upgraded, &[Old(2)], 1), Some((3, Lineage::UPGRADED, 3)));
+}
+
+/// docs/protocol.md §6.5.5.
+#[test]
+fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
+    let (mut state, floor) = (holding(&[1, 2]), Timestamp::from_raw(9));
+    state.raise_floor(floor);
+    let holder = Holder { storage: voter(2).storage, roster: state.roster().id() };
+    let badge = |phase, holder| Badge { phase, holder: Some(holder) };
+    for (sender, badge, refused) in [
+        (2, badge(Phase::Behind, holder), None),
+        (2, Badge { phase: Phase::Ready, holder: None }, None),
+        (3, Badge { phase: Phase::Ready, holder: None }, Some(floor)),
+        (2, badge(Phase::Joining, holder), Some(floor)),
+        (2, badge(Phase::Ready, Holder { storage: StorageId(1), ..holder }), Some(floor)),
+        (2, badge(Phase::Ready, Holder { roster: RosterId::default(), ..holder }), Some(floor)),
+    ] {
+        assert_eq!(state.floor_for(id(sender), &badge, 0), refused, "{sender} {badge:?}");
+    }
+    let absence = |number| state.ledger.standing(id(number)).absence;
+    assert_eq!(
+        [absence(2), absence(3)],
+        [Absence::default(), Absence { generation: 1, horizon: floor }]
+    );
 }
 
 #[test]
-fn a_mark_is_read_as_it_was_written() {
-    let mut roster = roster_of([3, 9]);
-    let proposal = roster.proposed(&[node(9)], stamp(5));
-    assert!(roster.accept(&proposal, stamp(5), |_| true));
-    roster.members.get_mut(&node(3)).expect("added").has_left = true;
-    roster.members.get_mut(&node(9)).expect("added").is_lost = true;
-    roster.own = Absence { generation: 4, horizon: stamp(2) };
-    roster.cleansed = 3;
-    let mark = roster.to_mark();
-    assert_eq!(Roster::from_mark(mark.clone()), Some(roster));
+fn a_badge_has_fixed_bytes() {
+    let roster = RosterId { number: 2, origin: Lineage(3), digest: 4 };
+    let badge =
+        Badge { phase: Phase::Behind, holder: Some(Holder { storage: StorageId(1), roster }) };
+    let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
+    assert_eq!(&badge.to_header(), bytes);
+    assert_eq!(Badge::parse(&[&bytes[..], b"more"].concat()), Some(badge));
+    assert!((0..bytes.len()).all(|len| Badge::parse(&bytes[..len]).is_none()));
+}
+
+#[test]
+fn the_mark_is_read_as_it_was_written() {
+    let mut state = holding(&[1, 2, 10]);
+    assert!(state.handle_accept(state.roster().id(), 3, roster(8, ORIGIN, &[1, 2])));
+    state.note_away(id(10), WallTime::from_nanos(77)).is_old_leaver = true;
+    let mark = state.agreement.to_mark();
+    assert_eq!(Agreement::from_mark(mark.clone()).as_ref(), Some(&state.agreement));
+    // Files and peers of this release depend on both hashes.
+    assert_eq!(
+        (fnv1a(&mark), state.roster().id().digest),
+        (3_377_453_095_694_409_160, 14_182_054_822_681_152_806)
+    );
     for len in 0..mark.len() {
-        // Whatever is left of it: no panic.
-        let _ = Roster::from_mark(mark.slice(..len));
+        assert_ne!(Agreement::from_mark(mark.slice(..len)).as_ref(), Some(&state.agreement));
     }
-    assert_eq!(Roster::from_mark(Bytes::new()), None);
 }
 
+/// docs/protocol.md §6.6.2.
 #[test]
-fn what_enough_others_have_noted_is_noted() {
-    let mut roster = roster_of([3]);
-    let once = Absence { generation: 1, horizon: stamp(30) };
-    for id in [1, 3, 4] {
-        roster.note(node(id), once, node(1));
-    }
-    assert_eq!((roster.absence(node(3)), roster.own), (once, once));
-    assert_eq!(roster.absence(node(4)), Absence::default(), "it is not in the roster");
-    assert!(!roster.is_cleansed());
-}
-
-/// A proposal names nodes that this replica has seen go itself, and steps that can be counted.
-#[test]
-fn a_proposal_must_be_right_by_what_is_seen_here() {
-    let before = roster_of([7, 8]);
-    let proposal = |generation| [(node(8), Absence { generation, horizon: stamp(10) })];
-    for (generation, is_gone, is_accepted) in [
-        (1, true, true),
-        (1, false, false),
-        (0, true, false),
-        (GENERATION_STEP_MAX, true, true),
-        (GENERATION_STEP_MAX + 1, true, false),
-        (u64::MAX, true, false),
+fn a_roster_beyond_the_limits_is_refused() {
+    let fair = || roster(1, ORIGIN, &[1]).to_claim();
+    let many = (0..=ROSTER_MAX as u64).map(|id| (id, 1, None)).collect();
+    for (field, claim) in [
+        ("the number of the roster", RosterClaim { number: u64::MAX.into(), ..fair() }),
+        ("the number of voters", RosterClaim { number: 0.into(), ..fair() }),
+        ("the number of voters", RosterClaim { voters: Vec::new(), ..fair() }),
+        ("the number of voters", RosterClaim { voters: many, ..fair() }),
+        (
+            "the name of a data centre",
+            RosterClaim { voters: vec![(1, 1, Some("n".repeat(513)))], ..fair() },
+        ),
     ] {
-        let mut roster = before.clone();
-        let accepted = roster.accept(&proposal(generation), stamp(10), |_| is_gone);
-        assert_eq!(accepted, is_accepted, "{generation} {is_gone}");
-        assert_eq!(roster == before, !is_accepted, "{generation} {is_gone}");
-    }
-}
-
-/// docs/protocol.md §6.6.2: others refuse a roster with a generation past the last one, so a
-/// replica that noted one could exchange with nobody.
-#[test]
-fn no_generation_is_past_the_last_one() {
-    let mut roster = roster_of([8]);
-    let last = Absence { generation: GENERATION_MAX, horizon: stamp(10) };
-    roster.note(node(8), last, node(1));
-    roster.rest = last;
-    let proposal = roster.proposed(&[node(8)], stamp(20));
-    assert!(!roster.accept(&proposal, stamp(20), |_| true));
-    assert_eq!(roster.absence(node(8)), last);
-    assert!(roster.accept(&[], stamp(20), |_| true));
-    assert_eq!(roster.rest, Absence { horizon: stamp(20), ..last });
-}
-
-/// Each purge without a node has a generation of its own, so that being cleansed of one is not
-/// taken for being cleansed of the next.
-#[test]
-fn a_proposal_must_be_ahead_of_what_is_known() {
-    let (mut one, mut other) = (roster_of([7, 8]), roster_of([7, 8]));
-    let first = one.proposed(&[node(8)], stamp(10));
-    assert!(one.accept(&first, stamp(10), |_| true) && other.accept(&first, stamp(10), |_| true));
-    let before = one.clone();
-    assert!(!one.accept(&first, stamp(10), |_| true), "the same again");
-    let low = [(node(8), Absence { generation: 2, horizon: stamp(9) })];
-    assert!(!one.accept(&low, stamp(10), |_| true), "a horizon below what is purged");
-    assert_eq!(one, before);
-    let second = other.proposed(&[node(8)], stamp(6));
-    assert_eq!(second, [(node(8), Absence { generation: 2, horizon: stamp(10) })]);
-    assert!(one.accept(&second, stamp(6), |_| true));
-    assert_eq!(one.floor, stamp(10));
-}
-
-/// A full roster makes room, and who is not in it is held to all that is purged from then on.
-#[test]
-fn a_full_roster_makes_room() {
-    let mut roster = roster_of(0..ROSTER_MAX as u64);
-    let new = node(5_000);
-    assert!(!roster.add(new, |_| true), "all are live");
-    assert_eq!(roster.absence(new), Absence::default());
-    roster.members.get_mut(&node(8)).expect("added").has_left = true;
-    assert!(roster.add(new, |id| id != node(8) && id != node(4)));
-    assert!(!roster.members.contains_key(&node(8)), "one that left goes first");
-    assert_eq!(roster.members.len(), ROSTER_MAX);
-    assert_eq!(roster.absence(node(8)).generation, 1, "it comes back as one to be cleansed");
-    assert_eq!(roster.absence(new).generation, 1, "as may be this one");
-    assert!(roster.accept(&[], stamp(70), |_| true));
-    assert_eq!(roster.absence(node(8)), Absence { generation: 2, horizon: stamp(70) });
-}
-
-/// docs/protocol.md §6.5.8: what most others have not noted is taken back, but no generation is
-/// used twice.
-#[test]
-fn a_purge_that_failed_is_taken_back() {
-    let at = |generation, horizon| Absence { generation, horizon: stamp(horizon) };
-    for (noted, at_most, cleansed, left) in [
-        (at(1, 10), at(0, 0), 0, at(0, 0)),
-        (at(3, 10), at(2, 5), 0, at(2, 5)),
-        (at(3, 10), at(0, 0), 2, at(2, 0)),
-        (at(3, 10), at(0, 0), 3, at(3, 10)),
-        (at(3, 10), at(4, 20), 0, at(3, 10)),
-    ] {
-        let mut roster = roster_of([7, 8]);
-        roster.note(node(8), noted, node(1));
-        roster.take_back(node(8), at_most, cleansed);
-        assert_eq!(roster.absence(node(8)), left, "{noted:?} {at_most:?} {cleansed}");
-        assert_eq!(roster.absence(node(7)), Absence::default());
+        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&claim).expect("in memory").to_vec();
+        let view = View::<RosterClaim>::new(bytes.into()).expect("whole");
+        assert_eq!(view.check(), Err(Invalid(field)));
     }
 }

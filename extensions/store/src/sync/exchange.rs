@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Client, Code, Handler, Message, NodeId, Received, Status, Timestamp};
+use chinwag::{Client, Code, Handler, Message, NodeId, Received, Reply, Status, Timestamp};
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
@@ -19,13 +19,15 @@ use crate::model::limits::{
 use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::index::Listed;
+use crate::replica::taking::Sender;
 use crate::replica::wire::{
     self, ArchivedCompared, ArchivedFetched, ArchivedReplicateReply, ArchivedRootsReply, Compare,
     Fetch, Invalid, Origin, Replicate, ReplicateReply,
 };
 use crate::replica::{Failure, Replica};
-use crate::roster::Absence;
-use crate::roster::phase::Phase;
+use crate::roster::badge::{Badge, Phase};
+use crate::roster::ledger::Statement;
+use crate::roster::state::State;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
@@ -36,8 +38,8 @@ const TOO_LONG: &str = "the exchange took too long, and goes on with the next on
 /// Why an exchange ended that has used up its questions.
 const IDLE: &str = "not allowed: an exchange that moves nothing";
 
-/// Why an exchange ended whose peer has started again with an empty storage.
-const EMPTIED: &str = "the peer has lost its storage during the exchange";
+/// Why an exchange ended whose peer has become joining, or has another storage.
+const EMPTIED: &str = "the peer has lost its storage or its vote during the exchange";
 
 /// After so many questions, what was found is moved although it fills no message. An exchange that
 /// stops goes on from the last such place.
@@ -46,6 +48,14 @@ const ROUNDS_MAX: usize = 16;
 /// Whether an exchange that has ended with `status` can go on at once.
 pub(crate) fn is_unfinished(status: &Status) -> bool {
     [TOO_LONG, IDLE, EMPTIED, NOT_A_REPLICA].contains(&&*status.message)
+}
+
+/// What an exchange is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Equalise,
+    /// The local replica is about to go. It only sends, and only to a voter.
+    HandOver,
 }
 
 /// An exchange under way.
@@ -66,11 +76,21 @@ pub(crate) struct Exchange<'a> {
 struct Terms {
     /// The run of the peer.
     epoch: Option<u64>,
-    /// The phase of the peer at the start. Nothing is pushed to a joining replica: it pulls.
-    phase: Phase,
-    /// Set while this replica cleanses itself of this absence: documents up to the horizon that the
-    /// peer has nothing of are dropped, and nothing is sent.
-    cleansing: Option<Absence>,
+    /// The badge of the peer at the start.
+    badge: Badge,
+    fetches: bool,
+    surplus: Surplus,
+}
+
+/// What becomes of the documents that the peer lacks, or holds in an older version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Surplus {
+    /// They stay where they are. A peer that is catching up fetches them from one replica.
+    Kept,
+    /// Those past this stamp are sent.
+    Sent(Timestamp),
+    /// Those up to this floor are dropped, because this replica cleanses itself.
+    Dropped(Timestamp),
 }
 
 /// How far the comparison with one peer has come (docs/protocol.md §6.4.5). It takes the keyspaces
@@ -92,71 +112,93 @@ struct Differences {
     compare: Vec<Range>,
     /// Ranges to fetch.
     fetch: Vec<Range>,
-    /// Keys to send.
-    push: Vec<Entry>,
-    /// Keys that the peer has nothing of.
-    missing: Vec<Entry>,
+    /// Keys that the peer lacks, or holds in an older version.
+    surplus: Vec<Entry>,
 }
 
 impl Differences {
     /// Whether nothing waits to be moved.
     const fn is_moved(&self) -> bool {
-        self.fetch.is_empty() && self.push.is_empty() && self.missing.is_empty()
+        self.fetch.is_empty() && self.surplus.is_empty()
     }
 }
 
 impl<'a> Exchange<'a> {
-    /// Makes this replica and `peer` equal, as far as nothing is written meanwhile. If everything
-    /// was compared, it returns the phase that the peer had at the start.
-    pub(crate) async fn run(shared: &'a Shared, peer: NodeId) -> Result<Option<Phase>, Status> {
+    /// Makes this replica and `peer` equal, as far as nothing is written meanwhile.
+    pub(crate) async fn run(
+        shared: &'a Shared,
+        peer: NodeId,
+        purpose: Purpose,
+    ) -> Result<(), Status> {
         let (replica, timeout) = (&shared.replica, shared.config.timeout);
+        let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
+        let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
+        if !badge.holds(replica.state().roster().id()) {
+            let until = replica.node()?.now().mono + timeout;
+            peers::greet(replica, peer, until).await?;
+            (reply, theirs, badge) = peers::ask_roots(replica, &client).await?;
+        }
+        let roots = replica.checked(roots_of(&reply.body))?;
+        let is_handing_over = purpose == Purpose::HandOver;
+        // A replica that catches up has one source at a time, or each would send it everything.
+        let is_behind = replica.badge().phase != Phase::Ready && !is_handing_over;
+        let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
+        let state = replica.state();
+        let is_voter = badge.counts_in(state.roster(), peer) && theirs.is_cleansed;
+        if is_handing_over && !badge.votes_in(state.roster(), peer) {
+            return Err(Status::new(Code::AppError, EMPTIED));
+        }
+        if badge.is_joining() && replica.census(|census| !census.voting().is_empty())? {
+            // It fetches what it lacks and sends what it has written, in its own exchanges.
+            return Ok(());
+        }
+        let surplus = match badge.phase == Phase::Ready || is_handing_over {
+            true if state.join.is_joining => Surplus::Sent(theirs.floor),
+            true => Surplus::Sent(Timestamp::default()),
+            false => Surplus::Kept,
+        };
+        // A batch takes a slow link far longer than a user waits for a write.
         let time_max = timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
         let node = replica.node()?;
-        let client = node.client::<StoreService>(peer).timeout(timeout);
-        let deadline = node.now().mono + time_max;
+        let (client, deadline) = (client.timeout(time_max), node.now().mono + time_max);
         let epoch = node.members().get(peer).map(|member| member.epoch.get());
         drop(node);
-        let reply = peers::ask_roots(replica, &client).await?;
-        let roots = replica.checked(roots_of(&reply.body))?;
-        let theirs = peers::listen(replica, peer, &reply).await?;
-        let (phase, roster) = (peers::phase_of(&reply.headers), replica.roster());
-        if !theirs.is_cleansed || roster.absence(peer).generation > theirs.cleansed {
-            // It will cleanse itself first, with somebody else or in an exchange that it begins.
-            return Ok(None);
-        }
-        if phase != Phase::Voting && shared.readiness.has_caught_up() {
-            // It fetches what it lacks and pushes what it has written, in its own exchanges.
-            return Ok(None);
-        }
-        // A batch takes a slow link far longer than a user waits for a write.
-        let client = client.timeout(time_max);
-        let (terms, idle) = (Terms { epoch, phase, cleansing: None }, AtomicUsize::new(0));
+        let (terms, idle) = (Terms { epoch, badge, fetches: !is_handing_over, surplus }, 0.into());
         let mut exchange = Self { shared, replica, client, peer, terms, deadline, idle };
-        if !roster.is_cleansed() {
-            // A joining peer lacks documents that are not deleted. So may one that was not asked
-            // about the last purge without this replica (docs/protocol.md §6.5.6).
-            let is_behind = theirs.absence(replica.me).generation < roster.own.generation;
-            if phase != Phase::Voting || is_behind {
-                return Ok(None);
-            }
-            exchange.cleanse(roster.own, &roots).await?;
+        if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
+            exchange.cleanse(&state, &theirs, &roots).await?;
         }
-        exchange.keyspaces(&roots).await.map(|()| Some(phase))
+        exchange.keyspaces(&roots).await?;
+        if is_voter && !is_handing_over {
+            shared.readiness.note_compared(peer, state.roster().id());
+        }
+        Ok(())
     }
 
-    async fn cleanse(&mut self, own: Absence, roots: &BTreeMap<String, u64>) -> Result<(), Status> {
-        tracing::warn!(
-            target: "chinwag::store",
-            local = %self.replica.me,
-            "this replica was away for so long that deletes were forgotten without it: it drops \
-             what node {} no longer has",
-            self.peer,
-        );
-        self.terms.cleansing = Some(own);
-        self.keyspaces(roots).await?;
-        self.terms.cleansing = None;
-        let cleansed = self.replica.amend(|it| it.cleansed = it.cleansed.max(own.generation));
-        Ok(cleansed.await.map_err(Failure::Storage)?)
+    /// Takes the peer's floor, and drops the documents up to it that the peer lacks
+    /// (docs/protocol.md §6.5.6).
+    async fn cleanse(
+        &mut self,
+        state: &State,
+        theirs: &Statement,
+        roots: &BTreeMap<String, u64>,
+    ) -> Result<(), Status> {
+        let replica = self.replica;
+        // Under an earlier release, the peer may have missed the same purges as this replica.
+        let agreed = replica.census(|census| census.own_absence())?;
+        if theirs.absence(replica.me).generation < agreed.generation {
+            return Ok(());
+        }
+        replica.raise_floor(theirs.floor).await?;
+        if theirs.floor > Timestamp::default() && !state.agreement.keeps_all {
+            let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
+            self.keyspaces(roots).await?;
+            self.terms.surplus = surplus;
+        }
+        let generation = state.ledger.own.generation;
+        replica.amend(|it| it.ledger.cleansed = it.ledger.cleansed.max(generation)).await?;
+        self.shared.readiness.note_cleansed(state.roster().id());
+        Ok(())
     }
 
     /// Compares all keyspaces, from where the last exchange with the peer has stopped. One that is
@@ -197,7 +239,9 @@ impl<'a> Exchange<'a> {
     async fn keyspace(&self, name: &str, theirs: u64, last: &mut u64) -> Result<(), Status> {
         self.replica.make_sure(name).await.map_err(Failure::Storage)?;
         // A peer that is copying, too, has only the first keys.
-        let may_copy = self.replica.phase() != Phase::Voting && self.terms.phase != Phase::Joining;
+        let may_copy = self.terms.fetches
+            && self.replica.is_joining()
+            && self.terms.badge.phase != Phase::Joining;
         let ours = self.replica.index(name, |index| index.sum(Range::ALL).sum);
         if may_copy && theirs != 0 && theirs != ours {
             self.copy(name).await?;
@@ -267,7 +311,7 @@ impl<'a> Exchange<'a> {
             return self.missing(name, range, &BTreeMap::new(), differences).await;
         }
         if ours.count == 0 {
-            differences.fetch.push(range);
+            differences.fetch.extend(self.terms.fetches.then_some(range));
             return self.move_some(name, differences).await;
         }
         differences.compare.push(range);
@@ -297,7 +341,9 @@ impl<'a> Exchange<'a> {
             let is_older = |version: &Version| {
                 ours.len() == 1 && versions.len() == 1 && ours[0].version > *version
             };
-            if versions.iter().any(|version| !is_ours(version) && !is_older(version)) {
+            if self.terms.fetches
+                && versions.iter().any(|version| !is_ours(version) && !is_older(version))
+            {
                 differences.fetch.push(Range::one(*hash));
                 self.move_some(name, differences).await?;
             }
@@ -313,7 +359,7 @@ impl<'a> Exchange<'a> {
         theirs: &BTreeMap<u64, Vec<Version>>,
         differences: &mut Differences,
     ) -> Result<(), Status> {
-        if self.terms.phase != Phase::Voting {
+        if self.terms.surplus == Surplus::Kept {
             return Ok(());
         }
         let mut after: Option<Key> = None;
@@ -323,10 +369,9 @@ impl<'a> Exchange<'a> {
             after = entries.last().map(|entry| entry.key.clone());
             for entry in entries {
                 match theirs.get(&hash_of(&entry.key)) {
-                    None => differences.missing.push(entry),
                     Some(versions) if versions.contains(&entry.version) => {}
                     Some(versions) if versions.len() == 1 && versions[0] > entry.version => {}
-                    Some(_) => differences.push.push(entry),
+                    _ => differences.surplus.push(entry),
                 }
             }
             self.move_some(name, differences).await?;
@@ -340,8 +385,7 @@ impl<'a> Exchange<'a> {
 
     /// Moves what fills a message.
     async fn move_some(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
-        let Differences { fetch, push, missing, .. } = &*differences;
-        if fetch.len() >= RANGES_MAX || push.len() >= BATCH_MAX || missing.len() >= BATCH_MAX {
+        if differences.fetch.len() >= RANGES_MAX || differences.surplus.len() >= BATCH_MAX {
             self.move_all(name, differences).await?;
         }
         Ok(())
@@ -350,21 +394,26 @@ impl<'a> Exchange<'a> {
     async fn move_all(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
         let rest =
             Differences { compare: take(&mut differences.compare), ..Differences::default() };
-        let Differences { fetch, mut push, missing, .. } = replace(differences, rest);
+        let Differences { fetch, mut surplus, .. } = replace(differences, rest);
         for ranges in fetch.chunks(RANGES_MAX) {
             self.fetch(name, ranges).await?;
         }
-        let Some(Absence { horizon, .. }) = self.terms.cleansing else {
-            push.extend(missing);
-            for entries in push.chunks(BATCH_MAX) {
-                self.push(name, entries.iter().map(|entry| entry.key.clone()).collect()).await?;
+        match self.terms.surplus {
+            Surplus::Kept => {}
+            Surplus::Sent(floor) => {
+                surplus.retain(|entry| entry.version.stamp > floor);
+                for entries in surplus.chunks(BATCH_MAX) {
+                    self.push(name, entries.iter().map(|entry| entry.key.clone()).collect())
+                        .await?;
+                }
             }
-            return Ok(());
-        };
-        // A tombstone cannot bring anything back: it stays.
-        let documents = missing.into_iter().filter(|entry| !entry.is_tombstone);
-        let documents = documents.map(|entry| (entry.key, entry.version)).collect();
-        self.replica.cleanse(name, documents, horizon).await?;
+            Surplus::Dropped(floor) => {
+                // A tombstone cannot bring anything back: it stays.
+                let documents = surplus.into_iter().filter(|entry| !entry.is_tombstone);
+                let documents = documents.map(|entry| (entry.key, entry.version)).collect();
+                self.replica.cleanse(name, documents, floor).await?;
+            }
+        }
         Ok(())
     }
 
@@ -404,19 +453,20 @@ impl<'a> Exchange<'a> {
         if documents.iter().any(is_newer) {
             self.idle.store(0, Relaxed);
         }
-        self.replica.take(self.peer, origin, name, documents).await
+        let sender = Sender { id: self.peer, origin, badge: self.terms.badge };
+        self.replica.take(sender, name, documents).await
     }
 
     async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
         let (mut is_again, mut ticket) = (false, None);
         while !keys.is_empty() {
             self.may_ask()?;
-            let origin = self.replica.origin(ticket)?;
+            let (origin, badge) = (self.replica.origin(ticket)?, self.replica.badge());
             let got = self.replica.get_some(name, &keys).await.map_err(Failure::Storage)?;
             let documents = self.replica.docs(&got)?;
             let count = documents.len();
             let message = Replicate { origin, keyspace: name.to_owned(), documents };
-            match *self.client.call(&message).await? {
+            match *self.body_of(peers::send(&self.client, &message, badge).await?)? {
                 ArchivedReplicateReply::Kept { newer } => {
                     if (newer.to_native() as usize) < count {
                         self.idle.store(0, Relaxed);
@@ -434,15 +484,21 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Asks what the peer holds. A peer that has lost its storage since the start would seem to
-    /// have nothing that is missing here.
+    /// Asks what the peer holds.
     async fn ask<M: Message>(&self, question: &M) -> Result<Received<M::Reply>, Status>
     where
         StoreService: Handler<M>,
     {
         self.may_ask()?;
-        let reply = self.client.request::<M>(question).send().await?;
-        if peers::phase_of(&reply.headers) < self.terms.phase {
+        self.body_of(self.client.request::<M>(question).send().await?)
+    }
+
+    /// Returns the body of an answer. A peer that has lost its storage since the start would seem
+    /// to have nothing that is missing here.
+    fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
+        let (then, now) = (self.terms.badge, self.replica.checked(Badge::of(&reply.headers))?);
+        let storage = |badge: Badge| badge.holder.map(|holder| holder.storage);
+        if storage(now) != storage(then) || now.is_joining() && !then.is_joining() {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
         Ok(reply.body)

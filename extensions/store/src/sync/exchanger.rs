@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_channel::{Receiver, Sender};
+use async_channel::Receiver;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, nanos};
 use chinwag::{Event, NodeId, Watch};
 use futures_lite::future::or;
 
-use super::exchange::{Exchange, is_unfinished};
-use super::peers;
+use super::exchange::{Exchange, Purpose, is_unfinished};
 use super::shared::Shared;
 use super::survey::LOOK_AGAIN;
 use crate::model::limits::EXCHANGES_MAX;
 use crate::model::lock;
 use crate::replica::{Failure, members};
-use crate::roster::phase::Phase;
+use crate::roster::badge::Phase;
+use crate::roster::census::{Census, Peer};
 
 /// Begins exchanges: with a replica drawn by chance now and then, and soon with one that came, or
 /// that something could not be sent to.
@@ -31,8 +31,6 @@ pub(crate) struct Exchanger {
     /// When the next exchange with a replica drawn by chance is, whoever is due meanwhile: a
     /// replica that fails is due again and again.
     regular_at: Instant,
-    /// Dropped with this: whoever waits for the replica to be ready waits no more.
-    _open: Sender<()>,
 }
 
 enum Wake {
@@ -42,19 +40,13 @@ enum Wake {
 }
 
 impl Exchanger {
-    pub(crate) fn new(
-        shared: Arc<Shared>,
-        rng: Rng,
-        watch: Watch,
-        bell: Receiver<()>,
-        open: Sender<()>,
-    ) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, rng: Rng, watch: Watch, bell: Receiver<()>) -> Self {
         let running = Arc::default();
-        Self { shared, rng, watch, bell, running, regular_at: Instant::FAR_FUTURE, _open: open }
+        Self { shared, rng, watch, bell, running, regular_at: Instant::FAR_FUTURE }
     }
 
     pub(crate) async fn run(mut self) {
-        self.look().await;
+        self.look();
         let Some(now) = self.now() else { return };
         self.regular_at = now + self.about(self.shared.config.exchange_interval);
         while let Some(peer) = self.wait().await {
@@ -64,15 +56,10 @@ impl Exchanger {
         }
     }
 
-    /// Notes who has left and who is there, where no event says so: at the start, and after events
-    /// were shed. An exchange is due with each replica that is there: this one may have missed
-    /// anything.
-    async fn look(&self) {
-        let _counted = self.shared.replica.note_leavers().await;
-        for peer in self.shared.replica.peers() {
-            self.shared.replica.came_back(peer);
-            self.shared.spread.ring(peer);
-        }
+    /// Makes an exchange due with each replica: at the start, and after events were shed. This one
+    /// may have missed anything.
+    fn look(&self) {
+        self.shared.replica.peers().into_iter().for_each(|peer| self.shared.spread.ring(peer));
     }
 
     /// Begins an exchange beside those that are under way (docs/protocol.md §6.4.3).
@@ -83,14 +70,8 @@ impl Exchanger {
             UnderWay { peer, running: self.running.clone(), shared: self.shared.clone() };
         node.spawn(async move {
             let shared = &under_way.shared;
-            match Exchange::run(shared, peer).await {
-                Ok(compared) => {
-                    shared.replica.counters().exchanges += 1;
-                    if let Some(phase) = compared {
-                        shared.readiness.compared(peer, phase);
-                        shared.readiness.advance().await;
-                    }
-                }
+            match Exchange::run(shared, peer, Purpose::Equalise).await {
+                Ok(()) => shared.replica.counters().exchanges += 1,
                 Err(status) => {
                     shared.replica.counters().exchanges_failed += 1;
                     if is_unfinished(&status) {
@@ -111,11 +92,10 @@ impl Exchanger {
             if std::mem::take(&mut is_due) {
                 // Not all at once: whoever came is new to everybody.
                 let now = self.now()?;
-                // A new store has no voter until its replicas have had their exchanges.
-                let is_new =
-                    self.shared.is_starting(now) && self.shared.replica.phase() != Phase::Voting;
-                due_at =
-                    due_at.min(now + self.about(if is_new { soon.min(LOOK_AGAIN) } else { soon }));
+                // Reads, writes or a ballot may wait for this exchange.
+                let is_urgent = !self.shared.readiness.wanted().is_empty();
+                due_at = due_at
+                    .min(now + self.about(if is_urgent { soon.min(LOOK_AGAIN) } else { soon }));
             }
             // While there is no room, the end of an exchange rings.
             let regular_at = if self.has_room() { self.regular_at } else { Instant::FAR_FUTURE };
@@ -140,7 +120,7 @@ impl Exchanger {
                 }
                 Wake::Bell => is_due = self.is_due(),
                 Wake::Event(event) => {
-                    self.hear(event?).await.ok()?;
+                    self.hear(&event?).ok()?;
                     is_due = self.is_due();
                 }
             }
@@ -151,16 +131,32 @@ impl Exchanger {
         Some(self.shared.replica.node().ok()?.now().mono)
     }
 
-    /// A joining replica has one peer at a time, or each would send it everything (docs/protocol.md
-    /// §6.4.6).
     fn has_room(&self) -> bool {
-        let is_joining = self.shared.replica.phase() != Phase::Voting;
-        lock(&self.running).len() < if is_joining { 1 } else { EXCHANGES_MAX }
+        lock(&self.running).len() < EXCHANGES_MAX
+    }
+
+    /// Returns the replicas with which no exchange begins now. While this replica catches up, those
+    /// in other data centres wait for the voters nearby (docs/protocol.md §6.4.6).
+    fn held_back(&self) -> BTreeSet<NodeId> {
+        let (mut held, replica) = (lock(&self.running).clone(), &self.shared.replica);
+        if replica.badge().phase == Phase::Ready {
+            return held;
+        }
+        let far = |census: &Census<'_>| {
+            let is_near = |peer: &Peer<'_>| peer.data_center == census.data_center;
+            let is_busy = |id| held.contains(&id) || self.shared.spread.is_rung(id);
+            let waits = census.voting_peers().any(|peer| is_near(peer) && is_busy(peer.id));
+            let far = census.peers.iter().filter(|peer| waits && !is_near(peer));
+            far.map(|peer| peer.id).collect::<Vec<_>>()
+        };
+        let far = replica.census(far).unwrap_or_default();
+        held.extend(far);
+        held
     }
 
     /// Whether an exchange is due that has room.
     fn is_due(&self) -> bool {
-        self.has_room() && self.shared.spread.is_due(&lock(&self.running))
+        self.has_room() && self.shared.spread.is_due(&self.held_back())
     }
 
     /// A replica drawn by chance if it is time for one, or else who is due; nobody if there is no
@@ -169,62 +165,33 @@ impl Exchanger {
         if !self.has_room() {
             return None;
         }
-        let (running, shared) = (lock(&self.running).clone(), self.shared.clone());
-        // Peers that are joining come last: they have a part of the documents at best.
-        let mut last = running.clone();
-        if shared.replica.phase() != Phase::Voting {
-            let peers = shared.replica.peers().into_iter();
-            let _closed = shared.replica.census(|census, _, _| {
-                last.extend(peers.filter(|peer| census.phase(*peer) == Phase::Joining));
-            });
-        }
-        let mut drawn = None;
+        let (held, mut drawn) = (self.held_back(), None);
         if now >= self.regular_at {
-            self.regular_at = now + self.about(shared.config.exchange_interval);
-            let source = if shared.replica.is_copying() { self.draw(&last) } else { None };
-            drawn = source.or_else(|| self.draw(&running));
+            self.regular_at = now + self.about(self.shared.config.exchange_interval);
+            drawn = self.draw(&held);
         }
-        let due = |without| shared.spread.next_due(without);
-        drawn.or_else(|| due(&last)).or_else(|| due(&running))
+        drawn.or_else(|| self.shared.spread.next_due(&held))
     }
 
     /// Notes what happened; a replica that comes is due.
-    async fn hear(&mut self, event: Event) -> Result<(), Failure> {
-        let shared = self.shared.clone();
-        let (replica, spread) = (&shared.replica, &shared.spread);
-        match &event {
-            Event::Left(member) => {
-                let _counted = replica.note_left(member.id).await;
-            }
+    fn hear(&mut self, event: &Event) -> Result<(), Failure> {
+        let replica = &self.shared.replica;
+        match event {
             Event::Joined(member) | Event::Updated(member) | Event::Recovered(member)
                 if members::is_replica(member) =>
             {
-                replica.came_back(member.id);
                 // Two of the others, about, whatever their number: not all of them are to send the
                 // same to one that comes back.
                 let others = replica.peers().len().max(1);
-                let is_due = !shared.readiness.has_caught_up() || self.rng.index(others) < 2;
-                if is_due {
-                    spread.ring(member.id);
-                }
-                // A joining replica may be busy with another peer for long.
-                if !is_due || replica.phase() != Phase::Voting {
-                    let (replica, peer, node) = (replica.clone(), member.id, replica.node()?);
-                    let until = node.now().mono + shared.config.timeout;
-                    node.spawn(async move {
-                        if !replica.has_heard(peer) || !replica.roster().has_met(peer) {
-                            // If it fails, whoever has something for the other one tries again.
-                            let _met = peers::hail(&replica, peer, until).await;
-                        }
-                    });
+                if !replica.is_ready() || self.rng.index(others) < 2 {
+                    self.shared.spread.ring(member.id);
                 }
             }
-            Event::Lost(_) => self.look().await,
+            Event::Lost(_) => self.look(),
+            Event::Message { .. } | Event::Broadcast { .. } => return replica.node().map(drop),
             _ => {}
         }
-        // Who counts may have changed.
-        let _counted = replica.record_changes().await;
-        shared.readiness.advance().await;
+        replica.stir();
         replica.node().map(drop)
     }
 
@@ -268,46 +235,3 @@ const SOONER: u32 = 100;
 
 /// What is due comes within this time, half of it more or less, whatever the interval is.
 const SOON_MAX: Duration = Duration::from_millis(100);
-
-#[cfg(test)]
-mod tests {
-    use chinwag::Node;
-    use chinwag_sim::{check, secs};
-
-    use super::*;
-    use crate::{MemoryStorage, StoreExtension};
-
-    /// Who has left or come back in the events that were shed is looked up.
-    #[test]
-    fn lost_events_are_made_up_for() {
-        check(0..1, |world| async move {
-            let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
-            let open = async |node: &Node| {
-                let extension = StoreExtension::new(MemoryStorage::new());
-                node.add_extension(extension).await.expect("it starts")
-            };
-            let (store, _other) = (open(&nodes[0]).await, open(&nodes[1]).await);
-            world.run_for(secs(2)).await;
-            let replica = &store.shared.replica;
-            let [here, gone] = [nodes[1].id(), nodes[2].id()];
-            assert!(replica.meet(gone).await.expect("it works"));
-            nodes[2].leave().await.expect("in good order");
-            world.run_for(secs(5)).await;
-            let swapped = replica.amend(|roster| {
-                for (node, has_left) in [(here, true), (gone, false)] {
-                    roster.members.get_mut(&node).expect("it is met").has_left = has_left;
-                }
-            });
-            swapped.await.expect("it works");
-            let (_bell, rings) = async_channel::bounded(1);
-            let (open, _) = async_channel::bounded(1);
-            let (shared, watch) = (store.shared.clone(), nodes[0].watch());
-            let mut exchanger = Exchanger::new(shared, Rng::new(1), watch, rings, open);
-            exchanger.hear(Event::Lost(2)).await.expect("it runs");
-            world.run_for(secs(1)).await;
-            let roster = replica.roster();
-            let has_left = |node| roster.members.get(&node).map(|standing| standing.has_left);
-            assert_eq!((has_left(here), has_left(gone)), (Some(false), Some(true)));
-        });
-    }
-}

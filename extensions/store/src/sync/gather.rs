@@ -11,20 +11,17 @@ use std::time::Duration;
 use chinwag::{Node, NodeId, Status};
 
 use crate::model::lock;
-use crate::roster::count::Group;
 
 /// Who may be asked, and how many answers are needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct Quota {
     /// How many answers each group of replicas must give.
     pub(crate) needs: Vec<usize>,
     /// The replicas in the order in which they are asked, each with its group.
     pub(crate) order: Vec<(NodeId, usize)>,
-    /// Who is in each group, also those that are away.
-    pub(crate) groups: Vec<Group>,
 }
 
-impl Plan {
+impl Quota {
     /// Returns the number of answers that are needed.
     pub(crate) fn needed(&self) -> usize {
         self.needs.iter().sum()
@@ -37,7 +34,7 @@ pub(crate) struct Gathered<T> {
     pub(crate) failures: Vec<(NodeId, Status)>,
     /// How many of the answers that are needed have come.
     pub(crate) met: usize,
-    /// How many more were needed at least.
+    /// How many more were needed.
     pub(crate) lacking: usize,
 }
 
@@ -50,11 +47,10 @@ struct Open<'a, T> {
     asking: Asking<'a, T>,
 }
 
-struct Gathering<'a, T, F, L> {
-    plan: &'a Plan,
-    lacking: L,
+struct Gathering<'a, T, F> {
+    quota: &'a Quota,
     ask: F,
-    /// Those of the plan's order that were not asked yet.
+    /// Those of the quota's order that were not asked yet.
     left: Vec<(NodeId, usize)>,
     open: Vec<Open<'a, T>>,
     have: Vec<usize>,
@@ -62,9 +58,8 @@ struct Gathering<'a, T, F, L> {
     failures: Vec<(NodeId, Status)>,
 }
 
-impl<'a, T, F, L, A> Gathering<'a, T, F, L>
+impl<'a, T, F, A> Gathering<'a, T, F>
 where
-    L: Fn(usize, &[(NodeId, T)]) -> usize,
     F: Fn(NodeId) -> A,
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
@@ -79,17 +74,16 @@ where
 
     /// Returns how many more answers a group must give at least.
     fn missing(&self, group: usize) -> usize {
-        let missing = self.plan.needs[group].saturating_sub(self.have[group]);
-        missing.max((self.lacking)(group, &self.answers))
+        self.quota.needs[group].saturating_sub(self.have[group])
     }
 
     fn missing_in_all(&self) -> usize {
-        (0..self.plan.needs.len()).map(|group| self.missing(group)).sum()
+        (0..self.quota.needs.len()).map(|group| self.missing(group)).sum()
     }
 
     /// For each answer that is still missing one more is asked.
     fn stand_in(&mut self) {
-        for group in 0..self.plan.needs.len() {
+        for group in 0..self.quota.needs.len() {
             self.begin(group, self.missing(group));
         }
     }
@@ -119,14 +113,14 @@ where
     }
 }
 
-/// Asks the first of `plan`, and more where these fail or take longer than `patience`. It is ready
-/// as soon as enough have answered, or nobody is left to answer. `lacking` says how many more of a
-/// group are needed after these answers, if that can be more than the plan says.
+/// Asks the first of `quota`, and more where these fail or take longer than `patience`. It is ready
+/// as soon as enough have answered, nobody is left to answer, or `is_void` says that no further
+/// answer would help.
 pub(crate) async fn gather<'a, T, F, A>(
     node: &Node,
-    plan: &'a Plan,
+    quota: &'a Quota,
     patience: Duration,
-    lacking: impl Fn(usize, &[(NodeId, T)]) -> usize,
+    is_void: impl Fn() -> bool,
     ask: F,
 ) -> Gathered<T>
 where
@@ -135,12 +129,11 @@ where
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
     let mut gathering = Gathering {
-        plan,
-        lacking,
+        quota,
         ask,
-        left: plan.order.clone(),
+        left: quota.order.clone(),
         open: Vec::new(),
-        have: vec![0; plan.needs.len()],
+        have: vec![0; quota.needs.len()],
         answers: Vec::new(),
         failures: Vec::new(),
     };
@@ -149,7 +142,7 @@ where
     poll_fn(|cx| {
         loop {
             gathering.poll(cx);
-            if gathering.missing_in_all() == 0 || gathering.open.is_empty() {
+            if gathering.missing_in_all() == 0 || gathering.open.is_empty() || is_void() {
                 return Poll::Ready(());
             }
             if gathering.left.is_empty() {
@@ -164,7 +157,7 @@ where
         }
     })
     .await;
-    let met = gathering.have.iter().zip(&plan.needs).map(|(have, need)| have.min(need)).sum();
+    let met = gathering.have.iter().zip(&quota.needs).map(|(have, need)| have.min(need)).sum();
     let lacking = gathering.missing_in_all();
     Gathered { answers: gathering.answers, failures: gathering.failures, met, lacking }
 }

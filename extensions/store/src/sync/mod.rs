@@ -1,12 +1,17 @@
-//! What replicas do with each other: answer, replicate, compare and purge.
+//! What replicas do with each other: answer, replicate, compare, purge and agree on the roster.
 
+mod acceptor;
+pub(crate) mod departure;
 pub(crate) mod exchange;
 pub(crate) mod exchanger;
 pub(crate) mod gather;
 pub(crate) mod janitor;
 pub(crate) mod peers;
+pub(crate) mod proposer;
 mod readiness;
+pub(crate) mod selection;
 pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod spread;
 pub(crate) mod survey;
+pub(crate) mod upkeep;

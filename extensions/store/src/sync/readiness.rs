@@ -1,174 +1,132 @@
-//! [`Readiness`]: whether a replica has caught up (docs/protocol.md §6.3.10, §6.3.11).
+//! [`Readiness`]: with which voters a replica has compared itself, and what follows from that
+//! (docs/protocol.md §6.3.10, §6.8.3, §6.8.5).
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use async_channel::{Receiver, Sender};
-use chinwag::protocol::time::Instant;
-use chinwag::{Consistency, NodeId};
+use chinwag::NodeId;
 
-use super::peers;
 use super::survey::Survey;
-use crate::model::{Logged, lock};
-use crate::replica::{Failure, Replica, members};
-use crate::roster::Standing;
-use crate::roster::count::{Count, Seat};
-use crate::roster::phase::Phase;
+use crate::model::lock;
+use crate::replica::{Failure, Replica};
+use crate::roster::RosterId;
+use crate::roster::census::Census;
+use crate::roster::state::State;
 
 pub(crate) struct Readiness {
     replica: Arc<Replica>,
     survey: Arc<Survey>,
-    started: Instant,
-    /// Replicas with which an exchange of this run has compared everything, each with its phase at
-    /// the start of that exchange.
-    compared: Mutex<BTreeMap<NodeId, Phase>>,
-    is_ready: AtomicBool,
-    is_wait_reported: Logged,
-    /// Closed when the replica is ready, or will never be. Nothing is sent.
-    ready: Receiver<()>,
+    progress: Mutex<Progress>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
-    Behind,
-    Ready,
-    /// It is ready once it has saved that it votes.
-    Joined,
+/// What this run has done. Each part holds only for the roster that it names.
+#[derive(Default)]
+struct Progress {
+    /// The voters with which an exchange has compared everything, and the roster that they held.
+    compared: BTreeMap<NodeId, RosterId>,
+    /// The roster under which the replica has cleansed itself.
+    cleansed: Option<RosterId>,
+    /// The roster under which it is asked to accept a proposal.
+    asked: Option<RosterId>,
 }
 
 impl Readiness {
-    /// Also returns what is to be dropped when the replica can no longer become ready.
-    pub(crate) fn new(
-        replica: Arc<Replica>,
-        survey: Arc<Survey>,
-        started: Instant,
-    ) -> (Self, Sender<()>) {
-        let (sender, ready) = async_channel::bounded(1);
-        let (compared, is_ready, is_wait_reported) = Default::default();
-        (Self { replica, survey, started, compared, is_ready, is_wait_reported, ready }, sender)
+    pub(crate) fn new(replica: Arc<Replica>, survey: Arc<Survey>) -> Self {
+        Self { replica, survey, progress: Mutex::default() }
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
-        self.is_ready.load(Ordering::Acquire)
+    /// Notes that an exchange has compared everything with a voter that held `roster`.
+    pub(crate) fn note_compared(&self, peer: NodeId, roster: RosterId) {
+        let mut progress = lock(&self.progress);
+        progress.compared.retain(|_, under| *under >= roster);
+        progress.compared.entry(peer).or_insert(roster);
+        drop(progress);
+        self.replica.stir();
     }
 
-    /// Whether the replica is ready and votes. One that is alone is ready, and stays joining: it
-    /// may be an emptied replica that has not found the others.
-    pub(crate) fn has_caught_up(&self) -> bool {
-        self.is_ready() && self.replica.phase() == Phase::Voting
+    /// Notes a cleansing. It may have dropped documents that earlier exchanges brought.
+    pub(crate) fn note_cleansed(&self, roster: RosterId) {
+        let mut progress = lock(&self.progress);
+        progress.compared.clear();
+        progress.cleansed = Some(roster);
     }
 
-    /// Waits until the replica is ready, or will never be.
-    pub(crate) async fn wait(&self) {
-        let _closed = self.ready.recv().await;
+    /// Has the replica catch up under `roster`, so that it may accept a proposal.
+    pub(crate) fn note_asked(&self, roster: RosterId) {
+        lock(&self.progress).asked = Some(roster);
+        self.replica.stir();
     }
 
-    /// Notes that an exchange has compared everything with `peer`.
-    pub(crate) fn compared(&self, peer: NodeId, phase: Phase) {
-        if !self.has_caught_up() {
-            let mut compared = lock(&self.compared);
-            compared.entry(peer).and_modify(|it| *it = phase.max(*it)).or_insert(phase);
-        }
+    /// Returns the voters that this replica has compared itself with under its roster.
+    pub(crate) fn compared(&self, state: &State) -> BTreeSet<NodeId> {
+        let (progress, roster) = (lock(&self.progress), state.roster().id());
+        progress.compared.iter().filter(|(_, under)| **under == roster).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the live replicas with which an exchange would help to catch up.
+    /// Returns whether the replica is in the roster, and has yet to cleanse itself.
+    pub(crate) fn must_cleanse(&self, state: &State) -> bool {
+        let is_done = || lock(&self.progress).cleansed == Some(state.roster().id());
+        state.join.is_joining && state.is_seated() && !(is_done() && state.ledger.is_cleansed())
+    }
+
+    /// Returns the live voters with which an exchange would help.
     pub(crate) fn wanted(&self) -> Vec<NodeId> {
-        if self.has_caught_up() {
-            return Vec::new();
-        }
-        let Ok(count) = self.replica.count() else { return Vec::new() };
-        let answers = self.answers(&count);
-        let wanted = count.seats.iter().filter(|it| it.is_live && !answers.contains_key(&it.id));
-        wanted.map(|seat| seat.id).collect()
+        let wanted = self.replica.census(|census| {
+            let (state, mut compared) = (census.state, self.compared(census.state));
+            if self.must_cleanse(state) {
+                compared.clear();
+            }
+            let is_asked = lock(&self.progress).asked == Some(state.roster().id());
+            let lacks = if state.is_voting() {
+                !self.replica.is_ready() || is_asked && !census.may_accept(&compared)
+            } else {
+                state.is_seated() || compared.is_empty()
+            };
+            let ids = census.voting_peers().map(|peer| peer.id);
+            ids.filter(|id| lacks && !compared.contains(id)).collect()
+        });
+        wanted.unwrap_or_default()
     }
 
     /// Notes whether the replica is ready, as far as that needs no write.
     pub(crate) fn check(&self) {
-        if !self.is_ready() && matches!(self.verdict(), Ok(Verdict::Ready)) {
-            self.set_ready();
-        }
-    }
-
-    /// Notes whether the replica is ready, and ends its joining if it has caught up.
-    pub(crate) async fn advance(&self) {
-        if self.has_caught_up() {
+        if self.replica.is_ready() {
             return;
         }
-        let is_ready = match self.verdict() {
-            Ok(Verdict::Joined) => self.finish_joining().await.is_ok(),
-            verdict => matches!(verdict, Ok(Verdict::Ready)),
+        let is_settled = self.survey.is_settled().unwrap_or_default();
+        let is_ready = |census: &Census<'_>| {
+            census.has_caught_up(&self.compared(census.state)) || is_settled && census.is_alone()
         };
-        if is_ready {
-            self.set_ready();
+        if self.replica.census(is_ready).unwrap_or_default() {
+            self.replica.set_ready();
         }
     }
 
-    /// The others hear at once which leaver this replica has replaced (docs/protocol.md §6.3.12).
-    async fn finish_joining(&self) -> Result<(), Failure> {
-        self.replica.finish_joining(self.started).await?;
-        if !self.replica.roster().members.values().any(Standing::is_removed) {
-            return Ok(());
+    /// Makes the replica a voter if it has cleansed itself and caught up, and then checks whether
+    /// it is ready.
+    pub(crate) async fn advance(&self) -> Result<(), Failure> {
+        let may_vote = |state: &State| {
+            let has_compared = |census: &Census<'_>| {
+                let compared = self.compared(state);
+                !compared.is_empty() && census.may_vote(&compared)
+            };
+            state.join.is_joining
+                && state.is_seated()
+                && !self.must_cleanse(state)
+                && self
+                    .replica
+                    .node()
+                    .is_ok_and(|it| self.replica.census_of(&it, state, has_compared))
+        };
+        if may_vote(&self.replica.state()) {
+            let finished = self.replica.amend(|state| {
+                if may_vote(state) {
+                    state.finish_joining();
+                }
+            });
+            finished.await?;
         }
-        let node = self.replica.node()?;
-        let until = node.now().mono + self.replica.config.timeout;
-        for peer in self.replica.peers() {
-            let replica = self.replica.clone();
-            // If it fails, the next exchange says the same.
-            node.spawn(async move { drop(peers::hail(&replica, peer, until).await) });
-        }
+        self.check();
         Ok(())
-    }
-
-    fn set_ready(&self) {
-        self.is_ready.store(true, Ordering::Release);
-        self.ready.close();
-    }
-
-    fn verdict(&self) -> Result<Verdict, Failure> {
-        let (node, count) = (self.replica.node()?, self.replica.count()?);
-        let is_joining = count.own != Phase::Voting;
-        let is_settled = if is_joining {
-            self.survey.is_settled()?
-        } else {
-            members::has_met_others(&node) || node.now().mono >= self.survey.until
-        };
-        let answers = self.answers(&count);
-        let (view, answer) = (node.members(), |peer| answers.get(&peer).copied());
-        let groups = |level| count.clone().groups(level, view.local().data_center());
-        if !is_settled || groups(Consistency::Quorum).iter().any(|it| it.lacking(answer) > 0) {
-            return Ok(Verdict::Behind);
-        }
-        if !is_joining || answers.is_empty() {
-            return Ok(Verdict::Ready);
-        }
-        // A voter also answers for the writes at `LocalQuorum` of its data centre.
-        if groups(Consistency::LocalQuorum).iter().all(|it| it.lacking_votes(answer) == 0) {
-            return Ok(Verdict::Joined);
-        }
-        let missing = count.missing();
-        if !missing.is_empty() && self.is_wait_reported.raise() {
-            tracing::warn!(
-                target: "chinwag::store",
-                local = %self.replica.me,
-                ?missing,
-                "this replica is ready, but does not vote on reads until the missing replicas that \
-                 may be in its data centre are back or forgotten",
-            );
-        }
-        Ok(Verdict::Ready)
-    }
-
-    /// Returns the replicas that count and were compared with, each in the phase that it had then.
-    /// A live one that has become a voter since must be compared with again.
-    fn answers(&self, count: &Count) -> BTreeMap<NodeId, Phase> {
-        let compared = lock(&self.compared);
-        let answer = |seat: &Seat| {
-            let blank = || self.replica.was_blank(seat.id).then_some(Phase::Joining);
-            let phase = compared.get(&seat.id).copied().or_else(blank)?;
-            let is_outdated = phase != Phase::Voting && seat.is_live && !seat.is_joining;
-            (!is_outdated).then_some((seat.id, phase))
-        };
-        count.seats.iter().filter_map(answer).collect()
     }
 }

@@ -1,9 +1,8 @@
 //! [`StoreService`]: what a replica answers others.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chinwag::{Code, Context, Handler, Methods, NodeId, Service, Status, Timestamp, View};
+use chinwag::{Code, Context, Handler, Methods, Service, Status, Timestamp, View};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
@@ -12,20 +11,25 @@ use crate::model::limits::{
 };
 use crate::model::range::Range;
 use crate::replica::members;
+use crate::replica::taking::Sender;
 use crate::replica::wire::{
-    self, Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, Invalid, OriginClaim, Purge,
-    Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
+    self, Agree, Agreed, ArchivedOriginClaim, Compare, Compared, Confirm, Confirmed, Doc, Fetch,
+    Fetched, Invalid, OriginClaim, Purge, Read, ReadReply, Replicate, ReplicateReply, Roots,
+    RootsReply, Scan, Scanned,
 };
 use crate::replica::{Failure, Replica};
+use crate::roster::badge::{self, Badge};
 use crate::roster::claims::Bounds;
-use crate::roster::phase::{HEADER, Phase};
-use crate::roster::{Absence, RosterClaim};
+use crate::roster::ledger::{self, LedgerClaim};
 use crate::storage::any::StorageError;
+use crate::sync::acceptor;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
+use crate::sync::shared::Shared;
 
 /// The service under which replicas find each other.
 pub(crate) struct StoreService {
-    pub(crate) replica: Arc<Replica>,
+    replica: Arc<Replica>,
+    shared: Arc<Shared>,
 }
 
 impl Service for StoreService {
@@ -34,11 +38,15 @@ impl Service for StoreService {
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
-        methods.add::<Confirm>().add::<Purge>();
+        methods.add::<Confirm>().add::<Purge>().add::<Agree>();
     }
 }
 
 impl StoreService {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { replica: shared.replica.clone(), shared }
+    }
+
     /// Refuses callers that are no replicas by what this node's membership holds (docs/protocol.md
     /// §6.6.1).
     fn admit(&self, cx: &Context) -> Result<Bounds, Status> {
@@ -53,21 +61,35 @@ impl StoreService {
         Ok(Bounds::at(node.now().wall))
     }
 
-    /// Admits a question about what this replica holds. The answer says if the replica is joining,
-    /// as of before anything is looked up (docs/protocol.md §6.3.11).
+    /// Admits a question about what this replica holds. The answer has the badge from before
+    /// anything is looked up (docs/protocol.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
-        let (bounds, phase) = (self.admit(cx)?, self.replica.phase());
-        if phase != Phase::Voting {
-            cx.set_header(HEADER, phase.as_str().as_bytes()).map_err(unsent)?;
+        let bounds = self.admit(cx)?;
+        if self.show_badge(cx)?.is_joining() {
+            // 0.1.2 reads only this header.
+            cx.set_header(ledger::HEADER, b"j").map_err(unsent)?;
         }
         Ok(bounds)
     }
 
-    /// Returns the roster for an answer, and sets the header that goes with it.
-    fn state(&self, cx: &Context) -> Result<RosterClaim, Status> {
-        let (roster, header) = self.replica.statement()?;
-        cx.set_header(HEADER, &header).map_err(unsent)?;
-        Ok(roster)
+    fn show_badge(&self, cx: &Context) -> Result<Badge, Status> {
+        let badge = self.replica.badge();
+        cx.set_header(badge::HEADER, &badge.to_header()).map_err(unsent)?;
+        Ok(badge)
+    }
+
+    /// Returns the statement for an answer, and sets the headers that go with it.
+    fn state(&self, cx: &Context) -> Result<LedgerClaim, Status> {
+        self.show_badge(cx)?;
+        let (statement, header) = self.replica.statement()?;
+        cx.set_header(ledger::HEADER, &header).map_err(unsent)?;
+        Ok(statement)
+    }
+
+    fn sender(&self, cx: &Context, origin: &ArchivedOriginClaim) -> Result<Sender, Status> {
+        let origin = self.replica.checked(origin.check(cx.caller().epoch))?;
+        let badge = self.replica.checked(Badge::of(cx.headers()))?;
+        Ok(Sender { id: cx.caller().id, origin, badge })
     }
 }
 
@@ -80,8 +102,10 @@ impl Handler<Replicate> for StoreService {
         let bounds = self.admit(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
-        let origin = self.replica.checked(given.origin.check(cx.caller().epoch))?;
-        Ok(self.replica.take(cx.caller().id, origin, keyspace, documents).await?)
+        let taken = self.replica.take(self.sender(cx, &given.origin)?, keyspace, documents).await?;
+        // After the documents are stored: whoever catches up under a later roster finds them.
+        self.show_badge(cx)?;
+        Ok(taken)
     }
 }
 
@@ -90,7 +114,6 @@ impl Handler<Read> for StoreService {
         let bounds = self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
-        self.replica.must_meet(cx.caller().id).await?;
         let origin = self.replica.origin(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         let held = |key: &Key| self.replica.index(keyspace, |index| index.version(key));
@@ -139,7 +162,6 @@ impl Handler<Fetch> for StoreService {
         let ranges = self.replica.checked(wire::ranges(&asked.ranges, RANGES_MAX))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
         let after = self.replica.checked(after.transpose())?;
-        self.replica.must_meet(cx.caller().id).await?;
         let origin = self.replica.origin(None)?;
         self.replica.make_sure(keyspace).await.map_err(storage_failed)?;
         self.fetch(origin, keyspace, &ranges, after).await
@@ -183,7 +205,6 @@ impl Handler<Scan> for StoreService {
         let replica = &self.replica;
         let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
         let last = replica.checked(asked.after.as_ref().map(|key| wire::key(key)).transpose())?;
-        replica.must_meet(cx.caller().id).await?;
         let (origin, (documents, tombstones)) = (replica.origin(None)?, replica.held());
         let total = (documents + tombstones) as u64;
         let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
@@ -229,23 +250,15 @@ impl Handler<Confirm> for StoreService {
         let bounds = self.admit(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
-        let without = self.replica.checked(wire::without(&asked.without, &bounds))?;
-        let origin = self.replica.checked(asked.origin.check(cx.caller().epoch))?;
+        let sender = self.sender(cx, &asked.origin)?;
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
-        let taken =
-            self.replica.take(cx.caller().id, origin, keyspace, documents.collect()).await?;
-        // A floor in the future would take the writes of this node there. A recent horizon would
-        // make the absent node drop recent writes when it comes back.
-        let (old, roster) = (self.replica.purged_before()?, self.replica.roster());
-        let is_old = horizon <= old
-            && without
-                .iter()
-                .all(|(node, it)| it.horizon <= old.max(roster.absence(*node).horizon));
+        let taken = self.replica.take(sender, keyspace, documents.collect()).await?;
+        // A floor in the future would take the writes of this node there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
-            && is_old
-            && self.accept(&without, horizon).await?;
+            && horizon <= self.replica.purged_before()?
+            && self.confirm(sender, horizon).await?;
         let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
         // After all that: what is sent from now on is past these tombstones.
         let origin = self.replica.origin(None)?;
@@ -254,20 +267,38 @@ impl Handler<Confirm> for StoreService {
 }
 
 impl StoreService {
-    /// Notes whom a purge is without, if that is right by what this replica has seen itself.
-    async fn accept(
-        &self,
-        without: &[(NodeId, Absence)],
-        horizon: Timestamp,
-    ) -> Result<bool, Status> {
-        let replica = &self.replica;
-        let gone: BTreeSet<NodeId> = replica.census(|census, now, roster| {
-            let others = without.iter().map(|(node, _)| *node).filter(|node| *node != replica.me);
-            others.filter(|node| census.is_gone(now, roster, *node)).collect()
+    /// Raises the floor for a purge, if the janitor votes under the same roster as this replica
+    /// (docs/protocol.md §6.5.3).
+    async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
+        let Some(holder) = janitor.badge.holder else { return Ok(false) };
+        let may_ask = self.replica.census(|census| {
+            janitor.badge.counts_in(census.roster(), janitor.id) && !census.has_old_peers()
         })?;
-        let accepted =
-            replica.amend(|roster| roster.accept(without, horizon, |node| gone.contains(&node)));
-        accepted.await.map_err(storage_failed)
+        Ok(may_ask
+            && self.replica.amend(|state| state.handle_confirm(holder.roster, horizon)).await?)
+    }
+}
+
+impl Handler<Agree> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<Agree>) -> Result<Agreed, Status> {
+        self.admit(cx)?;
+        let (replica, caller) = (&self.replica, cx.caller().id);
+        let roster = replica.checked(asked.roster.check())?;
+        let motion = replica.checked(asked.motion.check())?;
+        let badge = replica.checked(Badge::of(cx.headers()))?;
+        replica.adopt(&roster).await?;
+        replica.hear(caller, badge, None)?;
+        let vote = acceptor::vote(&self.shared, caller, roster.id(), motion).await?;
+        self.show_badge(cx)?;
+        let state = replica.state();
+        let away = state.agreement.away.iter().map(|(id, away)| (id.get(), away.since.into()));
+        Ok(Agreed {
+            roster: state.roster().to_claim(),
+            is_granted: vote.is_granted,
+            promised: vote.promised.into(),
+            accepted: vote.accepted.map(|(ballot, next)| (ballot.into(), next.to_claim())),
+            away: away.collect(),
+        })
     }
 }
 
@@ -277,9 +308,9 @@ impl Handler<Purge> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let turns = self.replica.checked(wire::turns(&asked.turns))?;
-        let roster = self.replica.roster();
-        // One that has confirmed may have spoken to the janitor alone.
-        let is_known = |node| self.replica.is_live(node) || roster.members.contains_key(&node);
+        let state = self.replica.state();
+        let is_known =
+            |node| self.replica.is_live(node) || state.ledger.members.contains_key(&node);
         if !turns.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));
         }

@@ -94,6 +94,11 @@ impl Spread {
         let _rings_already = self.bell.try_send(());
     }
 
+    /// Whether somebody wants an exchange with `peer`.
+    pub(crate) fn is_rung(&self, peer: NodeId) -> bool {
+        lock(&self.due).peers.contains(&peer)
+    }
+
     /// Whether somebody wants an exchange with a replica other than `running`.
     pub(crate) fn is_due(&self, running: &BTreeSet<NodeId>) -> bool {
         lock(&self.due).peers.iter().any(|peer| !running.contains(peer))
@@ -147,17 +152,15 @@ impl Spread {
     ) -> Result<(), Status> {
         let (mut is_again, mut ticket) = (false, None);
         while !keys.is_empty() {
-            let until = replica.node()?.now().mono + self.timeout;
-            peers::greet(replica, peer, until).await?;
             let node = replica.node()?;
-            let origin = replica.origin(ticket)?;
+            let (origin, badge) = (replica.origin(ticket)?, replica.badge());
             let got = replica.get_some(keyspace, &keys).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
             let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
             let client = node.client::<StoreService>(peer).timeout(self.timeout);
             // Whoever waits on a connection for the answer must not keep the node.
             drop(node);
-            match *client.call(&message).await? {
+            match *peers::send(&client, &message, badge).await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
                     keys.drain(..got.len());
                     is_again = false;

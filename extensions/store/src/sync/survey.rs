@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Member, NodeId};
+use chinwag::{NodeId, Status};
 use futures_util::future::join_all;
 
 use super::peers;
@@ -33,7 +33,7 @@ impl Survey {
     }
 
     /// Waits until the node has found the cluster, and then until every replica that was there at
-    /// the call is in the roster. It gives up at the end of the first `timeout`.
+    /// the call has been heard. It gives up at the end of the first `timeout`.
     pub(crate) async fn ask(self: &Arc<Self>) -> Result<(), Failure> {
         loop {
             let node = self.replica.node()?;
@@ -53,23 +53,16 @@ impl Survey {
             // In a task: it holds locks, and the user may stop polling this future.
             self.replica.to_the_end(async move { survey.round(before).await }).await??;
         }
-        self.has_asked.store(true, Ordering::Release);
+        if !self.has_asked.swap(true, Ordering::AcqRel) {
+            self.replica.stir();
+        }
         Ok(())
     }
 
-    /// Has each live replica say whom it knows, if it has not yet. That is the only way for a
-    /// joining replica to learn of those that are away, however late it finds the others.
-    pub(crate) async fn hear_replicas(&self, until: Instant) -> Result<(), Failure> {
-        let mut unheard = self.replica.peers();
-        unheard.retain(|peer| !self.replica.has_heard(*peer));
-        if unheard.is_empty() {
-            return Ok(());
-        }
-        let replica = self.replica.clone();
-        let heard = async move {
-            join_all(unheard.into_iter().map(|peer| peers::hail(&replica, peer, until))).await;
-        };
-        self.replica.to_the_end(heard).await
+    /// Whether the node has found the cluster, looks for none, or waits no longer.
+    pub(crate) fn has_found_cluster(&self) -> Result<bool, Failure> {
+        let node = self.replica.node()?;
+        Ok(node.now().mono >= self.until || members::has_met_others(&node))
     }
 
     /// Whether the replica knows of all others that were there when it started, or waits no longer.
@@ -84,16 +77,33 @@ impl Survey {
         let _turn = self.turn.lock().await;
         if self.rounds.load(Ordering::Acquire) == before {
             self.rounds.store(before + 1, Ordering::Release);
-            let hail = |member| peers::hail(&self.replica, member, self.until);
-            // A member without a store answers with an error.
-            join_all(self.unheard()?.into_iter().map(hail)).await;
+            join_all(self.unheard()?.into_iter().map(|member| self.hail(member))).await;
         }
         Ok(())
     }
 
+    /// Asks a member, and waits until gossip agrees if it has answered as a replica.
+    async fn hail(&self, member: NodeId) -> Result<(), Status> {
+        // A member without a store answers with an error.
+        peers::hail(&self.replica, member, self.until).await?;
+        loop {
+            let node = self.replica.node()?;
+            let is_known = node.members().get(member).is_none_or(members::is_replica);
+            if is_known || node.now().mono >= self.until {
+                return Ok(());
+            }
+            let sleep = node.sleep(LOOK_AGAIN);
+            drop(node);
+            sleep.await;
+        }
+    }
+
     fn unheard(&self) -> Result<Vec<NodeId>, Failure> {
         let view = self.replica.node()?.members();
-        let is_heard = |it: &Member| members::is_replica(it) && self.replica.has_heard(it.id);
-        Ok(view.members().iter().filter(|it| !is_heard(it)).map(|it| it.id).collect())
+        self.replica.census(|census| {
+            let is_heard =
+                |id: &NodeId| census.peer(*id).is_some_and(|it| it.statement().is_some());
+            view.members().iter().map(|member| member.id).filter(|id| !is_heard(id)).collect()
+        })
     }
 }

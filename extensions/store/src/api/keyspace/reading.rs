@@ -1,26 +1,43 @@
 //! Reading at a level (docs/protocol.md §6.3.5).
 
+use std::collections::BTreeMap;
+
 use chinwag::protocol::time::Instant;
-use chinwag::{Consistency, Node, NodeId, SelectError, Status};
+use chinwag::{Consistency, Node, NodeId, Status};
 
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
 use crate::replica::error::{ReadError, TooFew};
-use crate::replica::wire::{self, Named, Origin, Read, ReplicateReply};
-use crate::roster::census::Access;
-use crate::roster::phase::Phase;
-use crate::sync::gather::{Gathered, Plan, gather};
+use crate::replica::taking::Sender;
+use crate::replica::wire::{self, Named, Read, ReplicateReply};
+use crate::roster::badge::Badge;
+use crate::roster::count::Counted;
+use crate::sync::gather::gather;
 use crate::sync::peers;
+use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
-use crate::sync::survey::LOOK_AGAIN;
 
-/// How a replica has answered a read.
+/// One attempt to read.
+struct Reading<'a> {
+    keyspace: &'a Keyspace,
+    node: &'a Node,
+    plan: &'a Plan,
+    until: Instant,
+    /// The keys, each with the version that the local replica has if that counts.
+    asked: &'a [(Key, Option<Version>)],
+    /// Whether the result is made of the voters' answers alone. A joining replica may hold deleted
+    /// documents (docs/protocol.md §6.8.2).
+    is_remote: bool,
+}
+
+/// What one replica has that is newer.
+#[derive(Default)]
 struct Answer {
-    /// Whether it had anything newer.
     is_newer: bool,
-    phase: Phase,
+    /// The documents, if the local replica has not taken them in.
+    documents: Vec<(Key, Document)>,
 }
 
 impl Keyspace {
@@ -29,128 +46,61 @@ impl Keyspace {
         keys: Vec<Key>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let node = self.shared.replica.node()?;
+        let (shared, node) = (&self.shared, self.shared.replica.node()?);
+        let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
+        let mut plan =
+            plan_by(node.now().mono + shared.config.timeout).await.map_err(ReadError::Select)?;
+        let until = node.now().mono + shared.config.timeout;
         loop {
-            let plan =
-                self.shared.plan(&node, level, Access::Read).await.map_err(ReadError::Select)?;
-            let gathered = match self.read_by(&node, &plan, &keys).await? {
+            let few = match self.read_by(&node, &plan, &keys, until).await? {
                 Ok(documents) => return Ok(documents),
-                Err(gathered) => gathered,
+                Err(few) => few,
             };
-            // If only votes are lacking, replicas that have just started may have them in a moment.
-            if gathered.met < plan.needed() || !self.shared.is_starting(node.now().mono) {
-                return Err(self.too_few(gathered));
+            if !plan.is_worth_repeating(&shared.replica, &few.failures) || node.now().mono >= until
+            {
+                return Err(ReadError::Replicas(few));
             }
-            node.sleep(LOOK_AGAIN).await;
+            plan = Box::pin(plan_by(until)).await.map_err(ReadError::Select)?;
         }
     }
 
-    /// Returns the documents, or the answers if they are too few.
+    /// Returns the documents, or how many answers were lacking.
     async fn read_by(
         &self,
         node: &Node,
         plan: &Plan,
         keys: &[Key],
-    ) -> Result<Result<Vec<Option<Document>>, Gathered<Answer>>, ReadError> {
+        until: Instant,
+    ) -> Result<Result<Vec<Option<Document>>, TooFew>, ReadError> {
         let (replica, config) = (&self.shared.replica, &self.shared.config);
-        let mut held = replica.get(&self.name, keys.to_vec()).await?;
-        if plan.needed() == 0 || keys.is_empty() {
+        let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting();
+        let mut held = match is_remote {
+            true => vec![None; keys.len()],
+            false => replica.get(&self.name, keys.to_vec()).await?,
+        };
+        if plan.quota.needed() == 0 || keys.is_empty() {
             return Ok(Ok(held));
         }
-        let until = node.now().mono + config.timeout;
-        let asked: Vec<(Key, Option<Version>)> = keys
-            .iter()
-            .cloned()
-            .zip(held.iter().map(|document| Some(document.as_ref()?.version)))
-            .collect();
-        let patience = self.shared.patience.wait(config.timeout);
-        let asked = &asked;
-        let ask = |peer| self.ask(node, peer, until, asked);
-        let lacking = |group: usize, answers: &[(NodeId, Answer)]| {
-            let answer = |id| answers.iter().find(|(peer, _)| *peer == id);
-            plan.groups[group].lacking_votes(|id| Some(answer(id)?.1.phase))
-        };
-        let gathered = gather(node, plan, patience, lacking, ask).await;
-        if gathered.lacking > 0 {
-            return Ok(Err(gathered));
+        let versions = held.iter().map(|document| Some(document.as_ref()?.version));
+        let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
+        let reading = Reading { keyspace: self, node, plan, until, asked: &asked, is_remote };
+        let (patience, is_void) =
+            (self.shared.patience.wait(config.timeout), || plan.is_void(replica));
+        let gathered = gather(node, &plan.quota, patience, is_void, |peer| reading.ask(peer)).await;
+        if gathered.lacking == 0 && is_remote {
+            let mut newest = BTreeMap::<Key, Document>::new();
+            for (key, document) in gathered.answers.into_iter().flat_map(|(_, it)| it.documents) {
+                if newest.get(&key).is_none_or(|held| held.version < document.version) {
+                    newest.insert(key, document);
+                }
+            }
+            return Ok(Ok(keys.iter().map(|key| newest.get(key).cloned()).collect()));
         }
-        if gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
+        if gathered.lacking == 0 && gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
             held = replica.get(&self.name, keys.to_vec()).await?;
-            let answered = gathered.answers.iter().map(|(peer, _)| *peer);
-            self.repair(answered, asked, &held);
+            self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
-        Ok(Ok(held))
-    }
-
-    fn too_few(&self, gathered: Gathered<Answer>) -> ReadError {
-        let Gathered { answers, failures, met, lacking } = gathered;
-        if !failures.is_empty() {
-            let (answered, needed) = (met + 1, met + 1 + lacking);
-            return ReadError::Replicas(TooFew { answered, needed, failures });
-        }
-        // All that are live have answered, and too many of them are joining.
-        self.shared.selection.report(&self.shared.replica);
-        let live = answers.iter().filter(|(_, answer)| answer.phase == Phase::Voting).count();
-        ReadError::Select(SelectError::NotEnoughNodes { live, required: live + lacking })
-    }
-
-    /// Asks one replica for what is newer there, and takes it in here (docs/protocol.md §6.3.5).
-    async fn ask(
-        &self,
-        node: &Node,
-        peer: NodeId,
-        until: Instant,
-        asked: &[(Key, Option<Version>)],
-    ) -> Result<Answer, Status> {
-        let client = node.client::<StoreService>(peer).until(until);
-        let replica = &self.shared.replica;
-        let begun = node.now().mono;
-        let (mut is_newer, mut phase, mut at) = (false, Phase::Voting, 0);
-        while at < asked.len() {
-            let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();
-            let ticket = replica.ticket()?;
-            let question = Read { keyspace: self.name.to_string(), keys };
-            let reply = peers::call(replica, &client, &question).await?;
-            phase = phase.min(peers::phase_of(&reply.headers));
-            let found = reply.body;
-            let answered = found.answered.to_native() as usize;
-            if answered == 0 {
-                return Err(replica.refuse("an answer to no key"));
-            }
-            let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
-            is_newer |= !documents.is_empty();
-            let origin = replica.checked(found.origin.check_answer(ticket))?;
-            self.take(peer, origin, documents).await?;
-            let older =
-                found.older.iter().filter_map(|older| asked.get(at + older.to_native() as usize));
-            let behind: Vec<Key> = older.map(|(key, _)| key.clone()).collect();
-            self.shared.replica.counters().repaired += behind.len() as u64;
-            self.shared.spread.push(&self.shared.replica, peer, &self.name, behind.into_iter());
-            at = at.saturating_add(answered);
-        }
-        self.shared.patience.note(node.now().mono.since(begun));
-        replica.hear_phase(peer, phase)?;
-        Ok(Answer { is_newer, phase })
-    }
-
-    async fn take(
-        &self,
-        peer: NodeId,
-        origin: Origin,
-        documents: Vec<(Key, Document)>,
-    ) -> Result<(), Status> {
-        if documents.is_empty() {
-            return Ok(());
-        }
-        let replica = &self.shared.replica;
-        replica.counters().repaired += documents.len() as u64;
-        match replica.take(peer, origin, &self.name, documents).await? {
-            ReplicateReply::Kept { .. } => Ok(()),
-            // The answer was under way during a purge, or comes from one that may not give any.
-            ReplicateReply::Stale { .. } | ReplicateReply::Forgotten | ReplicateReply::Full => {
-                Err(refused("its answer may not be taken in"))
-            }
-        }
+        Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
     }
 
     /// What came from one replica may be missing on the others that were asked.
@@ -168,6 +118,61 @@ impl Keyspace {
         let (replica, spread) = (&self.shared.replica, &self.shared.spread);
         for peer in answered {
             spread.push(replica, peer, &self.name, changed.iter().cloned());
+        }
+    }
+}
+
+impl Reading<'_> {
+    /// Asks one replica for what is newer there, and takes it in here (docs/protocol.md §6.3.5).
+    async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
+        let Self { keyspace: Keyspace { shared, name }, node, plan, until, asked, .. } = *self;
+        let (client, replica) = (node.client::<StoreService>(peer).until(until), &shared.replica);
+        let (begun, mut answer, mut at) = (node.now().mono, Answer::default(), 0);
+        while at < asked.len() {
+            let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();
+            let ticket = replica.ticket()?;
+            let question = Read { keyspace: name.to_string(), keys };
+            let ask = || client.request::<Read>(&question).send();
+            let reply = peers::until_admitted(replica, ask).await?;
+            let (badge, found) = (replica.checked(Badge::of(&reply.headers))?, reply.body);
+            plan.check(replica, (peer, badge), until).await?;
+            let answered = found.answered.to_native() as usize;
+            if answered == 0 {
+                return Err(replica.refuse("an answer to no key"));
+            }
+            let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
+            let origin = replica.checked(found.origin.check_answer(ticket))?;
+            answer.is_newer |= !documents.is_empty();
+            if !self.is_remote {
+                self.take(Sender { id: peer, origin, badge }, documents).await?;
+            } else if badge.votes_in(plan.state.roster(), peer) {
+                answer.documents.extend(documents);
+            }
+            let older =
+                found.older.iter().filter_map(|older| asked.get(at + older.to_native() as usize));
+            let behind: Vec<Key> = older.map(|(key, _)| key.clone()).collect();
+            replica.counters().repaired += behind.len() as u64;
+            shared.spread.push(replica, peer, name, behind.into_iter());
+            at = at.saturating_add(answered);
+        }
+        shared.patience.note(node.now().mono.since(begun));
+        Ok(answer)
+    }
+
+    async fn take(&self, from: Sender, documents: Vec<(Key, Document)>) -> Result<(), Status> {
+        if documents.is_empty() {
+            return Ok(());
+        }
+        let Keyspace { shared, name } = self.keyspace;
+        shared.replica.counters().repaired += documents.len() as u64;
+        match shared.replica.take(from, name, documents).await? {
+            ReplicateReply::Kept { .. } => Ok(()),
+            // The documents that were left out may be deleted ones.
+            ReplicateReply::Forgotten if self.plan.counted != Counted::Voters => Ok(()),
+            // The answer was under way during a purge, or comes from one that may not give any.
+            ReplicateReply::Stale { .. } | ReplicateReply::Forgotten | ReplicateReply::Full => {
+                Err(refused("its answer may not be taken in"))
+            }
         }
     }
 }

@@ -1,9 +1,7 @@
 //! Writing at a level (docs/protocol.md §6.3.1 to §6.3.4).
 
-use std::sync::Arc;
-
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Client, Consistency, Node, NodeId, Status};
+use chinwag::{Bytes, Consistency, Node, NodeId, Status};
 
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
@@ -12,11 +10,11 @@ use crate::model::limits::{BATCH_LEN_MAX, VALUE_LEN_MAX};
 use crate::replica::Failure;
 use crate::replica::error::{LimitError, TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, OriginClaim, Replicate, Ticket};
-use crate::roster::Roster;
-use crate::roster::census::Access;
+use crate::roster::badge::Badge;
 use crate::storage::any::StorageError;
-use crate::sync::gather::{Plan, gather};
+use crate::sync::gather::gather;
 use crate::sync::peers;
+use crate::sync::selection::{Access, Plan};
 use crate::sync::service::StoreService;
 
 /// A write that succeeded.
@@ -71,114 +69,114 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Written, WriteError> {
         check(&values)?;
-        let replica = &self.shared.replica;
+        let (shared, replica) = (&self.shared, &self.shared.replica);
         let node = replica.node()?;
+        let plan_by = |until| shared.plan(&node, (level, Access::Write), until);
         // Before anything is written: too few replicas is an error that leaves nothing behind.
-        let planned = self.shared.plan(&node, level, Access::Write).await;
-        let mut plan = planned.map_err(WriteError::Select)?;
-        // Before the versions are chosen: if this replica confirms a purge in between, it names all
-        // that may get these documents (docs/protocol.md §6.1.4, §6.5.3).
-        let roster = replica.roster();
+        let mut plan =
+            plan_by(node.now().mono + shared.config.timeout).await.map_err(WriteError::Select)?;
         let keyspace = self.clone();
         let kept = |documents: &[_]| Rest::new(keyspace, documents);
-        let (origin, documents, rest) = replica.write(&self.name, values, kept).await?;
+        let (origin, documents, mut rest) = replica.write(&self.name, values, kept).await?;
         let Some(version) = documents.last().map(|(_, document)| document.version) else {
             // No keys, so nothing to wait for.
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
             return Ok(Written { version, replicas: vec![replica.me], superseded: 0 });
         };
-        // A replica that has come meanwhile may have caught up without these documents.
-        if !Arc::ptr_eq(&roster, &replica.roster()) {
-            let again = self.shared.selection.plan(replica, &node, level, Access::Write).ok();
-            plan = again.filter(|again| again.needed() > plan.needed()).unwrap_or(plan);
+        let until = node.now().mono + shared.config.timeout;
+        let sending = Sending { keyspace: self, node: &node, until, origin, documents: &documents };
+        loop {
+            let few = match sending.replicate(&plan, &mut rest, version).await {
+                Ok(written) => return Ok(written),
+                Err(few) => few,
+            };
+            let repeats =
+                plan.is_worth_repeating(replica, &few.failures) && node.now().mono < until;
+            let next = if repeats { Box::pin(plan_by(until)).await.ok() } else { None };
+            // The plan of a closed store asks no replica.
+            let next = next.filter(|_| replica.node().is_ok());
+            plan = next.ok_or(WriteError::Replicas { version, few })?;
         }
-        let until = node.now().mono + self.shared.config.timeout;
-        let sending = Sending { keyspace: self, until, roster, origin, documents: &documents };
-        self.replicate(&node, &plan, &sending, rest, version).await
-    }
-
-    /// Waits until as many have it as the level needs. All others get it in the background.
-    async fn replicate(
-        &self,
-        node: &Node,
-        plan: &Plan,
-        sending: &Sending<'_>,
-        mut rest: Rest,
-        version: Version,
-    ) -> Result<Written, WriteError> {
-        let shared = &self.shared;
-        let send = |peer| {
-            let client = node.client::<StoreService>(peer).until(sending.until);
-            async move {
-                let begun = node.now().mono;
-                let newer = sending.send(&client).await?;
-                shared.patience.note(node.now().mono.since(begun));
-                Ok(newer)
-            }
-        };
-        let patience = shared.patience.wait(shared.config.timeout);
-        let gathered = gather(node, plan, patience, |_, _| 0, send).await;
-        shared.replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
-        let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
-        let mut replicas = vec![shared.replica.me];
-        replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));
-        rest.others.retain(|other| !replicas.contains(other));
-        drop(rest);
-        if gathered.lacking == 0 {
-            return Ok(Written { version, replicas, superseded });
-        }
-        let (needed, answered) = (plan.needed() + 1, gathered.met + 1);
-        let few = TooFew { answered, needed, failures: gathered.failures };
-        Err(WriteError::Replicas { version, few })
     }
 }
 
 /// A write on its way to replicas that are waited for.
 struct Sending<'a> {
     keyspace: &'a Keyspace,
+    node: &'a Node,
     /// When its user has waited for long enough.
     until: Instant,
-    /// As it was before the versions were chosen.
-    roster: Arc<Roster>,
-    origin: OriginClaim,
+    /// The sender as it was before the versions were chosen.
+    origin: (OriginClaim, Badge),
     documents: &'a [(Key, Document)],
 }
 
 impl Sending<'_> {
+    /// Waits until as many have the write as the plan needs. All others get it in the background.
+    async fn replicate(
+        &self,
+        plan: &Plan,
+        rest: &mut Rest,
+        version: Version,
+    ) -> Result<Written, TooFew> {
+        let (shared, replica) = (&self.keyspace.shared, &self.keyspace.shared.replica);
+        // The local copy counts only under the roster that this replica held after storing it.
+        if plan.is_void(replica) {
+            return Err(TooFew {
+                answered: 1,
+                needed: plan.quota.needed() + 1,
+                failures: Vec::new(),
+            });
+        }
+        let (patience, is_void) =
+            (shared.patience.wait(shared.config.timeout), || plan.is_void(replica));
+        let gathered =
+            gather(self.node, &plan.quota, patience, is_void, |it| self.send(plan, it)).await;
+        replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
+        let mut replicas = vec![replica.me];
+        replicas.extend(gathered.answers.iter().map(|(peer, _)| *peer));
+        rest.others.retain(|other| !replicas.contains(other));
+        if gathered.lacking > 0 {
+            return Err(plan.too_few(gathered));
+        }
+        let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
+        Ok(Written { version, replicas, superseded })
+    }
+
     /// Has one replica keep the documents. Says for how many of them it has something newer.
-    async fn send(&self, client: &Client<StoreService>) -> Result<usize, Status> {
+    async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
         let Keyspace { shared, name } = self.keyspace;
-        let replica = &shared.replica;
-        let mut message = if self.roster.has_met(client.peer()) {
-            let documents = self.documents.iter().map(|(key, document)| Doc::new(key, document));
-            let (origin, keyspace) = (self.origin, name.to_string());
-            Replicate { origin, keyspace, documents: documents.collect() }
-        } else {
-            // In a task: it locks the roster, and the user may stop polling this future.
-            let (own, peer, until) = (replica.clone(), client.peer(), self.until);
-            replica.to_the_end(async move { peers::greet(&own, peer, until).await }).await??;
-            self.read_again(None).await?
-        };
+        let (replica, begun) = (&shared.replica, self.node.now().mono);
+        let client = self.node.client::<StoreService>(peer).until(self.until);
+        let documents = self.documents.iter().map(|(key, it)| Doc::new(key, it)).collect();
+        let (origin, mut badge) = self.origin;
+        let mut message = Replicate { origin, keyspace: name.to_string(), documents };
         let mut is_again = false;
         loop {
-            let taken = peers::call(replica, client, &message).await?.body;
-            match *taken {
+            let send = || peers::send(&client, &message, badge);
+            let reply = peers::until_admitted(replica, send).await?;
+            let theirs = replica.checked(Badge::of(&reply.headers))?;
+            plan.check(replica, (peer, theirs), self.until).await?;
+            match *reply.body {
                 ArchivedReplicateReply::Kept { newer } => {
+                    shared.patience.note(self.node.now().mono.since(begun));
                     return Ok((newer.to_native() as usize).min(self.documents.len()));
                 }
                 ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
-                    is_again = true;
-                    message = self.read_again(Some(ticket.check())).await?;
+                    (is_again, badge) = (true, replica.badge());
+                    message = self.read_again(ticket.check()).await?;
                 }
                 ArchivedReplicateReply::Stale { .. } => {
                     return Err(refused("it refuses its own ticket"));
                 }
                 ArchivedReplicateReply::Forgotten => {
-                    shared.spread.ring(client.peer());
-                    return Err(refused("this replica was forgotten, and is being cleansed"));
+                    shared.spread.ring(peer);
+                    return Err(refused(
+                        "deletes were purged without this replica, which has yet to catch up",
+                    ));
                 }
                 ArchivedReplicateReply::Full => {
-                    return Err(refused("it has no room for another replica or keyspace"));
+                    return Err(refused("it has no room for another keyspace"));
                 }
             }
         }
@@ -186,9 +184,9 @@ impl Sending<'_> {
 
     /// What this replica holds now of the keys. What it wrote may be from before a purge that it
     /// has confirmed, and that the receiver has or has not taken part in (docs/protocol.md §6.5.2).
-    async fn read_again(&self, ticket: Option<Ticket>) -> Result<Replicate, Status> {
+    async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
-        let origin = replica.origin(ticket)?;
+        let origin = replica.origin(Some(ticket))?;
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
         let got = replica.get(&self.keyspace.name, keys.clone()).await.map_err(Failure::Storage)?;
         let held: Vec<_> = keys.into_iter().zip(got).collect();

@@ -47,6 +47,10 @@ impl Honest {
                 .purge_after(2 * SECOND);
             stores.push(node.add_extension(extension).await.expect("the node has no store"));
         }
+        // The only voter of a store may erase it, so the honest replicas found the store.
+        for store in &stores {
+            store.ready().await.expect("the node runs");
+        }
         let liar = Liar::join(&lying, nodes.iter().map(Node::id), draw);
         let liar = liar.expect("the node has no store");
         let until = lying.now().mono + 30 * SECOND;

@@ -45,17 +45,11 @@ fn honest_replicas_outlive_a_liar() {
             honest.become_equal().await;
             honest.take_writes().await;
             for store in &honest.stores {
-                assert!(store.shared.replica.roster().is_cleansed(), "nobody is forgotten");
+                assert!(store.shared.replica.state().is_voting(), "nobody is forgotten");
                 let stats = store.stats();
                 let mut met = lock(met);
                 *met = (met.0 + stats.refused, met.1 + stats.stale, met.2 + stats.exchanges_failed);
                 assert_eq!(stats.dropped, 0, "{stats:?}");
-                // The liar alone may be refused as one that was forgotten.
-                let roster = store.shared.replica.roster();
-                for other in &honest.stores {
-                    let other = &other.shared.replica;
-                    assert!(roster.absence(other.me).generation <= other.roster().cleansed);
-                }
             }
         }
     });

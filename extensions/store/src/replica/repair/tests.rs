@@ -4,7 +4,7 @@ use futures_lite::future::block_on;
 use super::*;
 use crate::MemoryStorage;
 use crate::model::limits::GENERATION_MAX;
-use crate::roster::Absence;
+use crate::roster::ledger::Absence;
 
 fn wall() -> WallTime {
     WallTime::from_nanos(1_800_000_000 * 1_000_000_000)
@@ -26,14 +26,13 @@ async fn is_repaired(storage: &impl Storage) {
         (Key::from(4), document(last, None)),
     ];
     storage.merge("k", documents).await.expect("it works");
-    let mut roster = Roster::default();
-    assert!(roster.add(NodeId::new(1), |_| true) && roster.add(NodeId::new(2), |_| true));
+    let mut roster = Ledger::default();
     let absence = |generation, horizon| Absence { generation, horizon };
-    roster.note(NodeId::new(1), absence(1 << 40, Timestamp::MAX), NodeId::new(3));
-    roster.note(NodeId::new(2), absence(4, sound), NodeId::new(3));
-    roster.note(NodeId::new(3), absence(GENERATION_MAX, sound), NodeId::new(3));
+    roster.entry(NodeId::new(1)).absence = absence(1 << 40, Timestamp::MAX);
+    roster.entry(NodeId::new(2)).absence = absence(4, sound);
+    roster.own = absence(GENERATION_MAX, sound);
     roster.floor = Timestamp::MAX;
-    storage.save_mark(roster::MARK, roster.to_mark()).await.expect("it works");
+    storage.save_mark(ledger::MARK, roster.to_mark()).await.expect("it works");
 
     let repaired = repair(storage, wall()).await.expect("it works");
     assert_eq!(repaired, Repaired { restamped: 3, roster: true });
@@ -45,11 +44,11 @@ async fn is_repaired(storage: &impl Storage) {
     assert!(got[1].version > got[2].version, "the order of writes stays");
     let values: Vec<_> = got.iter().map(|it| it.value.as_deref()).collect();
     assert_eq!(values, [Some(&b"sound"[..]), Some(b"second"), Some(b"first"), None]);
-    let mark = storage.load_mark(roster::MARK).await.expect("it works").expect("saved");
-    let after = Roster::from_mark(mark).expect("whole");
+    let mark = storage.load_mark(ledger::MARK).await.expect("it works").expect("saved");
+    let after = Ledger::from_mark(mark).expect("whole");
     assert!(after.is_cleansed() && after.floor == sound);
-    assert_eq!(after.absence(NodeId::new(1)), Absence::default());
-    assert_eq!(after.absence(NodeId::new(2)), absence(4, sound), "what can be stays");
+    assert_eq!(after.standing(NodeId::new(1)).absence, Absence::default());
+    assert_eq!(after.standing(NodeId::new(2)).absence, absence(4, sound), "what can be stays");
 
     let again = repair(storage, wall()).await.expect("it works");
     assert_eq!(again, Repaired::default());
@@ -69,8 +68,8 @@ fn repaired_replicas_take_writes() {
             let storage = MemoryStorage::new();
             let absurd = vec![(Key::from(1), document(Timestamp::MAX, Some("absurd")))];
             storage.merge("k", absurd).await.expect("it works");
-            let roster = Roster { floor: Timestamp::MAX, ..Roster::default() };
-            storage.save_mark(roster::MARK, roster.to_mark()).await.expect("it works");
+            let roster = Ledger { floor: Timestamp::MAX, ..Ledger::default() };
+            storage.save_mark(ledger::MARK, roster.to_mark()).await.expect("it works");
             repair(&storage, node.now().wall).await?;
             node.add_extension(crate::StoreExtension::new(storage).replicas(3)).await
         };

@@ -20,7 +20,7 @@ impl Exchange<'_> {
         let replica = self.replica;
         let mut report_at = replica.node()?.now().mono;
         loop {
-            let after = replica.copied(name);
+            let after = replica.state().join.copied.get(name).cloned();
             let held = replica.index(name, |index| index.documents() + index.tombstones());
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
             let ticket = replica.ticket()?;
@@ -49,7 +49,11 @@ impl Exchange<'_> {
                 continue;
             }
             let is_done = last.is_none();
-            replica.note_copied(name, last).await?;
+            let noted = replica.amend(|state| match last.filter(|_| state.join.is_joining) {
+                Some(last) => state.join.copied.insert(name.into(), last),
+                None => state.join.copied.remove(name),
+            });
+            noted.await?;
             if is_done {
                 return Ok(());
             }

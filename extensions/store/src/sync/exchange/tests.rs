@@ -7,6 +7,7 @@ use crate::replica::wire::{
     Compared, Doc, Fetched, OriginClaim, ReadTurn, Roots, RootsReply, Ticket,
 };
 use crate::roster::claims::later;
+use crate::roster::ledger::{self, Ledger};
 use crate::{Consistency, MemoryStorage, Storage, Store, StoreExtension};
 
 /// How a peer answers wrongly.
@@ -54,7 +55,7 @@ impl Handler<Roots> for Liar {
             if matches!(self.0, Lie::Name) { String::new() } else { "k".repeat(at + 1) }
         };
         Ok(RootsReply {
-            roster: crate::roster::Roster::default().to_claim(WallTime::from_nanos(0)),
+            roster: Ledger::default().to_claim(WallTime::from_nanos(0)),
             roots: (0..count).map(|at| (name(at), 7)).collect(),
         })
     }
@@ -115,7 +116,9 @@ fn a_peer_that_answers_nonsense_is_given_up() {
                 keyspace.put(key, "to stay", Consistency::None).await.expect("local");
             }
             let begun = world.now();
-            let error = Exchange::run(&store.shared, nodes[1].id()).await.expect_err("a lie");
+            let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)
+                .await
+                .expect_err("a lie");
             assert!(error.message.contains("not allowed"), "{lie:?}: {error}");
             assert!(world.now() - begun < secs(5), "{lie:?}");
             assert_eq!(store.stats().documents, 100, "{lie:?}");
@@ -148,9 +151,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     check(0..5, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
         nodes[2].add_service(Refusing).expect("added");
-        nodes[2]
-            .set_metadata_entry(crate::replica::members::ENTRY.0, crate::replica::members::ENTRY.1)
-            .expect("room");
+        nodes[2].set_metadata_entry(crate::replica::members::KEY, "1").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
@@ -175,9 +176,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
 fn a_document_of_tomorrow_waits_alone() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        nodes[2]
-            .set_metadata_entry(crate::replica::members::ENTRY.0, crate::replica::members::ENTRY.1)
-            .expect("room");
+        nodes[2].set_metadata_entry(crate::replica::members::KEY, "1").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new()).exchange_interval(secs(1));
             node.add_extension(extension).await.expect("it starts")
@@ -220,7 +219,7 @@ impl Service for Dripping {
 
 impl Handler<Roots> for Dripping {
     async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        let roster = crate::roster::Roster::default().to_claim(self.0.now().wall);
+        let roster = Ledger::default().to_claim(self.0.now().wall);
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
 }
@@ -249,7 +248,7 @@ fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
         let extension = StoreExtension::new(MemoryStorage::new()).timeout(secs(1));
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         let begun = world.now();
-        let error = Exchange::run(&store.shared, nodes[1].id()).await;
+        let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise).await;
         assert_eq!(error.expect_err("it does not end").message, TOO_LONG);
         let took = world.now() - begun;
         assert!(took < secs(1) * (EXCHANGE_TIMEOUTS_MAX + 1), "{took:?}");
@@ -266,33 +265,38 @@ async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     storage
 }
 
-/// Opens a store on each of two nodes. The second has forgotten the first, which knows that.
+/// Opens a store on each of two nodes. Under an earlier release, the second has purged without the
+/// first.
 async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [Store; 2] {
     let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
-    let absence = Absence { generation: 1, horizon: Timestamp::from_raw(5) };
     let open = async |at: usize| {
+        let mut ledger = Ledger::default();
+        ledger.meet(nodes[1 - at].id());
+        if at == 1 {
+            ledger.raise_floor(Timestamp::from_raw(5), |_| false);
+        }
+        storages[at].save_mark(ledger::MARK, ledger.to_mark()).await.expect("infallible");
         let extension = StoreExtension::new(storages[at].clone()).timeout(millis(100));
         let store = nodes[at].add_extension(extension.exchange_interval(secs(3_600))).await;
-        let store = store.expect("it starts");
-        let noted = store.shared.replica.amend(|roster| {
-            roster.add(nodes[1 - at].id(), |_| true);
-            roster.note(nodes[0].id(), absence, nodes[at].id());
-        });
-        noted.await.expect("it works");
-        store
+        store.expect("it starts")
     };
     [open(0).await, open(1).await]
 }
 
-/// docs/protocol.md §6.5.6: a joining replica lacks documents that nobody has deleted.
+/// docs/protocol.md §6.5.6, §6.9.5.
 #[test]
-fn nobody_cleanses_itself_against_a_joining_replica() {
-    check(0..1, |world| async move {
-        let storages = [filled(0..10, 1).await, MemoryStorage::new()];
-        let [back, joining] = forgotten_and_other(&world, storages).await;
+fn an_upgraded_replica_drops_what_was_purged_without_it() {
+    check(0..3, |world| async move {
+        let storages = [filled(0..10, 2).await, filled(0..3, 2).await];
+        // The other replica holds this key in an older version.
+        let older = filled(3..4, 1).await.get("k", &[3.into()]).await.expect("infallible");
+        let older = older.into_iter().flatten().map(|document| (3.into(), document));
+        storages[1].merge("k", older.collect()).await.expect("infallible");
+        let [back, other] = forgotten_and_other(&world, storages).await;
         world.run_for(secs(5)).await;
-        let compared = Exchange::run(&back.shared, joining.shared.replica.me).await;
-        assert_eq!((compared.expect("it answers"), back.stats().documents), (None, 10));
+        assert!(back.is_ready() && back.shared.replica.state().is_voting());
+        assert_eq!((back.stats().dropped, back.stats().documents), (7, 4));
+        assert_eq!((back.digests(), other.stats().dropped), (other.digests(), 0));
     });
 }
 
@@ -305,7 +309,7 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
         let [back, _other] = forgotten_and_other(&world, storages).await;
         world.now_goes_wrong().delay(millis(25), millis(0));
         let until = world.now() + secs(20);
-        while !back.shared.replica.roster().is_cleansed() {
+        while back.shared.replica.state().ledger.cleansed == 0 {
             assert!(world.now() < until, "{:?}", back.stats());
             world.run_for(millis(20)).await;
         }
@@ -322,7 +326,9 @@ fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
         nodes[1].add_service(Emptied).expect("added");
         let extension = StoreExtension::new(filled(0..10, 1).await);
         let store = nodes[0].add_extension(extension).await.expect("it starts");
-        let error = Exchange::run(&store.shared, nodes[1].id()).await.expect_err("it is emptied");
+        let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)
+            .await
+            .expect_err("it is emptied");
         assert_eq!(error.message, EMPTIED);
     });
 }
@@ -338,15 +344,14 @@ impl Service for Emptied {
 
 impl Handler<Roots> for Emptied {
     async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        let roster = crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
+        let roster = Ledger::default().to_claim(WallTime::from_nanos(0));
         Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
     }
 }
 
 impl Handler<Compare> for Emptied {
     async fn handle(&self, cx: &Context, _: View<Compare>) -> Result<Vec<Compared>, Status> {
-        cx.set_header(crate::roster::phase::HEADER, Phase::Joining.as_str().as_bytes())
-            .expect("short");
+        cx.set_header(ledger::HEADER, b"j").expect("short");
         Ok(vec![Compared::Listed(Vec::new())])
     }
 }

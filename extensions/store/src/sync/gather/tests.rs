@@ -4,7 +4,7 @@ use std::time::Duration;
 use chinwag::{Code, Node, NodeId, Status};
 use chinwag_sim::{World, check, millis};
 
-use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Plan, gather};
+use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Quota, gather};
 use crate::model::lock;
 
 const PATIENCE: Duration = Duration::from_millis(10);
@@ -34,14 +34,14 @@ impl Asked {
 /// Asks replicas 1, 2, … of the groups given, which do what is said.
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
-    let plan = Plan { needs: needs.to_vec(), order, ..Plan::default() };
+    let plan = Quota { needs: needs.to_vec(), order };
     let (asked, begun) = (Mutex::new(Vec::new()), world.now());
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
     let gathered = gather(
         node,
         &plan,
         PATIENCE,
-        |_, _| 0,
+        || false,
         |id: NodeId| {
             lock(&asked).push((id.get(), since()));
             let (_, does) = does[usize::try_from(id.get()).expect("few") - 1];

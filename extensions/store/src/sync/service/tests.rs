@@ -6,8 +6,11 @@ use super::*;
 use crate::model::limits::{
     KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_MAX, ROSTER_MAX, VALUE_LEN_MAX,
 };
-use crate::replica::wire::{ArchivedReplicateReply, Named, Origin, OriginClaim, ReadTurn, Ticket};
-use crate::roster::{AbsenceClaim, RosterClaim};
+use crate::replica::wire::{
+    ArchivedReplicateReply, MotionClaim, Named, Origin, OriginClaim, ReadTurn, Ticket,
+};
+use crate::roster::RosterClaim;
+use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
 
@@ -54,8 +57,11 @@ async fn stores_and_stranger(
             .purge_after(millis(200));
         stores.push(node.add_extension(extension).await.expect("it starts"));
     }
+    // The stores found their roster before the stranger appears.
+    let keyspace = stores[0].keyspace("k").expect("a name");
+    keyspace.delete_many([0_u64; 0], Consistency::All).await.expect("all are there");
     if is_replica {
-        nodes[count].set_metadata_entry(members::ENTRY.0, members::ENTRY.1).expect("there is room");
+        nodes[count].set_metadata_entry(members::KEY, "1").expect("there is room");
     }
     let seen = count - 1 + usize::from(is_replica);
     let until = world.now() + secs(30);
@@ -286,8 +292,8 @@ fn the_turn_of_an_earlier_run_is_refused() {
 }
 
 /// What a peer says of itself, with one thing that is not allowed; docs/protocol.md §6.6.2.
-fn poisoned() -> Vec<(&'static str, RosterClaim)> {
-    let fair = || crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
+fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
+    let fair = || Ledger::default().to_claim(WallTime::from_nanos(0));
     let absence = |generation: u64, horizon: u64| AbsenceClaim {
         generation: generation.into(),
         horizon: horizon.into(),
@@ -295,16 +301,16 @@ fn poisoned() -> Vec<(&'static str, RosterClaim)> {
     let end = Timestamp::MAX.get();
     let many = (0..=ROSTER_MAX as u64).map(|id| (id, absence(0, 0))).collect();
     vec![
-        ("the floor", RosterClaim { floor: end.into(), ..fair() }),
+        ("the floor", LedgerClaim { floor: end.into(), ..fair() }),
         (
             "an absence in the roster",
-            RosterClaim { members: vec![(1, absence(1 << 40, 1))], ..fair() },
+            LedgerClaim { members: vec![(1, absence(1 << 40, 1))], ..fair() },
         ),
-        ("an absence in the roster", RosterClaim { members: vec![(1, absence(1, end))], ..fair() }),
-        ("the absence of all others", RosterClaim { rest: absence(1 << 40, 0), ..fair() }),
-        ("the absence of all others", RosterClaim { rest: absence(1, u64::MAX), ..fair() }),
-        ("the number of nodes in the roster", RosterClaim { members: many, ..fair() }),
-        ("the generation that", RosterClaim { cleansed: u64::MAX.into(), ..fair() }),
+        ("an absence in the roster", LedgerClaim { members: vec![(1, absence(1, end))], ..fair() }),
+        ("the absence of all others", LedgerClaim { rest: absence(1 << 40, 0), ..fair() }),
+        ("the absence of all others", LedgerClaim { rest: absence(1, u64::MAX), ..fair() }),
+        ("the number of nodes in the roster", LedgerClaim { members: many, ..fair() }),
+        ("the generation that", LedgerClaim { cleansed: u64::MAX.into(), ..fair() }),
     ]
 }
 
@@ -316,7 +322,7 @@ fn a_poisoned_roster_changes_nothing() {
             let (stores, stranger) = stores_and_stranger(&world, 3, is_replica).await;
             // Whoever has just started may be asked by a replica of which it has not heard yet.
             world.run_for(secs(5)).await;
-            let (roster, before) = (stores[0].shared.replica.roster(), stores[0].stats());
+            let (roster, before) = (stores[0].shared.replica.state(), stores[0].stats());
             for (at, (field, roster)) in (1..).zip(poisoned()) {
                 let refused = stranger.call(&Roots { roster }).await.expect_err("a lie");
                 let stats = stores[0].stats();
@@ -328,21 +334,22 @@ fn a_poisoned_roster_changes_nothing() {
                     assert_eq!((strangers, stats.refused), (at, 0), "{field}: {refused}");
                 }
             }
-            assert_eq!(stores[0].shared.replica.roster(), roster);
+            assert_eq!(stores[0].shared.replica.state(), roster);
             // What is within all bounds is one vote, of which three others have none.
             let absence = |generation: u64| AbsenceClaim {
                 generation: generation.into(),
                 horizon: Timestamp::from_raw(1).into(),
             };
-            let fair = crate::roster::Roster::default().to_claim(WallTime::from_nanos(0));
+            let fair = Ledger::default().to_claim(WallTime::from_nanos(0));
             let members = (1..=3).map(|id| (id, absence(7))).collect();
-            let lie = RosterClaim { members, rest: absence(9), ..fair };
+            let lie = LedgerClaim { members, rest: absence(9), ..fair };
             assert_eq!(stranger.call(&Roots { roster: lie }).await.is_ok(), is_replica);
             world.run_for(secs(10)).await;
             for store in &stores {
-                let roster = store.shared.replica.roster();
-                assert!(roster.is_cleansed() && roster.floor == Timestamp::default());
-                assert!((1..=3).all(|id| roster.absence(NodeId::new(id)) == Absence::default()));
+                let state = store.shared.replica.state();
+                assert!(state.is_voting() && state.ledger.floor == Timestamp::default());
+                let absence = |id: u64| state.ledger.standing(id.into()).absence;
+                assert!((1..=3).all(|id| absence(id) == Absence::default()));
                 let keyspace = store.keyspace("k").expect("a name");
                 let level = if is_replica { Consistency::None } else { Consistency::All };
                 keyspace.put(1, "x", level).await.expect("all go on");
@@ -470,8 +477,9 @@ fn a_key_is_superseded_once() {
             let document = Document { version, value: Some("newer".into()) };
             let turn = ReadTurn { epoch: 1, count: 1 };
             let origin = Origin { turn, cleansed: 0, ticket: Ticket::default() };
+            let sender = Sender { id: 1.into(), origin, badge: stores[0].shared.replica.badge() };
             let documents = vec![(crate::Key::from(1), document)];
-            let taken = store.shared.replica.take(1.into(), origin, "k", documents).await;
+            let taken = store.shared.replica.take(sender, "k", documents).await;
             assert!(matches!(taken, Ok(ReplicateReply::Kept { newer: 0 })));
         }
         let keyspace = stores[0].keyspace("k").expect("a name");
@@ -480,27 +488,50 @@ fn a_key_is_superseded_once() {
     });
 }
 
-/// docs/protocol.md §6.5.5: a liar cannot make a replica that restarts drop its recent writes.
+/// docs/protocol.md §6.5.3: only a voter under the same roster has a purge confirmed.
 #[test]
-fn the_horizon_of_an_absence_is_as_old_as_what_is_purged() {
+fn a_replica_of_an_earlier_release_has_no_purge_confirmed() {
     check(0..1, |world| async move {
         let (stores, stranger) = stores_and_stranger(&world, 3, true).await;
-        world.run_for(secs(3)).await;
-        world.now_goes_wrong().leave(2);
-        world.run_for(secs(3)).await;
-        let replica = &stores[0].shared.replica;
-        let soon =
-            crate::roster::claims::later(replica.node().expect("it runs").now().wall, secs(3_600));
-        for (horizon, is_held) in [(soon, false), (Timestamp::from_raw(6), true)] {
-            let confirm = Confirm {
-                origin: stranger.origin(1, Ticket::default()),
-                keyspace: "k".into(),
-                tombstones: vec![named(b"old", 6)],
-                without: vec![(3, Absence { generation: 1, horizon }.into())],
-            };
-            assert_eq!(stranger.call(&confirm).await.expect("an answer").is_held, is_held);
-            assert_eq!(replica.roster().absence(3.into()).horizon == horizon, is_held);
+        let absence = Absence { generation: 1, horizon: Timestamp::from_raw(6) };
+        let confirm = Confirm {
+            origin: stranger.origin(1, Ticket::default()),
+            keyspace: "k".into(),
+            tombstones: vec![named(b"old", 6)],
+            without: vec![(3, absence.into())],
+        };
+        assert!(!stranger.call(&confirm).await.expect("an answer").is_held);
+        let ledger = &stores[0].shared.replica.state().ledger;
+        assert_eq!((ledger.floor, ledger.standing(3.into()).absence), Default::default());
+    });
+}
+
+/// docs/protocol.md §6.6.2.
+#[test]
+fn a_motion_beyond_the_limits_changes_nothing() {
+    check(0..1, |world| async move {
+        let (store, stranger) = store_and_stranger(&world).await;
+        let before = store.shared.replica.state();
+        let (fair, ballot) = (|| before.roster().to_claim(), u64::MAX.into());
+        let last = || RosterClaim { number: u64::MAX.into(), ..fair() };
+        for (field, roster, motion) in [
+            ("the number of the roster", last(), MotionClaim::Greet),
+            ("a ballot", fair(), MotionClaim::Prepare { ballot, removes: None }),
+            ("a ballot", fair(), MotionClaim::Accept { ballot, next: fair() }),
+            (
+                "the number of the roster",
+                fair(),
+                MotionClaim::Accept { ballot: 1.into(), next: last() },
+            ),
+        ] {
+            let refused = stranger.call(&Agree { roster, motion }).await.expect_err(field);
+            assert!(refused.message.contains(field), "{refused}");
         }
+        let greeting = Agree { roster: fair(), motion: MotionClaim::Greet };
+        let request = stranger.client.request::<Agree>(&greeting).header(badge::HEADER, b"r1");
+        let refused = request.expect("it is short").send().await.expect_err("it is cut short");
+        assert!(refused.message.contains("the header `roster`"), "{refused}");
+        assert_eq!((store.stats().refused, store.shared.replica.state()), (5, before));
     });
 }
 

@@ -1,0 +1,172 @@
+//! The [`State`] of the local replica: in its storage, and in its node's metadata.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chinwag::{Bytes, MetadataError, Node};
+
+use super::{Failure, OpenError, Replica, members};
+use crate::model::lock;
+use crate::roster::badge::Badge;
+use crate::roster::join::{self, JoinMark};
+use crate::roster::ledger::{self, Ledger};
+use crate::roster::state::{self, Agreement, State};
+use crate::roster::{Roster, StorageId};
+use crate::storage::any::AnyStorage;
+
+/// Reads the marks of a storage, and saves those that it lacks.
+pub(super) async fn load(
+    node: &Node,
+    storage: &dyn AnyStorage,
+    is_empty: bool,
+) -> Result<State, OpenError> {
+    fn read<T>(
+        mark: Option<Bytes>,
+        from: impl Fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, OpenError> {
+        mark.map(|mark| from(mark).ok_or(OpenError::Mark)).transpose()
+    }
+    let load = async |name| storage.load_mark(name).await.map_err(OpenError::Storage);
+    let save = async |name, mark| storage.save_mark(name, mark).await.map_err(OpenError::Storage);
+    let ledger = read(load(ledger::MARK).await?, Ledger::from_mark)?;
+    let agreement = read(load(state::MARK).await?, Agreement::from_mark)?;
+    let is_new = is_empty && ledger.is_none();
+    let ledger = ledger.unwrap_or_default();
+    let has_met_others = !ledger.members.is_empty();
+    let stored = load(join::MARK).await?;
+    let join = read(stored.clone(), |mark| JoinMark::from_mark(&mark, has_met_others))?;
+    let join = join.unwrap_or(JoinMark { is_joining: is_new, ..JoinMark::default() });
+    let (has_agreement, drawn) = (agreement.is_some(), StorageId::drawn(node.runtime().seed()));
+    let state = State::open(node.id(), (ledger, agreement, join), drawn);
+    if stored != Some(state.join.to_mark()) {
+        save(join::MARK, state.join.to_mark()).await?;
+    }
+    if !has_agreement {
+        save(state::MARK, state.agreement.to_mark()).await?;
+    }
+    Ok(state)
+}
+
+impl Replica {
+    /// Returns what is saved.
+    pub(crate) fn state(&self) -> Arc<State> {
+        lock(&self.state).clone()
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        lock(&self.state).join.is_joining
+    }
+
+    /// Returns what messages say of this replica now.
+    pub(crate) fn badge(&self) -> Badge {
+        lock(&self.state).badge(self.is_ready())
+    }
+
+    /// Returns whether the replica has caught up once since it started.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_ready(&self) {
+        self.is_ready.store(true, Ordering::Release);
+        self.stir();
+    }
+
+    /// Changes the state, and is ready when the change is durable. Nothing sees it before.
+    pub(crate) async fn amend<T>(
+        &self,
+        change: impl FnOnce(&mut State) -> T + Send,
+    ) -> Result<T, Failure> {
+        let mut is_unsure = self.saving.lock().await;
+        let before = self.state();
+        let mut state = State::clone(&before);
+        let result = change(&mut state);
+        if state == *before {
+            return Ok(result);
+        }
+        // After a save that failed or was given up, any mark may differ from the state in memory.
+        let saves_all = std::mem::replace(&mut *is_unsure, true);
+        let save = async |name, mark| {
+            let saved = self.storage()?.save_mark(name, mark).await;
+            self.counted(saved)
+        };
+        if saves_all || state.ledger != before.ledger {
+            save(ledger::MARK, state.ledger.to_mark()).await?;
+        }
+        if saves_all || state.agreement != before.agreement {
+            save(state::MARK, state.agreement.to_mark()).await?;
+        }
+        if saves_all || state.join != before.join {
+            save(join::MARK, state.join.to_mark()).await?;
+        }
+        *is_unsure = false;
+        self.log_changes(&before, &state);
+        *lock(&self.state) = Arc::new(state);
+        self.keep_advertised();
+        self.stir();
+        Ok(result)
+    }
+
+    fn log_changes(&self, before: &State, after: &State) {
+        let (local, roster) = (self.me, after.roster());
+        if roster.id() != before.roster().id() {
+            let number = roster.id().number;
+            tracing::info!(target: "chinwag::store", %local, number, "the voters are {roster}");
+        }
+        if before.roster().exists() && roster.id().origin != before.roster().id().origin {
+            tracing::warn!(
+                target: "chinwag::store",
+                %local,
+                "this roster was made without a majority of the last one: writes that only the \
+                 missing replicas hold are lost until they return",
+            );
+        }
+        if before.join.is_joining && !after.join.is_joining {
+            let (documents, _) = self.held();
+            tracing::info!(target: "chinwag::store", %local, documents, "this replica votes");
+        }
+    }
+
+    /// Adopts a roster if it is newer than the saved one (docs/protocol.md §6.8.1).
+    pub(crate) async fn adopt(&self, roster: &Roster) -> Result<(), Failure> {
+        if roster.id() <= self.state().roster().id() {
+            return Ok(());
+        }
+        self.review_after(|state| state.handle_roster(roster)).await
+    }
+
+    /// Says in the metadata of `node` that it is a replica (docs/protocol.md §6.1.1).
+    pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
+        let mut is_advertised = lock(&self.is_advertised);
+        node.set_metadata_entry(members::KEY, members::value(self.is_joining()))?;
+        *is_advertised = true;
+        Ok(())
+    }
+
+    /// Sets the entry again if the phase has changed, or `Node::set_metadata` has dropped it.
+    pub(crate) fn keep_advertised(&self) {
+        let Ok(node) = self.node() else { return };
+        let is_advertised = lock(&self.is_advertised);
+        let (key, value) = (members::KEY, members::value(self.is_joining()));
+        if !*is_advertised || node.members().local().metadata.get(key) == Some(value) {
+            return;
+        }
+        match node.set_metadata_entry(key, value) {
+            Ok(()) | Err(MetadataError::HasLeft) => self.is_entry_reported.clear(),
+            Err(error) if self.is_entry_reported.raise() => tracing::warn!(
+                target: "chinwag::store",
+                local = %self.me,
+                "other replicas refuse this one until the metadata entry `store` fits again: {error}",
+            ),
+            Err(_) => {}
+        }
+    }
+
+    /// Takes the entry out of the metadata of `node`, for good.
+    pub(crate) fn withdraw(&self, node: &Node) {
+        let mut is_advertised = lock(&self.is_advertised);
+        *is_advertised = false;
+        // It fails only if the node has left, and then nobody counts on its replica.
+        let _has_left = node.remove_metadata_entry(members::KEY);
+    }
+}

@@ -1,0 +1,260 @@
+//! Which roster a replica proposes next, and whose answers are enough for that (docs/protocol.md
+//! §6.8.3 to §6.8.7).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chinwag::NodeId;
+use chinwag::protocol::time::{WallTime, nanos};
+
+use super::census::{Census, Peer};
+use super::{Change, Lineage, Roster, Voter};
+use crate::model::limits::ROSTER_MAX;
+
+/// A roster of this size keeps a leaver, because two voters would bear no further failure.
+const KEEPS_LEAVERS: usize = 3;
+
+/// For so long a replica that has left may be restarting. Less, if `forget_after` is less.
+const RESTART_MAX: Duration = Duration::from_secs(3_600);
+
+/// Whether the local replica means to stay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Intent {
+    #[default]
+    Stay,
+    /// It is about to go, and hands over its documents first.
+    HandOver,
+    /// Its node leaves, and may be back soon.
+    Leave,
+    /// It goes for good.
+    Retire,
+}
+
+impl Census<'_> {
+    /// Returns whether these voters are a majority, or all voters that are neither gone nor
+    /// excused.
+    fn suffice(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
+        let voters = self.roster().voters();
+        let away = &self.state.agreement.away;
+        let is_old_leaver =
+            |id: &NodeId| self.has_left(*id) && away.get(id).is_some_and(|it| it.is_old_leaver);
+        let old_leaver = voters.keys().copied().find(is_old_leaver);
+        let is_there = |id: &NodeId| ids.contains(id) || is_excused(*id);
+        let is_accounted =
+            |id: &NodeId| is_there(id) || self.is_gone(*id) || old_leaver == Some(*id);
+        2 * voters.keys().filter(|id| ids.contains(id)).count() > voters.len()
+            || voters.keys().any(is_there) && voters.keys().all(is_accounted)
+    }
+
+    /// Returns whether the promises or acceptances of these voters decide a ballot. A live voter
+    /// of an earlier release takes no part.
+    pub(crate) fn decide(&self, ids: &BTreeSet<NodeId>) -> bool {
+        self.suffice(ids, |id| self.peer(id).is_some_and(|peer| peer.is_old && self.votes(peer)))
+    }
+
+    /// Returns the live voters that take part in ballots.
+    pub(crate) fn acceptors(&self) -> BTreeSet<NodeId> {
+        let mut voting = self.voting();
+        voting.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
+        voting
+    }
+
+    /// Returns whether enough voters are live for a ballot.
+    pub(crate) fn may_change(&self) -> bool {
+        self.decide(&self.acceptors())
+    }
+
+    /// Returns whether a voter that has compared itself with these peers may accept a proposal.
+    pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>) -> bool {
+        self.suffice(&self.with_me(compared), |_| false)
+    }
+
+    /// Returns whether a voter that has compared itself with these peers has every `Quorum` write
+    /// from before.
+    pub(crate) fn has_caught_up(&self, compared: &BTreeSet<NodeId>) -> bool {
+        let total = self.roster().voters().len().max(self.config.counted_min());
+        self.state.is_voting() && 2 * self.with_me(compared).len() > total
+    }
+
+    /// Returns whether a cleansed replica that has compared itself with these peers may vote.
+    ///
+    /// It answers for the `LocalQuorum` writes of its data centre. Voters of an earlier release
+    /// did not catch up when it was added, so it does that in their place.
+    pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
+        let has_old = self.voting_peers().any(|peer| peer.is_old);
+        let is_due = |peer: &&Peer<'_>| has_old || peer.data_center == self.data_center;
+        self.voting_peers().filter(is_due).all(|peer| compared.contains(&peer.id))
+    }
+
+    fn with_me(&self, ids: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        ids.iter().copied().chain([self.state.me]).collect()
+    }
+
+    /// Returns whether the local replica refuses its promise to a `proposer` that wants to remove
+    /// `id`. Two replicas that cannot reach each other would otherwise remove each other in turn.
+    pub(crate) fn objects(&self, proposer: NodeId, id: NodeId) -> bool {
+        id != proposer && self.is_live(id) && !self.is_gone(id)
+    }
+
+    /// Returns the roster that follows by `change`. It has the origin `drawn` if more than half of
+    /// the voters are gone, because those could still form a majority of their own.
+    pub(crate) fn proposal(&self, change: Change, drawn: Lineage) -> Roster {
+        let roster = self.roster();
+        let gone = roster.voters().keys().filter(|id| self.is_gone(**id)).count();
+        roster
+            .next(change, if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin })
+    }
+
+    /// Returns the change that the local replica proposes now. `has_copied` says whether it has
+    /// compared itself with a voter under the present roster.
+    pub(crate) fn change(
+        &self,
+        intent: Intent,
+        wall: WallTime,
+        has_copied: bool,
+    ) -> Option<Change> {
+        if !self.may_change() {
+            return None;
+        }
+        let is_voting = self.state.is_voting();
+        match intent {
+            _ if self.may_go(intent) => Some(Change::Remove(self.state.me)),
+            Intent::Retire if is_voting => self.due_removal(wall),
+            Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_seat()),
+            Intent::Stay if has_copied && !self.state.is_seated() => self.join(),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the local replica removes itself. The others must have a live majority.
+    fn may_go(&self, intent: Intent) -> bool {
+        let others = self.roster().voters().len().saturating_sub(1);
+        self.wants_to_go(intent) && 2 * self.voting_peers().count() > others
+    }
+
+    fn wants_to_go(&self, intent: Intent) -> bool {
+        let is_kept = self.roster().voters().len() == KEEPS_LEAVERS;
+        self.state.is_seated() && (intent == Intent::Retire || intent == Intent::Leave && !is_kept)
+    }
+
+    /// Returns whether a replica whose node leaves may yet remove itself. A voter that was just
+    /// added takes part in a moment.
+    pub(crate) fn may_yet_leave(&self) -> bool {
+        let voters = self.roster().voters();
+        let is_there = |id: &&NodeId| self.peer(**id).is_some() && !self.is_gone(**id);
+        let there: BTreeSet<NodeId> = voters.keys().filter(is_there).copied().collect();
+        let mut acceptors = self.with_me(&there);
+        acceptors.retain(|id| self.peer(*id).is_none_or(|peer| !peer.is_old));
+        self.wants_to_go(Intent::Leave)
+            && 2 * there.len() >= voters.len()
+            && self.decide(&acceptors)
+    }
+
+    fn due_removal(&self, wall: WallTime) -> Option<Change> {
+        let (voters, forget_after) = (self.roster().voters(), self.config.forget_after);
+        let kept = if voters.len() == KEEPS_LEAVERS { RESTART_MAX } else { Duration::ZERO };
+        let is_overdue = |id: NodeId| {
+            let patience = if self.has_left(id) { kept.min(forget_after) } else { forget_after };
+            let away = self.state.agreement.away.get(&id).filter(|_| !self.is_live(id));
+            away.is_some_and(|it| {
+                wall.as_nanos().saturating_sub(it.since.as_nanos()) >= nanos(patience)
+            })
+        };
+        let ids = || voters.keys().copied();
+        let due = ids().find(|id| self.is_gone(*id)).or_else(|| ids().find(|id| is_overdue(*id)));
+        due.map(Change::Remove)
+    }
+
+    /// Returns the correction of the local replica's data centre, or a change for a replica of an
+    /// earlier release, which cannot propose one.
+    fn due_seat(&self) -> Option<Change> {
+        if self.has_moved(self.state.me, self.data_center) {
+            return Some(Change::Seat(self.state.me, self.own_voter()));
+        }
+        let voters = self.roster().voters();
+        let seat = |peer: &Peer<'_>| {
+            let voter = match voters.get(&peer.id) {
+                Some(voter) if self.has_moved(peer.id, peer.data_center) => {
+                    Voter { storage: voter.storage, ..peer.voter() }
+                }
+                None if voters.len() < ROSTER_MAX && self.is_cleansed(peer) => peer.voter(),
+                _ => return None,
+            };
+            Some(Change::Seat(peer.id, voter))
+        };
+        self.peers.iter().filter(|peer| peer.is_old).find_map(seat)
+    }
+
+    /// Returns whether a replica of an earlier release has caught up by its own rules, and is
+    /// cleansed of all that was purged without it.
+    fn is_cleansed(&self, peer: &Peer<'_>) -> bool {
+        let generation = self.state.ledger.standing(peer.id).absence.generation;
+        let statement = peer.statement().filter(|_| !peer.is_joining());
+        statement.is_some_and(|it| it.is_cleansed && it.cleansed >= generation)
+    }
+
+    /// Returns the next step of a replica that has copied: it has the voters removed that it may
+    /// replace, and then adds itself.
+    fn join(&self) -> Option<Change> {
+        let voters = self.roster().voters();
+        let is_near =
+            |it: &Voter| it.data_center.as_deref().is_none_or(|it| it == self.data_center);
+        let gone = voters.keys().find(|id| self.is_gone(**id));
+        let is_replaced =
+            |id: NodeId, it: &Voter| self.has_left(id) || !self.is_live(id) && is_near(it);
+        let absent = || voters.iter().find(|(id, it)| is_replaced(**id, it));
+        match gone.or_else(|| absent().map(|(id, _)| id)) {
+            Some(id) => Some(Change::Remove(*id)),
+            None if voters.len() < ROSTER_MAX => {
+                Some(Change::Seat(self.state.me, self.own_voter()))
+            }
+            None => None,
+        }
+    }
+
+    fn own_voter(&self) -> Voter {
+        Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
+    }
+
+    /// Returns the roster that the local replica founds now, with the origin `drawn` unless an
+    /// earlier release began the store.
+    pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
+        let (me, roster) = (self.state.me, self.roster());
+        let new_peers = || self.peers.iter().filter(|peer| !peer.is_old);
+        let is_heard = |peer: &Peer<'_>| {
+            peer.statement().is_some() && peer.heard.is_some_and(|it| it.badge.holds(roster.id()))
+        };
+        if new_peers().any(|peer| peer.id < me) || !self.peers.iter().all(is_heard) {
+            return None;
+        }
+        let is_begun = !self.state.join.is_joining
+            || self.peers.iter().any(Peer::has_store)
+            || !self.absent_members().is_empty();
+        if !roster.exists() && is_begun {
+            return self.upgrade();
+        }
+        let can_vote = |id: &NodeId| !self.is_live(*id) && !self.is_gone(*id);
+        if !self.voting().is_empty() || roster.voters().keys().any(can_vote) {
+            return None;
+        }
+        let peers = new_peers().map(|peer| (peer.id, peer.voter()));
+        let voters: BTreeMap<_, _> =
+            peers.chain([(me, self.own_voter())]).take(ROSTER_MAX).collect();
+        let number = roster.id().number + voters.len() as u64;
+        (2 * voters.len() > self.config.counted_min()).then(|| Roster::new(number, drawn, voters))
+    }
+
+    /// Returns the first roster of a store that an earlier release began, once that release would
+    /// have a quorum (docs/protocol.md §6.9.2).
+    fn upgrade(&self) -> Option<Roster> {
+        let own = (!self.state.join.is_joining).then(|| (self.state.me, self.own_voter()));
+        let peers = self.peers.iter().filter(|peer| peer.has_store());
+        let mut voters: BTreeMap<_, _> = peers.map(|it| (it.id, it.voter())).chain(own).collect();
+        if voters.len() <= self.missing().len() {
+            return None;
+        }
+        voters.extend(self.absent_members().into_iter().map(|id| (id, Voter::default())));
+        let number = voters.len() as u64;
+        (voters.len() <= ROSTER_MAX).then(|| Roster::new(number, Lineage::UPGRADED, voters))
+    }
+}

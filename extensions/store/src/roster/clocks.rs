@@ -1,0 +1,70 @@
+//! [`Clocks`]: what the wall clocks of the other replicas read (docs/protocol.md §6.2.5).
+
+use std::collections::BTreeMap;
+
+use chinwag::NodeId;
+use chinwag::protocol::time::{Instant, WallTime, nanos};
+
+use crate::model::limits::CLOCK_APART_MAX;
+
+/// The latest reading of each replica's clock, and when it came.
+#[derive(Debug, Default)]
+pub(crate) struct Clocks(BTreeMap<NodeId, (Instant, WallTime)>);
+
+impl Clocks {
+    /// Notes what the clock of `peer` reads.
+    pub(crate) fn hear(&mut self, peer: NodeId, at: Instant, wall: WallTime) {
+        self.0.insert(peer, (at, wall));
+    }
+
+    /// Forgets the clocks of others than `peers`.
+    pub(crate) fn retain(&mut self, peers: &[NodeId]) {
+        self.0.retain(|peer, _| peers.contains(peer));
+    }
+
+    /// Returns the replicas whose clocks are further than [`CLOCK_APART_MAX`] from `wall`, if they
+    /// are more than half of those that have said anything.
+    pub(crate) fn contradicting(&self, now: Instant, wall: WallTime) -> Vec<NodeId> {
+        let far = self.0.iter().filter(|(_, (at, read))| {
+            let theirs = read.as_nanos().saturating_add(nanos(now.since(*at)));
+            theirs.abs_diff(wall.as_nanos()) > nanos(CLOCK_APART_MAX)
+        });
+        let far: Vec<NodeId> = far.map(|(peer, _)| *peer).collect();
+        if far.len() * 2 > self.0.len() { far } else { Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// docs/protocol.md §6.2.5.
+    #[test]
+    fn a_clock_is_wrong_if_most_others_are_far_from_it() {
+        let mut clocks = Clocks::default();
+        let at = Instant::from_nanos(0);
+        let apart = nanos(CLOCK_APART_MAX);
+        let now = 10 * apart;
+        assert!(clocks.contradicting(at, WallTime::from_nanos(now)).is_empty(), "nobody is asked");
+        for (peer, wall) in [(1, now), (2, now + apart), (3, u64::MAX), (4, 0)] {
+            clocks.hear(NodeId::new(peer), at, WallTime::from_nanos(wall));
+        }
+        assert!(
+            clocks.contradicting(at, WallTime::from_nanos(now)).is_empty(),
+            "two of four are no majority"
+        );
+        assert!(
+            !clocks.contradicting(at, WallTime::from_nanos(now - apart / 2)).is_empty(),
+            "three of four"
+        );
+        assert!(
+            !clocks.contradicting(at, WallTime::from_nanos(now * 2)).is_empty(),
+            "a clock in the future"
+        );
+        let later = Instant::from_nanos(apart);
+        assert!(
+            clocks.contradicting(later, WallTime::from_nanos(now + apart)).is_empty(),
+            "clocks go on"
+        );
+    }
+}

@@ -1,0 +1,76 @@
+//! [`JoinMark`]: whether a replica is joining, and how far it has copied (docs/protocol.md §6.4.6).
+
+use std::collections::BTreeMap;
+
+use chinwag::Bytes;
+
+use crate::model::key::Key;
+
+/// The name of the mark. Another layout gets another name, so that an earlier release still opens
+/// the storage.
+pub(crate) const MARK: &str = "v1.join";
+
+/// What a replica remembers of joining.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JoinMark {
+    pub(crate) is_joining: bool,
+    /// The last key that was copied of each keyspace whose copy is under way.
+    pub(crate) copied: BTreeMap<String, Key>,
+}
+
+impl JoinMark {
+    /// Returns the phase as one byte, and then each keyspace and key behind a length of two bytes.
+    pub(crate) fn to_mark(&self) -> Bytes {
+        let mut mark = vec![if self.is_joining { b'j' } else { b'1' }];
+        for field in self.copied.iter().flat_map(|(name, key)| [name.as_bytes(), key.as_bytes()]) {
+            let len = u16::try_from(field.len()).expect("names and keys are checked to be shorter");
+            mark.extend(len.to_le_bytes());
+            mark.extend(field);
+        }
+        mark.into()
+    }
+
+    /// Reads a mark; `None` if the bytes are none. 0.1.2 writes `f` for a replica that has taken
+    /// writes alone. It is a voter unless it `has_met_others` since.
+    pub(crate) fn from_mark(mark: &[u8], has_met_others: bool) -> Option<Self> {
+        fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+            let (len, after) = rest.split_first_chunk()?;
+            let (field, after) = after.split_at_checked(u16::from_le_bytes(*len).into())?;
+            *rest = after;
+            Some(field)
+        }
+        let (phase, mut rest) = mark.split_first()?;
+        let is_joining = match phase {
+            b'j' => true,
+            b'f' => has_met_others,
+            b'1' => false,
+            _ => return None,
+        };
+        let mut copied = BTreeMap::new();
+        while !rest.is_empty() {
+            let name = str::from_utf8(field(&mut rest)?).ok()?;
+            copied.insert(name.to_owned(), Key::try_from(field(&mut rest)?).ok()?);
+        }
+        Some(Self { is_joining, copied })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_has_fixed_bytes_and_damage_is_refused() {
+        let key = Key::try_from(&b"key"[..]).expect("a key");
+        let join = JoinMark { is_joining: true, copied: [("k".to_owned(), key)].into() };
+        let mark = join.to_mark();
+        assert_eq!(mark, &b"j\x01\0k\x03\0key"[..]);
+        assert_eq!(JoinMark::from_mark(&mark, false), Some(join));
+        for len in (0..mark.len()).filter(|len| *len != 1) {
+            assert_eq!(JoinMark::from_mark(&mark[..len], false), None, "{len}");
+        }
+        let is_joining = |mark, has_met| Some(JoinMark::from_mark(mark, has_met)?.is_joining);
+        assert_eq!([is_joining(b"1", true), is_joining(b"x", true)], [Some(false), None]);
+        assert_eq!([is_joining(b"f", false), is_joining(b"f", true)], [Some(false), Some(true)]);
+    }
+}

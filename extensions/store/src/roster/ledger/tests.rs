@@ -1,0 +1,70 @@
+use super::*;
+
+fn stamp(raw: u64) -> Timestamp {
+    Timestamp::from_raw(raw)
+}
+
+fn node(id: u64) -> NodeId {
+    NodeId::new(id)
+}
+
+fn ledger_of(nodes: impl IntoIterator<Item = u64>) -> Ledger {
+    let mut ledger = Ledger::default();
+    nodes.into_iter().for_each(|id| ledger.meet(node(id)));
+    ledger
+}
+
+#[test]
+fn a_mark_is_read_as_it_was_written() {
+    let mut ledger = ledger_of([3, 9]);
+    ledger.note_left(node(3));
+    ledger.remove(node(9));
+    ledger.raise_floor(stamp(5), |id| id == node(3));
+    ledger.own = Absence { generation: 4, horizon: stamp(2) };
+    ledger.cleansed = 3;
+    let mark = ledger.to_mark();
+    assert_eq!(Ledger::from_mark(mark.clone()), Some(ledger));
+    for len in 0..mark.len() {
+        // Whatever is left of it: no panic.
+        let _ = Ledger::from_mark(mark.slice(..len));
+    }
+    assert_eq!(Ledger::from_mark(Bytes::new()), None);
+}
+
+/// docs/protocol.md §6.6.2: others refuse a statement with a generation past the last one, so a
+/// replica that noted one could exchange with nobody.
+#[test]
+fn no_generation_is_past_the_last_one() {
+    let mut ledger = ledger_of([8]);
+    let last = Absence { generation: GENERATION_MAX, horizon: stamp(10) };
+    ledger.entry(node(8)).absence = last;
+    ledger.raise_floor(stamp(20), |_| false);
+    assert_eq!(ledger.standing(node(8)).absence, Absence { horizon: stamp(20), ..last });
+}
+
+/// A node that makes room keeps its absence, as one of all that are not listed.
+#[test]
+fn a_full_ledger_makes_room() {
+    let mut ledger = ledger_of(0..ROSTER_MAX as u64);
+    let absence = Absence { generation: 3, horizon: stamp(70) };
+    ledger.note_left(node(4));
+    ledger.remove(node(8));
+    ledger.entry(node(8)).absence = absence;
+    ledger.meet(node(5_000));
+    assert!(!ledger.members.contains_key(&node(8)), "a removed one goes first");
+    assert_eq!((ledger.members.len(), ledger.standing(node(8)).absence), (ROSTER_MAX, absence));
+}
+
+/// docs/protocol.md §6.9.4.
+#[test]
+fn a_header_tells_waiting_leavers_from_removed_ones() {
+    let left: BTreeSet<NodeId> = (1..=20).map(node).collect();
+    for (waiting, count) in [(0, 20), (3, 17), (WAITING_MAX, 4), (WAITING_MAX + 1, 0)] {
+        let mut ledger = ledger_of(1..=20);
+        left.iter().for_each(|id| ledger.note_left(*id));
+        left.iter().skip(waiting).for_each(|id| ledger.remove(*id));
+        let removed = removed(&ledger.header(true), &left);
+        assert!(removed.iter().eq(left.iter().skip(20 - count)), "{waiting}");
+    }
+    assert!(removed(b"", &left).is_empty() && removed(b"1abc", &left).is_empty());
+}

@@ -1,0 +1,137 @@
+//! How a replica goes: it leaves, retires or is forgotten (docs/protocol.md §6.8.4, §6.8.6).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
+use chinwag::protocol::time::Instant;
+use chinwag::{LeaveGuard, NodeId};
+use futures_lite::future::or;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::exchange::{Exchange, Purpose};
+use super::shared::{Shared, UPKEEP_EVERY};
+use crate::replica::Failure;
+use crate::replica::error::{ForgetError, RetireError};
+use crate::roster::census::{Census, Peer};
+use crate::roster::changes::Intent;
+
+/// The longest time for each of the two steps of a leave. Together they end before the node stops
+/// waiting for its guards.
+const STEP_MAX: Duration = Duration::from_millis(2_200);
+const _: () = assert!(2 * STEP_MAX.as_millis() < LEAVE_GUARD_WAIT_MAX.as_millis());
+
+/// Waits until the node leaves, and then hands over and gives up its seat as far as time allows.
+pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), Failure> {
+    let replica = &shared.replica;
+    or(guard.leaving(), replica.closed()).await;
+    let begun = replica.node()?.now().mono;
+    shared.set_intent(Intent::HandOver);
+    let time_up = replica.node()?.sleep(STEP_MAX);
+    or(async { _ = hand_over(shared).await }, time_up).await;
+    shared.set_intent(Intent::Leave);
+    let is_done = |census: &Census<'_>| {
+        let stays = census.state.is_seated() && !census.may_yet_leave();
+        (stays || has_gone(census)).then_some(())
+    };
+    shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
+}
+
+/// Sends the local documents to the live voters, until one of them has all. Returns whether one
+/// has.
+async fn hand_over(shared: &Shared) -> Result<bool, Failure> {
+    let ids = |census: &Census<'_>| census.voting_peers().map(|peer| peer.id).collect();
+    let voters: Vec<NodeId> = shared.replica.census(ids)?;
+    let push = |peer| Exchange::run(shared, peer, Purpose::HandOver);
+    let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();
+    while let Some(pushed) = pushes.next().await {
+        if pushed.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether the local replica is no voter, and most live voters know it.
+fn has_gone(census: &Census<'_>) -> bool {
+    let knows =
+        |peer: &&Peer<'_>| peer.heard.is_some_and(|it| it.badge.holds(census.roster().id()));
+    let (live, knowing) =
+        (census.voting_peers().count(), census.voting_peers().filter(knows).count());
+    !census.state.is_seated() && (live == 0 || 2 * knowing > live)
+}
+
+/// The replica means to go for as long as this exists.
+pub(crate) struct Retiring<'a>(&'a Shared);
+
+impl Drop for Retiring<'_> {
+    fn drop(&mut self) {
+        if self.0.replica.node().is_ok_and(|node| !node.is_leaving()) {
+            self.0.set_intent(Intent::Stay);
+        }
+    }
+}
+
+/// Hands over and gives up the seat, however long that takes. The replica joins again when the
+/// result is dropped, unless it is closed by then.
+pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
+    let retiring = Retiring(shared);
+    shared.set_intent(Intent::HandOver);
+    hand_over_whole(shared).await?;
+    shared.set_intent(Intent::Retire);
+    let outcome = |census: &Census<'_>| match has_gone(census) {
+        true => Some(Ok(())),
+        false => is_last(census).then_some(Err(RetireError::Last)),
+    };
+    shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(RetireError::Closed))?;
+    // Users may have written meanwhile.
+    hand_over_whole(shared).await?;
+    Ok(retiring)
+}
+
+async fn hand_over_whole(shared: &Shared) -> Result<(), RetireError> {
+    while !hand_over(shared).await? {
+        if shared.survey.is_settled()? && shared.replica.census(is_last)? {
+            return Err(RetireError::Last);
+        }
+        let sleep = shared.replica.node()?.sleep(UPKEEP_EVERY / 4);
+        sleep.await;
+    }
+    Ok(())
+}
+
+fn is_last(census: &Census<'_>) -> bool {
+    census.peers.is_empty() && census.missing().into_iter().all(|id| census.is_gone(id))
+}
+
+/// Marks a replica as gone for good, and waits for its removal if enough voters are live.
+pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), ForgetError> {
+    let replica = &shared.replica;
+    let node = replica.node()?;
+    let until = node.now().mono + shared.config.timeout;
+    drop(node);
+    let marked = replica.amend(|state| {
+        replica.census_of(&replica.node()?, state, |census| {
+            let names =
+                |it: &Peer<'_>| it.statement().is_some_and(|it| it.members.contains_key(&id));
+            let is_known =
+                census.state.ledger.members.contains_key(&id) || census.peers.iter().any(names);
+            match (census.is_live(id), is_known) {
+                (true, _) => Err(ForgetError::Live(id)),
+                (false, false) => Err(ForgetError::Unknown(id)),
+                (false, true) => Ok(()),
+            }
+        })?;
+        state.ledger.remove(id);
+        Ok::<(), ForgetError>(())
+    });
+    marked.await??;
+    let is_done = |census: &Census<'_>| {
+        let has_gone = census.roster().voters().keys().any(|id| census.is_gone(*id));
+        (!has_gone || !census.may_change()).then_some(())
+    };
+    shared.wait_for(until, is_done).await?;
+    shared.readiness.check();
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! [`Proposer`]: founds the roster, and has the voters agree on each change (docs/protocol.md
+//! §6.8.3, §6.8.7).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::protocol::rng::Rng;
+use chinwag::protocol::time::{Instant, nanos};
+use chinwag::{NodeId, Status};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::shared::{Shared, UPKEEP_EVERY};
+use super::{acceptor, peers};
+use crate::replica::Failure;
+use crate::replica::wire::{Motion, Vote};
+use crate::roster::changes::Intent;
+use crate::roster::{Change, Lineage, Roster, RosterId};
+
+/// The longest pause after the first failed ballot, beside twice the time that the ballot took. It
+/// doubles with each further failure.
+const PAUSE_FIRST: Duration = Duration::from_millis(10);
+
+/// The longest pause after any failed ballot.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// A ballot is at most so far past the last one. Random steps make ties between proposers rare.
+const BALLOT_STEP_MAX: u64 = 16;
+
+/// How long new replicas with seeds wait before they found a store. A seed that is new too may
+/// answer before one that has the store.
+const FOUNDING_WAIT_MAX: Duration = Duration::from_millis(250);
+
+pub(crate) struct Proposer {
+    shared: Arc<Shared>,
+    rng: Rng,
+    /// The roster that the next two fields belong to.
+    under: RosterId,
+    /// The greatest ballot that is known.
+    ballot: u64,
+    failures: u32,
+    /// When the replica first found that it may found a new store.
+    founds_since: Option<Instant>,
+}
+
+impl Proposer {
+    pub(crate) fn new(shared: Arc<Shared>, rng: Rng) -> Self {
+        Self { shared, rng, under: RosterId::default(), ballot: 0, failures: 0, founds_since: None }
+    }
+
+    /// Runs until the store is closed.
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
+        let shared = self.shared.clone();
+        shared.survey.ask().await?;
+        loop {
+            let stirred = shared.replica.stirred();
+            let next = match self.step().await {
+                Ok(next) => next,
+                Err(Failure::Storage(_)) => Some(shared.replica.node()?.now().mono + UPKEEP_EVERY),
+                Err(closed) => return Err(closed),
+            };
+            if let Some(until) = next {
+                shared.pause(stirred, until).await?;
+            }
+        }
+    }
+
+    /// Does what is due. Returns until when it waits for news then, if it does.
+    async fn step(&mut self) -> Result<Option<Instant>, Failure> {
+        let shared = self.shared.clone();
+        let (replica, intent) = (&shared.replica, shared.intent());
+        let now = replica.node()?.now();
+        let idle = Some(now.mono + UPKEEP_EVERY);
+        // Who is absent is not known before the node has found the cluster.
+        if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
+            return Ok(idle);
+        }
+        let drawn = Lineage::drawn(self.rng.next_u64());
+        let (under, proposal, may_found) = replica.census(|census| {
+            let has_copied = !shared.readiness.compared(census.state).is_empty();
+            let proposal = census.change(intent, now.wall, has_copied).map(|change| {
+                let removes = if let Change::Remove(id) = change { Some(id) } else { None };
+                (removes, census.proposal(change, drawn))
+            });
+            (census.roster().id(), proposal, census.founding(drawn).is_some())
+        })?;
+        if may_found && intent == Intent::Stay {
+            return self.found(drawn).await;
+        }
+        let Some((removes, next)) = proposal else { return Ok(idle) };
+        if std::mem::replace(&mut self.under, under) != under {
+            (self.ballot, self.failures) = (0, 0);
+        }
+        match self.propose(removes, next).await? {
+            Some(chosen) => replica.adopt(&chosen).await?,
+            None => self.back_off(now.mono).await?,
+        }
+        Ok(None)
+    }
+
+    /// Founds a roster, unless it has to wait for that.
+    async fn found(&mut self, drawn: Lineage) -> Result<Option<Instant>, Failure> {
+        let (replica, survey) = (&self.shared.replica, &self.shared.survey);
+        survey.ask().await?;
+        let (now, has_seeds) = replica.node().map(|it| (it.now().mono, !it.seeds().is_empty()))?;
+        let (roster, is_alone) = replica.census(|it| (it.founding(drawn), it.is_alone()))?;
+        // An emptied replica that finds the others late should have no roster of its own by then.
+        let is_unused = is_alone && replica.is_empty() && !self.shared.is_roster_wanted();
+        let Some(roster) = roster.filter(|_| !is_unused || !replica.is_joining()) else {
+            return Ok(Some(now + UPKEEP_EVERY));
+        };
+        if has_seeds && !is_alone && roster.id().origin != Lineage::UPGRADED {
+            let wait = FOUNDING_WAIT_MAX.min(self.shared.config.timeout / 4);
+            let until = *self.founds_since.get_or_insert(now) + wait;
+            if now < until {
+                return Ok(Some(until));
+            }
+        }
+        self.founds_since = None;
+        replica.adopt(&roster).await.map(|()| None)
+    }
+
+    /// Runs one ballot, and returns the roster that it has chosen. That may be an earlier proposal.
+    async fn propose(
+        &mut self,
+        removes: Option<NodeId>,
+        next: Roster,
+    ) -> Result<Option<Roster>, Failure> {
+        let known = self.ballot.max(self.shared.replica.state().agreement.promised);
+        let ballot = known + 1 + self.rng.below_u64(BALLOT_STEP_MAX);
+        self.ballot = ballot;
+        let Some(promises) = self.poll(Motion::Prepare { ballot, removes }).await? else {
+            return Ok(None);
+        };
+        let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
+        let next = accepted.max_by_key(|(ballot, _)| *ballot).map_or(next, |(_, next)| next);
+        let votes = self.poll(Motion::Accept { ballot, next: next.clone() }).await?;
+        Ok(votes.map(|_| next))
+    }
+
+    /// Puts a motion to the live voters, and returns the votes that carry it, if enough do.
+    async fn poll(&mut self, motion: Motion) -> Result<Option<Vec<Vote>>, Failure> {
+        let (shared, state, motion) = (&*self.shared, self.shared.replica.state(), &motion);
+        let (replica, roster) = (&shared.replica, state.roster());
+        if roster.id() != self.under {
+            return Ok(None);
+        }
+        let until = replica.node()?.now().mono + shared.config.timeout;
+        let ask = |id: NodeId| async move {
+            if id == replica.me {
+                return Ok((id, acceptor::vote(shared, id, roster.id(), motion.clone()).await?));
+            }
+            let (mut vote, badge) = peers::agree(replica, id, roster, motion, until).await?;
+            vote.is_granted &= badge.votes_in(roster, id);
+            Ok::<_, Status>((id, vote))
+        };
+        let acceptors = replica.census(|census| census.acceptors())?;
+        let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
+        let (mut granted, mut votes) = (BTreeSet::new(), Vec::new());
+        loop {
+            match replica.census(|it| (it.roster().id() == self.under, it.decide(&granted)))? {
+                (false, _) => return Ok(None),
+                (true, true) => return Ok(Some(votes)),
+                (true, false) => {}
+            }
+            match asking.next().await {
+                Some(Ok((id, vote))) if vote.is_granted => {
+                    granted.insert(id);
+                    votes.push(vote);
+                }
+                Some(Ok((_, vote))) if vote.promised >= self.ballot => {
+                    self.ballot = vote.promised;
+                    return Ok(None);
+                }
+                Some(_) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Pauses at random, so that one of several proposers gets through. A new roster ends the pause.
+    async fn back_off(&mut self, begun: Instant) -> Result<(), Failure> {
+        let now = self.shared.replica.node()?.now().mono;
+        let longest = PAUSE_FIRST * (1 << self.failures.min(8)) + 2 * now.since(begun);
+        self.failures += 1;
+        let pause = Duration::from_nanos(self.rng.below_u64(nanos(longest.min(PAUSE_MAX))));
+        let under = self.under;
+        let moved =
+            self.shared.wait_for(now + pause, |it| (it.roster().id() != under).then_some(()));
+        moved.await.map(drop)
+    }
+}

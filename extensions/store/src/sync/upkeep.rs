@@ -1,0 +1,67 @@
+//! What a replica does whenever its census has changed: it saves who is away, greets replicas that
+//! may hold another roster, and asks for the exchanges that it needs (docs/protocol.md §6.8.1).
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chinwag::NodeId;
+
+use super::peers;
+use super::shared::{Shared, UPKEEP_EVERY};
+use crate::model::lock;
+use crate::replica::Failure;
+
+/// The first pause before a replica is greeted again. It doubles up to [`UPKEEP_EVERY`].
+const PAUSE_FIRST: Duration = Duration::from_millis(50);
+
+/// Runs until the store is closed.
+pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
+    let (replica, greeting) = (&shared.replica, Arc::new(Mutex::new(BTreeSet::new())));
+    loop {
+        let stirred = replica.stirred();
+        replica.keep_advertised();
+        for peer in replica.census(|census| census.out_of_touch())? {
+            if lock(&greeting).insert(peer) {
+                let (shared, greeting) = (shared.clone(), greeting.clone());
+                replica.node()?.spawn(async move {
+                    let _closed = stay_in_touch(&shared, peer).await;
+                    lock(&greeting).remove(&peer);
+                    shared.replica.stir();
+                });
+            }
+        }
+        // A failure of the storage is counted and logged, and the next round tries again.
+        let _reviewed = replica.review_after(|_| ()).await;
+        let _advanced = shared.readiness.advance().await;
+        shared.readiness.wanted().into_iter().for_each(|peer| shared.spread.ring(peer));
+        let now = replica.node()?.now().mono;
+        shared.pause(stirred, now + UPKEEP_EVERY).await?;
+    }
+}
+
+/// Greets `peer` until each knows the other's roster and phase, or it is no live replica any more.
+async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
+    let (replica, mut pause) = (&shared.replica, PAUSE_FIRST);
+    loop {
+        let (state, until) = (replica.state(), replica.node()?.now().mono + shared.config.timeout);
+        let is_known = replica.census(|census| {
+            census.peer(peer).is_some_and(|it| !it.is_old && it.statement().is_some())
+        })?;
+        let _failed = match is_known {
+            true => peers::greet(replica, peer, until).await,
+            false => peers::hail(replica, peer, until).await,
+        };
+        // Gossip may take a moment to agree with the answer.
+        let until = replica.node()?.now().mono + pause;
+        let outcome = shared.wait_for(until, |census| {
+            let has_news = census.roster().id() != state.roster().id()
+                || census.state.join.is_joining != state.join.is_joining;
+            (has_news || !census.out_of_touch().contains(&peer)).then_some(())
+        });
+        if outcome.await?.is_some() {
+            return Ok(());
+        }
+        pause = UPKEEP_EVERY.min(2 * pause);
+    }
+}

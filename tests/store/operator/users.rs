@@ -1,0 +1,169 @@
+//! [`Users`]: programs that read, write and delete at `Quorum` on every replica, and the oracles
+//! that judge their results.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use chinwag::Consistency::Quorum;
+use chinwag_store::{Document, Keyspace, Version, WriteError};
+
+use super::super::deployment::Deployment;
+
+/// Users write one of so many latest keys. A later write therefore seldom hides a lost one.
+const RECENT: u32 = 3;
+
+#[derive(Clone, Default)]
+pub(super) struct Users(Arc<Mutex<Record>>);
+
+#[derive(Default)]
+struct Record {
+    /// The latest acknowledged write of each key.
+    acknowledged: BTreeMap<u64, Acknowledged>,
+    /// The version of the latest delete that may have happened; `None` while it is not known.
+    deletes: BTreeMap<(u64, u32, u32), Option<Version>>,
+    split: Option<Split>,
+    splits: u32,
+    /// The number of keys that a read had to find in their acknowledged state.
+    judged: u64,
+    violation: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    version: Version,
+    is_delete: bool,
+}
+
+/// A partition that is in force.
+struct Split {
+    number: u32,
+    apart: Vec<u32>,
+    /// A host that has written at `Quorum` since it began.
+    writer: Option<u32>,
+}
+
+impl Record {
+    fn may_be_deleted(&self, key: u64, after: Version) -> bool {
+        let mut deletes = self.deletes.range((key, 0, 0)..(key + 1, 0, 0));
+        deletes.any(|(_, version)| version.is_none_or(|version| version >= after))
+    }
+
+    fn judge_read(&mut self, host: u32, key: u64, due: Acknowledged, found: Option<&Document>) {
+        self.judged += 1;
+        let oracle = match found {
+            Some(found) if found.version >= due.version => return,
+            Some(found) if due.is_delete && !found.is_tombstone() => "a deleted key returns",
+            // A tombstone is purged in the end, and an older one may outlive it.
+            _ if found.is_none_or(Document::is_tombstone)
+                && self.may_be_deleted(key, due.version) =>
+            {
+                return;
+            }
+            _ => "a read misses a write",
+        };
+        let what = format!("{oracle}: host {host} finds {found:?} for key {key} after {due:?}");
+        self.violation.get_or_insert(what);
+    }
+
+    /// Judges a write that began during the partition `number`.
+    fn judge_write(&mut self, host: u32, number: u32) {
+        let Some(split) = self.split.as_mut().filter(|it| it.number == number) else { return };
+        let first = *split.writer.get_or_insert(host);
+        if split.apart.contains(&first) != split.apart.contains(&host) {
+            self.violation.get_or_insert(format!("two sides write: hosts {first} and {host}"));
+        }
+    }
+}
+
+impl Users {
+    fn record(&self) -> MutexGuard<'_, Record> {
+        self.0.lock().expect("whole")
+    }
+
+    /// Begins a read on each replica and, less often, a write or a delete.
+    pub(super) fn act(&self, deployment: &Deployment, round: u32) {
+        let world = &deployment.world;
+        for host in 0..deployment.hosts {
+            let (Some(node), Some(store)) = (world.node(host), deployment.running(host)) else {
+                continue;
+            };
+            let (latest, keyspace) = (round / 4, store.keyspace("k").expect("a name"));
+            let recent = || u64::from(latest.saturating_sub(world.choose(RECENT)));
+            // A read repairs what it finds, so few of them read everything.
+            let keys = if world.choose(8) == 0 { self.keys() } else { vec![recent()] };
+            let (users, reader) = (self.clone(), keyspace.clone());
+            node.spawn(async move { _ = users.read(&reader, host, keys).await });
+            let (users, key, what) = (self.clone(), recent(), world.choose(8));
+            if what < 4 {
+                node.spawn(async move {
+                    _ = users.write(&keyspace, (key, host, round), what == 0).await;
+                });
+            }
+        }
+    }
+
+    /// Returns the keys of all acknowledged writes and deletes.
+    pub(super) fn keys(&self) -> Vec<u64> {
+        self.record().acknowledged.keys().copied().collect()
+    }
+
+    pub(super) async fn read(
+        &self,
+        keyspace: &Keyspace,
+        host: u32,
+        keys: Vec<u64>,
+    ) -> Result<(), String> {
+        let due = |key: &u64| self.record().acknowledged.get(key).copied();
+        let due: Vec<_> = keys.iter().map(due).collect();
+        let found = keyspace.documents(keys.clone(), Quorum).await;
+        let found = found.map_err(|error| format!("host {host} cannot read: {error}"))?;
+        for ((key, due), found) in keys.into_iter().zip(due).zip(found) {
+            due.inspect(|due| self.record().judge_read(host, key, *due, found.as_ref()));
+        }
+        Ok(())
+    }
+
+    /// Writes or deletes a key. The host and the round make the write unique.
+    pub(super) async fn write(
+        &self,
+        keyspace: &Keyspace,
+        write @ (key, host, round): (u64, u32, u32),
+        is_delete: bool,
+    ) -> Result<(), String> {
+        let split = self.record().split.as_ref().map(|split| split.number);
+        let result = if is_delete {
+            self.record().deletes.insert(write, None);
+            keyspace.delete(key, Quorum).await
+        } else {
+            keyspace.put(key, format!("{round} by {host}"), Quorum).await
+        };
+        let mut record = self.record();
+        match &result {
+            Ok(chinwag_store::Written { version, .. })
+            | Err(WriteError::Replicas { version, .. }) => {
+                record.deletes.entry(write).and_modify(|it| *it = Some(*version));
+            }
+            Err(WriteError::Select(_)) => _ = record.deletes.remove(&write),
+            Err(_) => {}
+        }
+        let version = result.map_err(|error| format!("host {host} cannot write: {error}"))?.version;
+        if record.acknowledged.get(&key).is_none_or(|latest| latest.version < version) {
+            record.acknowledged.insert(key, Acknowledged { version, is_delete });
+        }
+        split.inspect(|number| record.judge_write(host, *number));
+        Ok(())
+    }
+
+    /// Notes that these hosts are cut off from all others, or with `None` that no host is.
+    pub(super) fn note_split(&self, apart: Option<Vec<u32>>) {
+        let mut record = self.record();
+        record.splits += 1;
+        record.split = apart.map(|apart| Split { number: record.splits, apart, writer: None });
+    }
+
+    /// Returns how many results were judged, or what an oracle has found.
+    pub(super) fn verdict(&self) -> Result<u64, String> {
+        let record = self.record();
+        record.violation.clone().map_or(Ok(record.judged), Err)
+    }
+}
