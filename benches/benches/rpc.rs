@@ -20,7 +20,7 @@ struct Args {
     #[arg(long)]
     time: Option<u64>,
     /// Only some contenders, sizes (32,1k,64k,1m) and parts
-    /// (latency,one,four,behind,allocations,memory)
+    /// (latency,one,four,behind,allocations,memory,mesh)
     #[arg(long, value_parser = Only::parse, default_value = "")]
     only: Only,
     /// Without the floor, unless it is named

@@ -5,6 +5,7 @@
 //!     Caller         one caller's call: an echo of so many bytes, whose answer is checked
 //!   Contender        a setup that runs, type forgotten             contender
 //!   measure          latency, throughput, CPU of one contender for a while
+//!   mesh             eight nodes that all call each other
 //!   counted          a fixed number of calls, for callgrind
 //!   plan             rounds in which all contenders take turns
 //!   tables           a table for each metric
@@ -18,6 +19,7 @@ mod contender;
 mod counted;
 mod floor;
 mod measure;
+mod mesh;
 mod node;
 #[cfg(feature = "peers")]
 mod peers;
@@ -28,6 +30,7 @@ mod tables;
 pub use contender::{Contender, Kind};
 pub use counted::remote_calls;
 pub use measure::{Throughput, peak_memory};
+pub use mesh::Mesh;
 pub use node::local_calls;
 pub use plan::{Only, Plan};
 

@@ -2,12 +2,13 @@
 //! allocations, its peak memory.
 //!
 //! `rpc-child allocations KIND SIZE CALLS` prints allocations and bytes a call; `rpc-child memory
-//! KIND MILLIS` prints bytes; `rpc-child encryption COUNT` those of one end of a connection.
+//! KIND MILLIS` and `rpc-child mesh NAME MILLIS` print bytes; `rpc-child encryption COUNT` those of
+//! one end of a connection, and `rpc-child lone-node` those of a node.
 
 use std::alloc::System;
 use std::time::Duration;
 
-use chinwag_benches::rpc::{Kind, SIZES, peak_memory};
+use chinwag_benches::rpc::{Kind, Mesh, SIZES, peak_memory};
 use chinwag_benches::secure;
 use clap::Parser;
 use stats_alloc::{Region, StatsAlloc};
@@ -22,6 +23,10 @@ enum Args {
     /// The most memory that the process has, both sides in it, with 64 calls in flight, up to 1 MiB
     /// each.
     Memory { kind: String, millis: u64 },
+    /// The most memory that the process has with all nodes of a mesh under load.
+    Mesh { name: String, millis: u64 },
+    /// Heap bytes of a node on tokio that is alone.
+    LoneNode,
     /// Heap bytes that encryption keeps at each end of a connection, of so many.
     Encryption { count: usize },
 }
@@ -48,6 +53,14 @@ fn main() {
                 println!("{bytes}");
             }
         }
+        Args::Mesh { name, millis } => {
+            let mesh = Mesh::EVERY.iter().find(|mesh| mesh.label() == name).expect("a mesh");
+            mesh.start().mixed(Duration::from_millis(millis));
+            if let Some(bytes) = peak_memory() {
+                println!("{bytes}");
+            }
+        }
+        Args::LoneNode => println!("{}", lone_node()),
         Args::Encryption { count } => {
             let encryption = secure::encryption();
             // So that what all share does not count.
@@ -61,4 +74,22 @@ fn main() {
             println!("{}", kept / (2 * count) as f64);
         }
     }
+}
+
+/// Returns the heap bytes of the second node on a runtime, so that what all share does not count.
+fn lone_node() -> f64 {
+    let start = async |id| {
+        let node = chinwag_tokio::Node::builder(id, ([127, 0, 0, 1], 0).into()).start().await;
+        // Its task has its first turn.
+        tokio::task::yield_now().await;
+        node.expect("free ports")
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let _first = start(1).await;
+        let region = Region::new(&ALLOCATOR);
+        let _second = start(2).await;
+        let change = region.change();
+        change.bytes_allocated as f64 - change.bytes_deallocated as f64
+    })
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use chinwag::Runtime;
 use chinwag_tokio::Tokio;
 
-use super::floor::{Floor, FloorCopy, FloorRkyv, FloorTls, FloorVec};
+use super::floor::{Floor, FloorRaw, FloorTls, FloorVec};
 use super::measure::{self, Throughput};
+use super::mesh::{self, Mixed};
 use super::node::{Encrypted, NewClient, OneWay, RawBytes, Typed, TypedVec, Waiting};
 #[cfg(feature = "peers")]
 use super::peers;
@@ -45,15 +46,13 @@ pub enum Kind {
     PingPongSmol,
     /// The same on an executor with two threads.
     PingPongSmol2,
-    /// The baseline of the tables: see `floor.rs`.
+    /// The baseline of the tables, with the messages of [`Kind::Typed`]: see `floor.rs`.
     Floor,
-    /// The floor with small bodies copied behind their headers.
-    FloorCopy,
-    /// The floor with the messages of [`Kind::Typed`], encoded and validated by rkyv.
-    FloorRkyv,
-    /// The same with those of [`Kind::TypedVec`].
+    /// The floor with raw bytes.
+    FloorRaw,
+    /// The floor with the messages of [`Kind::TypedVec`].
     FloorVec,
-    /// [`Kind::FloorRkyv`] over TLS 1.3.
+    /// [`Kind::Floor`] over TLS 1.3.
     FloorTls,
     /// Raw bytes on tokio.
     Raw,
@@ -100,8 +99,7 @@ impl Kind {
         Self::PingPongSmol,
         Self::PingPongSmol2,
         Self::Floor,
-        Self::FloorCopy,
-        Self::FloorRkyv,
+        Self::FloorRaw,
         Self::FloorVec,
         Self::FloorTls,
         Self::Raw,
@@ -147,10 +145,9 @@ impl Kind {
             Self::PingPongSmol => ("pingpong-smol", "pingpong, smol", Role::Floor),
             Self::PingPongSmol2 => ("pingpong-smol-2", "pingpong, smol, 2 threads", Role::Floor),
             Self::Floor => ("floor", "baseline", Role::Floor),
-            Self::FloorCopy => ("floor-copy", "baseline, copying", Role::Floor),
-            Self::FloorRkyv => ("floor-rkyv", "baseline, rkyv", Role::Floor),
-            Self::FloorVec => ("floor-vec", "baseline, rkyv, Vec", Role::Floor),
-            Self::FloorTls => ("floor-tls", "baseline, rkyv, encrypted", Role::Floor),
+            Self::FloorRaw => ("floor-raw", "baseline, raw", Role::Floor),
+            Self::FloorVec => ("floor-vec", "baseline, Vec", Role::Floor),
+            Self::FloorTls => ("floor-tls", "baseline, encrypted", Role::Floor),
             Self::Raw => ("raw", "chinwag, raw", Role::Chinwag),
             Self::Typed => ("typed", "chinwag", Role::Main),
             Self::TypedVec => ("typed-vec", "chinwag, Vec", Role::Chinwag),
@@ -196,8 +193,7 @@ impl Kind {
             Self::PingPongSmol => on_smol::<PingPongSmol>(),
             Self::PingPongSmol2 => on_two_of_smol::<PingPongSmol>(),
             Self::Floor => on_tokio::<Floor>(),
-            Self::FloorCopy => on_tokio::<FloorCopy>(),
-            Self::FloorRkyv => on_tokio::<FloorRkyv>(),
+            Self::FloorRaw => on_tokio::<FloorRaw>(),
             Self::FloorVec => on_tokio::<FloorVec>(),
             Self::FloorTls => on_tokio::<FloorTls>(),
             Self::Raw => on_tokio::<RawBytes>(),
@@ -240,6 +236,9 @@ pub trait Contender {
 
     /// So many calls, one after the other on one connection.
     fn calls(&self, size: usize, count: usize);
+
+    /// The load of a [`Mesh`](mesh::Mesh): its throughput, and the nanoseconds of some of its calls.
+    fn mixed(&self, time: Duration) -> (Throughput, Vec<u64>);
 }
 
 struct Running<S> {
@@ -270,18 +269,39 @@ impl<S: Setup> Contender for Running<S> {
     fn calls(&self, size: usize, count: usize) {
         measure::calls(&*self.runtime, self.setup.caller(0, size), count);
     }
+
+    fn mixed(&self, time: Duration) -> (Throughput, Vec<u64>) {
+        let callers = (0..mesh::PAIRS).flat_map(|pair| {
+            let by_size = mesh::MIX.map(|size| self.setup.caller(pair, size));
+            std::iter::repeat_n(by_size, mesh::CALLERS)
+        });
+        let callers = callers.enumerate().map(|(count, by_size)| Mixed { by_size, count });
+        measure::sampled(&*self.runtime, callers, time)
+    }
 }
 
 fn on<S: Setup>(runtime: Arc<dyn Runtime>, host: Box<dyn Any>) -> Box<dyn Contender> {
-    let setup = measure::spawn(&*runtime, S::start(runtime.clone(), CONNECTIONS));
+    on_with::<S>(runtime, host, CONNECTIONS)
+}
+
+fn on_with<S: Setup>(
+    runtime: Arc<dyn Runtime>,
+    host: Box<dyn Any>,
+    connections: usize,
+) -> Box<dyn Contender> {
+    let setup = measure::spawn(&*runtime, S::start(runtime.clone(), connections));
     let setup = futures_lite::future::block_on(setup);
     Box::new(Running { setup, runtime, _host: host })
 }
 
 fn on_tokio<S: Setup>() -> Box<dyn Contender> {
+    on_tokio_with::<S>(CONNECTIONS)
+}
+
+pub(super) fn on_tokio_with<S: Setup>(connections: usize) -> Box<dyn Contender> {
     let host = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let host = host.expect("threads for a runtime");
-    on::<S>(Arc::new(Tokio::new(host.handle().clone())), Box::new(host))
+    on_with::<S>(Arc::new(Tokio::new(host.handle().clone())), Box::new(host), connections)
 }
 
 fn on_smol<S: Setup>() -> Box<dyn Contender> {

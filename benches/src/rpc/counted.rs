@@ -8,15 +8,14 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
-use chinwag::protocol::time::{Instant, Now};
+use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::runtime::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use chinwag_tokio::Tokio;
 
 use super::contender::{Caller, Kind, Setup};
-use super::floor::FloorRkyv;
-use super::node::{NewClient, RawBytes, Typed, Waiting};
+use super::floor::Floor;
+use super::node::{NewClient, OneWay, RawBytes, Typed, Waiting};
 
 /// Calls of each caller before those that count, after which short handlers run in place.
 const WARM_UP: u64 = 100;
@@ -24,14 +23,15 @@ const WARM_UP: u64 = 100;
 /// Has so many callers on one connection make `count` calls of `size` bytes each.
 ///
 /// # Panics
-/// The kind is not one of the five that are counted, or its nodes do not start.
+/// The kind is not one of those that are counted, or its nodes do not start.
 pub fn remote_calls(kind: Kind, callers: usize, size: usize, count: u64) {
     let calls = match kind {
-        Kind::FloorRkyv => calls::<FloorRkyv>,
+        Kind::Floor => calls::<Floor>,
         Kind::Raw => calls::<RawBytes>,
         Kind::Typed => calls::<Typed>,
         Kind::Waiting => calls::<Waiting>,
         Kind::NewClient => calls::<NewClient>,
+        Kind::OneWay => calls::<OneWay>,
         _ => panic!("{} is not counted", kind.name()),
     };
     calls(callers, size, count);
@@ -74,8 +74,9 @@ impl Runtime for Stepped {
         // The real clock is read in any case, since that is part of the cost.
         let real = self.tokio.now();
         let Some(since) = self.since.get() else { return real };
-        let passed = Duration::from_micros(self.readings.fetch_add(1, Relaxed));
-        Now { mono: since.mono + passed, wall: since.wall + passed }
+        let passed = 1_000 * self.readings.fetch_add(1, Relaxed);
+        let mono = Instant::from_nanos(since.mono.as_nanos() + passed);
+        Now { mono, wall: WallTime::from_nanos(since.wall.as_nanos() + passed) }
     }
 
     fn seed(&self) -> u64 {

@@ -80,15 +80,24 @@ const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
 const OVER: u8 = 2;
 
-/// Calls until asked to stop; how many ended while that counted.
-async fn repeat(mut caller: impl Caller, phase: Arc<AtomicU8>) -> u64 {
-    let mut count = 0;
+/// Of so many calls one is timed. It is a prime, so that every kind of call in a cycle has its turn.
+const TIMED_EVERY: u64 = 7;
+
+/// Calls until asked to stop. Returns how many ended while that counted, and the nanoseconds of
+/// some of them if it `IS_TIMED`.
+async fn repeat<const IS_TIMED: bool>(
+    mut caller: impl Caller,
+    phase: Arc<AtomicU8>,
+) -> (u64, Vec<u64>) {
+    let (mut count, mut nanos) = (0_u64, Vec::new());
     loop {
+        let begun = (IS_TIMED && count % TIMED_EVERY == 1).then(Instant::now);
         caller.call().await;
+        nanos.extend(begun.map(|begun| chinwag_core::time::nanos(begun.elapsed())));
         match phase.load(Relaxed) {
             WARMING => {}
             COUNTING => count += 1,
-            _ => return count,
+            _ => return (count, nanos),
         }
     }
 }
@@ -98,19 +107,37 @@ pub(crate) fn throughput(
     callers: impl Iterator<Item = impl Caller>,
     time: Duration,
 ) -> Throughput {
+    load::<false>(runtime, callers, time).0
+}
+
+/// Returns the throughput, and the nanoseconds of one call in [`TIMED_EVERY`].
+pub(crate) fn sampled(
+    runtime: &dyn Runtime,
+    callers: impl Iterator<Item = impl Caller>,
+    time: Duration,
+) -> (Throughput, Vec<u64>) {
+    load::<true>(runtime, callers, time)
+}
+
+fn load<const IS_TIMED: bool>(
+    runtime: &dyn Runtime,
+    callers: impl Iterator<Item = impl Caller>,
+    time: Duration,
+) -> (Throughput, Vec<u64>) {
     let phase = Arc::new(AtomicU8::new(WARMING));
     let tasks: Vec<_> =
-        callers.map(|caller| spawn(runtime, repeat(caller, phase.clone()))).collect();
+        callers.map(|caller| spawn(runtime, repeat::<IS_TIMED>(caller, phase.clone()))).collect();
     std::thread::sleep(time / WARM_UP);
     let (begun, cpu) = (Instant::now(), cpu_time());
     phase.store(COUNTING, Relaxed);
     std::thread::sleep(time);
     phase.store(OVER, Relaxed);
     let (elapsed, cpu) = (begun.elapsed(), cpu_time() - cpu);
-    let count: u64 = tasks.into_iter().map(block_on).sum();
+    let (counts, nanos): (Vec<u64>, Vec<Vec<u64>>) = tasks.into_iter().map(block_on).unzip();
     // A contender so slow that nothing ended gets the best it could have done.
-    let count = count.max(1) as f64;
-    Throughput { calls: count / elapsed.as_secs_f64(), cpu: cpu.as_secs_f64() * 1e6 / count }
+    let count = counts.iter().sum::<u64>().max(1) as f64;
+    let (calls, cpu) = (count / elapsed.as_secs_f64(), cpu.as_secs_f64() * 1e6 / count);
+    (Throughput { calls, cpu }, nanos.concat())
 }
 
 pub(crate) fn behind(
@@ -120,12 +147,13 @@ pub(crate) fn behind(
     time: Duration,
 ) -> (Vec<u64>, f64) {
     let phase = Arc::new(AtomicU8::new(COUNTING));
-    let tasks: Vec<_> = large.map(|caller| spawn(runtime, repeat(caller, phase.clone()))).collect();
+    let tasks: Vec<_> =
+        large.map(|caller| spawn(runtime, repeat::<false>(caller, phase.clone()))).collect();
     let begun = Instant::now();
     let nanos = sequential(runtime, small, time);
     phase.store(OVER, Relaxed);
     let elapsed = begun.elapsed();
-    let count: u64 = tasks.into_iter().map(block_on).sum();
+    let count: u64 = tasks.into_iter().map(|task| block_on(task).0).sum();
     (nanos, count as f64 / elapsed.as_secs_f64())
 }
 

@@ -15,6 +15,7 @@ use chinwag::{
 
 use super::contender::{Caller, Setup};
 use super::floor::Echoed;
+use super::mesh;
 
 /// The node that calls; servers have the next ids.
 const CLIENT: u64 = 1;
@@ -22,6 +23,8 @@ const CLIENT: u64 = 1;
 /// Every call has a deadline, as a program's would, whose cost is part of what is measured; none is
 /// to reach it, however busy the host is.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
+
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, and the servers it sees.
 struct Nodes {
@@ -47,8 +50,7 @@ impl Nodes {
             server.add_service(Echo).expect("the first");
             servers.push(server);
         }
-        let patience = Duration::from_secs(30);
-        let seen = client.wait_for(|view| view.members().len() == connections, patience).await;
+        let seen = client.wait_for(|view| view.members().len() == connections, JOIN_TIMEOUT).await;
         seen.expect("they join within moments");
         Self { client, servers }
     }
@@ -318,14 +320,43 @@ impl Setup for Waiting {
     }
 
     fn caller(&self, connection: usize, size: usize) -> TypedCaller<Later> {
-        let is_answer = |answer: &View<Later>, message: &Later| {
-            answer.0.id == message.0.id && answer.0.body.len() == message.0.body.len()
-        };
-        TypedCaller {
-            client: self.0.client.client(self.0.servers[connection].id()),
-            message: Arc::new(Later(Msg::new(size))),
-            is_answer,
+        waiting_caller(&self.0.client, &self.0.servers[connection], size)
+    }
+}
+
+fn waiting_caller(from: &Node, to: &Node, size: usize) -> TypedCaller<Later> {
+    let is_answer = |answer: &View<Later>, message: &Later| {
+        answer.0.id == message.0.id && answer.0.body.len() == message.0.body.len()
+    };
+    TypedCaller {
+        client: from.client(to.id()),
+        message: Arc::new(Later(Msg::new(size))),
+        is_answer,
+    }
+}
+
+/// The nodes of a [`Mesh`](mesh::Mesh).
+pub(super) struct AllToAll(Vec<Node>);
+
+impl Setup for AllToAll {
+    type Caller = TypedCaller<Later>;
+
+    async fn start(runtime: Arc<dyn Runtime>, _: usize) -> Self {
+        let (secret, others) = (Secret::from_bytes([7; 32]), mesh::NODES - 1);
+        let Nodes { client, servers: mut nodes } =
+            Nodes::start_with(&runtime, others, Some(&secret)).await;
+        client.add_service(Echo).expect("the first");
+        nodes.push(client);
+        for node in &nodes {
+            let seen = node.wait_for(|view| view.members().len() == others, JOIN_TIMEOUT).await;
+            seen.expect("they join within moments");
         }
+        Self(nodes)
+    }
+
+    fn caller(&self, pair: usize, size: usize) -> TypedCaller<Later> {
+        let (from, to) = mesh::ends(pair);
+        waiting_caller(&self.0[from], &self.0[to], size)
     }
 }
 

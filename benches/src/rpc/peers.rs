@@ -10,7 +10,7 @@ mod tonic;
 
 pub(super) use datacake::Datacake;
 pub(super) use tarpc::Tarpc;
-pub(super) use tonic::Tonic;
+pub(super) use tonic::{Tonic, TonicAllToAll};
 
 /// What is in the messages beside their bytes.
 const ID: u64 = 7;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::tables::{Metric, Report};
-use super::{Contender, Kind, SIZES};
+use super::{Contender, Kind, Mesh, SIZES};
 use crate::table::Table;
 
 /// The small call and the large ones of [`Contender::behind`].
@@ -20,16 +20,18 @@ enum Part {
     Behind,
     Allocations,
     Memory,
+    Mesh,
 }
 
 impl Part {
-    const EVERY: [(&str, Self); 6] = [
+    const EVERY: [(&str, Self); 7] = [
         ("latency", Self::Latency),
         ("one", Self::One),
         ("four", Self::Four),
         ("behind", Self::Behind),
         ("allocations", Self::Allocations),
         ("memory", Self::Memory),
+        ("mesh", Self::Mesh),
     ];
 
     /// Whether it is measured in this process, in rounds, for each size.
@@ -129,7 +131,33 @@ impl Plan {
         for kind in kinds.into_iter().filter(|kind| kind.is_multiplexed() && kind.has_answers()) {
             self.in_children(kind, &mut report);
         }
+        if self.only.has(Part::Memory) {
+            report.add_lone_node(self.child(&["lone-node"])[0] / 1e3);
+        }
+        if self.only.has(Part::Mesh) {
+            self.meshes(&mut report);
+        }
         report.into_tables()
+    }
+
+    fn meshes(&self, report: &mut Report) {
+        self.say("meshes");
+        let time = self.time * 10;
+        let meshes: Vec<_> = Mesh::EVERY.iter().map(|mesh| (*mesh, mesh.start())).collect();
+        // The first load opens the connections.
+        meshes.iter().for_each(|(_, nodes)| drop(nodes.mixed(self.time)));
+        for (mesh, nodes) in (0..self.rounds).flat_map(|_| &meshes) {
+            let (throughput, nanos) = nodes.mixed(time);
+            report.add_mesh(*mesh, Metric::MeshCalls, throughput.calls);
+            if !nanos.is_empty() {
+                report.add_mesh(*mesh, Metric::MeshP99, percentiles(nanos).1);
+            }
+        }
+        for &mesh in Mesh::EVERY {
+            for bytes in self.child(&["mesh", mesh.label(), &time.as_millis().to_string()]) {
+                report.add_mesh(mesh, Metric::MeshMemory, bytes / 1e6);
+            }
+        }
     }
 
     fn kinds(&self) -> Vec<Kind> {

@@ -1,6 +1,6 @@
 //! [`Report`]: a table for each metric, with a column for each size of payload.
 
-use super::Kind;
+use super::{Kind, Mesh, mesh};
 use crate::table::{Better, Table};
 
 /// A measured quantity. The order is that of [`TABLES`].
@@ -18,13 +18,17 @@ pub(super) enum Metric {
     BehindP99,
     BehindCalls,
     Memory,
+    LoneNode,
+    MeshCalls,
+    MeshP99,
+    MeshMemory,
 }
 
 /// The only unit of which more is better.
 const RATE: &str = "calls a second";
 
 /// The id, title, unit and method of each metric's table.
-const TABLES: [(&str, &str, &str, &str); Metric::Memory as usize + 1] = [
+const TABLES: [(&str, &str, &str, &str); Metric::MeshMemory as usize + 1] = [
     ("rpc-p50", "A call alone, median", "us", LATENCY),
     ("rpc-p99", "A call alone, p99", "us", LATENCY),
     ("rpc-one", "Calls on one connection", RATE, ONE),
@@ -37,13 +41,17 @@ const TABLES: [(&str, &str, &str, &str); Metric::Memory as usize + 1] = [
     ("rpc-behind-p99", "A small call behind large ones, p99", "us", BEHIND),
     ("rpc-behind-calls", "The large ones meanwhile", RATE, LARGE),
     ("rpc-memory", "Peak memory", "MB", MEMORY),
+    ("node-heap", "Heap of a node on tokio", "kB", ""),
+    ("mesh-calls", "A mesh", RATE, MESH),
+    ("mesh-p99", "A mesh, p99", "us", MESH),
+    ("mesh-memory", "A mesh, peak memory", "MB", MESH),
 ];
 
 const LATENCY: &str = "An echo over loopback TCP, with clients and servers on the two threads of \
-    one runtime. The baseline is a minimal multiplexed echo on tokio, and `pingpong` has no \
-    multiplexing. chinwag sends a typed message with a `Bytes` field, unless the row says raw \
-    bytes or a copied `Vec`. The baselines with rkyv encode and validate the same messages and \
-    read the clock once a call. A handler that waits yields once, and a new client is \
+    one runtime. The baseline is a minimal multiplexed echo on tokio: one task for each end, \
+    wakers in slots, no channels. It encodes and validates with rkyv, and reads the clock once a \
+    call. `pingpong` has no multiplexing. The message has a `Bytes` field, unless the row says raw \
+    bytes or a copied `Vec`. A handler that waits yields once, and a new client is \
     `node.client(id).call(..)`. smol has one thread by default, and async-std one per core. The \
     peers send the same message: datacake-rpc (rkyv over HTTP/2), tonic (gRPC) and tarpc \
     (bincode). One call at a time on one connection.";
@@ -66,6 +74,10 @@ const ALLOCATIONS: &str = "Counted in a process of its own, after a warm-up, one
 const MEMORY: &str = "The most memory that a process with both sides had, with up to 64 calls of \
     up to 1 MiB in flight.";
 
+const MESH: &str = "Eight nodes in one process call each other over TLS 1.3, with four callers \
+    from each to each. Handlers yield once. Of the calls, 80 % have 32 bytes, 18 % 1 KiB and 2 % \
+    64 KiB.";
+
 /// The values of all rounds.
 pub(super) struct Report([Table; TABLES.len()]);
 
@@ -73,7 +85,8 @@ impl Report {
     pub(super) fn new() -> Self {
         Self(TABLES.map(|(id, title, unit, about)| {
             let better = if unit == RATE { Better::Higher } else { Better::Lower };
-            Table::new(id, title, unit, better).about(about).base(Kind::Floor.label())
+            let base = if about == MESH { Mesh::Chinwag.label() } else { Kind::Floor.label() };
+            Table::new(id, title, unit, better).about(about).base(base)
         }))
     }
 
@@ -85,6 +98,17 @@ impl Report {
             _ => format!("{} MiB", size >> 20),
         };
         self.0[metric as usize].cell(kind.role(), kind.label(), &group).push(value);
+    }
+
+    pub(super) fn add_lone_node(&mut self, kilobytes: f64) {
+        let (kind, table) = (Kind::Typed, &mut self.0[Metric::LoneNode as usize]);
+        table.add(kind.role(), kind.label(), "alone", vec![kilobytes]);
+    }
+
+    /// Adds the value of one round of a mesh.
+    pub(super) fn add_mesh(&mut self, mesh: Mesh, metric: Metric, value: f64) {
+        let group = format!("{} nodes", mesh::NODES);
+        self.0[metric as usize].cell(mesh.role(), mesh.label(), &group).push(value);
     }
 
     /// Returns the tables that have values.

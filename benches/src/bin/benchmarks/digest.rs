@@ -5,21 +5,36 @@
 //! |---|---|
 //! | `<!-- table summary -->` | chinwag beside the best peer, for a few chosen figures |
 //! | `<!-- table wins -->` | every case in which a peer's median is better |
+//! | `<!-- table ratios -->` | chosen ratios of calls, with the range of their rounds |
 //! | `<!-- table ID -->` | the medians of the table with that id |
 //! | `<!-- table ID: ROW; ROW -->` | some of its rows |
 
-use chinwag_benches::table::{Better, Role, Table, figure};
+use chinwag_benches::table::{Better, Role, Table, figure, median};
 
 /// A table's id, one of its columns, and the figure's name in the summary.
-const SUMMARY: [(&str, &str, &str); 7] = [
+const SUMMARY: [(&str, &str, &str); 10] = [
     ("membership-known", "1,000 members", "handling an update, 1,000 members (ns)"),
     ("join-time", "1,000 nodes", "1,000 nodes join (s)"),
     ("vanished-all", "1,000 nodes, p50", "a lost host is known to 1,000 nodes (s)"),
     ("killed-all", "256 nodes, p50", "a killed process is known to 256 nodes (s)"),
     ("rpc-p50", "32 B", "latency of a 32 B call (µs)"),
     ("rpc-one", "32 B", "32 B calls per second, one connection"),
+    ("mesh-calls", "8 nodes", "calls per second, eight encrypted nodes"),
+    ("mesh-p99", "8 nodes", "their p99 (µs)"),
+    ("mesh-memory", "8 nodes", "their memory (MB)"),
     ("store-puts", "by 64 writers", "store writes per second, three replicas in memory"),
 ];
+
+/// A table's id, one of its columns, two of its rows, and the name of their ratio.
+const RATIOS: [(&str, &str, [&str; 2], &str); 5] = [
+    ("rpc-one", "32 B", ["chinwag", "baseline"], "32 B, one connection"),
+    ("rpc-four", "32 B", ["chinwag", "baseline"], "32 B, four connections"),
+    ("rpc-one", "32 B", [WAITING, "baseline"], "handler waits, one"),
+    ("rpc-four", "32 B", [WAITING, "baseline"], "handler waits, four"),
+    ("rpc-one", "1 MiB", ["chinwag, Vec", "tarpc"], "1 MiB `Vec`, to tarpc"),
+];
+
+const WAITING: &str = "chinwag, handler waits";
 
 /// Returns `page` with new tables, or an error that names a table or row that was not measured.
 pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
@@ -33,6 +48,7 @@ pub(crate) fn refresh(page: &str, tables: &[Table]) -> Result<String, String> {
         text += &match wanted {
             "summary" => summary(tables),
             "wins" => wins(tables),
+            "ratios" => ratios(tables).ok_or("not measured: ratios")?,
             _ => excerpt(wanted, tables).ok_or_else(|| format!("not measured: {wanted}"))?,
         };
     }
@@ -61,6 +77,29 @@ fn summary(tables: &[Table]) -> String {
         Some(format!("| {label} | {} | {} | {name} |\n", figure(own), figure(best)))
     });
     format!("| figure | chinwag | best peer | |\n|---|---:|---:|---|\n{}", rows.collect::<String>())
+}
+
+/// The ratios of rates, and of the CPU time in the table that belongs to each.
+fn ratios(tables: &[Table]) -> Option<String> {
+    let mut text = String::from("| ratio to the baseline | rate | CPU |\n|---|---:|---:|\n");
+    for (id, group, rows, label) in RATIOS {
+        let rate = spread(tables, id, group, rows)?;
+        let cpu = spread(tables, &format!("{id}-cpu"), group, rows)?;
+        text += &format!("| {label} | {rate} | {cpu} |\n");
+    }
+    Some(text)
+}
+
+/// Returns the median of the rounds' ratios of two rows, and their range in brackets.
+fn spread(tables: &[Table], id: &str, group: &str, rows: [&str; 2]) -> Option<String> {
+    let table = tables.iter().find(|table| table.id == id)?;
+    let column = table.groups.iter().position(|known| known == group)?;
+    let [own, base] = rows.map(|name| table.contenders.iter().find(|row| row.name == name));
+    let rounds = own?.rounds.get(column)?.iter().zip(base?.rounds.get(column)?);
+    let mut ratios: Vec<f64> = rounds.map(|(own, base)| own / base).collect();
+    ratios.sort_by(f64::total_cmp);
+    let (least, most) = (figure(*ratios.first()?), figure(*ratios.last()?));
+    Some(format!("{} ({least}–{most})", figure(median(ratios)?)))
 }
 
 /// Compares the medians that the tables show, so that the list cannot contradict them.

@@ -86,3 +86,22 @@ fn a_plot_has_every_group_and_contender_and_says_that_it_is_logarithmic() {
     // Ground, two swatches, four bars.
     assert_eq!(svg.matches("<rect").count(), 7, "{svg}");
 }
+
+#[test]
+fn a_ratio_is_the_median_of_its_rounds_with_their_range() {
+    let tables = ["rpc-one", "rpc-one-cpu", "rpc-four", "rpc-four-cpu"].map(|id| {
+        let mut table = Table::new(id, "Calls", "calls a second", Better::Higher);
+        for group in ["32 B", "1 MiB"] {
+            for base in ["baseline", "tarpc"] {
+                table.add(Role::Floor, base, group, vec![10.0, 20.0, 40.0]);
+            }
+            for own in ["chinwag", "chinwag, handler waits", "chinwag, Vec"] {
+                table.add(Role::Chinwag, own, group, vec![9.0, 10.0, 24.0]);
+            }
+        }
+        table
+    });
+    let text = refresh("<!-- table ratios -->\n", &tables).expect("all were measured");
+    assert!(text.ends_with("tarpc | 0.60 (0.50–0.90) | 0.60 (0.50–0.90) |\n"), "{text}");
+    assert!(refresh("<!-- table ratios -->\n", &tables[..3]).is_err());
+}

@@ -3,54 +3,48 @@
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use chinwag::Runtime;
-use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// A layer over TCP.
 pub(in crate::rpc) trait Wire: Send + Sync + 'static {
-    type Read: AsyncRead + Send + Sync + Unpin;
-    type Write: AsyncWrite + Send + Unpin;
+    type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
     fn new(runtime: &dyn Runtime) -> Self;
 
-    /// Returns the halves of both ends of a connection, the dialler's first.
+    /// Returns both ends of a connection, the dialler's first.
     fn open(
         &self,
         dialled: TcpStream,
         accepted: TcpStream,
-    ) -> impl Future<Output = [(Self::Read, Self::Write); 2]> + Send;
+    ) -> impl Future<Output = [Self::Stream; 2]> + Send;
 
-    /// Waits until there is something to read, if that can be known without reading.
-    fn readable(read: &Self::Read) -> impl Future<Output = io::Result<()>> + Send;
+    /// Ready once there is something to read, or at once if only reading can show that.
+    fn poll_readable(stream: &Self::Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 }
 
 /// TCP as it is.
 pub(in crate::rpc) struct Plain;
 
 impl Wire for Plain {
-    type Read = OwnedReadHalf;
-    type Write = OwnedWriteHalf;
+    type Stream = TcpStream;
 
     fn new(_: &dyn Runtime) -> Self {
         Self
     }
 
-    async fn open(
-        &self,
-        dialled: TcpStream,
-        accepted: TcpStream,
-    ) -> [(Self::Read, Self::Write); 2] {
-        [dialled.into_split(), accepted.into_split()]
+    async fn open(&self, dialled: TcpStream, accepted: TcpStream) -> [Self::Stream; 2] {
+        [dialled, accepted]
     }
 
-    async fn readable(read: &Self::Read) -> io::Result<()> {
-        read.readable().await
+    fn poll_readable(stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        stream.poll_read_ready(cx)
     }
 }
 
@@ -61,8 +55,7 @@ pub(in crate::rpc) struct Tls {
 }
 
 impl Wire for Tls {
-    type Read = ReadHalf<TlsStream<TcpStream>>;
-    type Write = WriteHalf<TlsStream<TcpStream>>;
+    type Stream = TlsStream<TcpStream>;
 
     fn new(runtime: &dyn Runtime) -> Self {
         let own = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
@@ -84,18 +77,14 @@ impl Wire for Tls {
         Self { connector: Arc::new(client).into(), acceptor: Arc::new(server).into() }
     }
 
-    async fn open(
-        &self,
-        dialled: TcpStream,
-        accepted: TcpStream,
-    ) -> [(Self::Read, Self::Write); 2] {
+    async fn open(&self, dialled: TcpStream, accepted: TcpStream) -> [Self::Stream; 2] {
         let dialled = self.connector.connect(ServerName::from(Ipv4Addr::LOCALHOST), dialled);
         let (dialled, accepted) =
             tokio::try_join!(dialled, self.acceptor.accept(accepted)).expect("a handshake");
-        [dialled.into(), accepted.into()].map(tokio::io::split)
+        [dialled.into(), accepted.into()]
     }
 
-    async fn readable(_: &Self::Read) -> io::Result<()> {
-        Ok(())
+    fn poll_readable(_: &Self::Stream, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 }

@@ -8,7 +8,11 @@ use chinwag::{Payload, Runtime};
 use rkyv::rancor::Error;
 use rkyv::util::AlignedVec;
 
+use super::frames::{Body, COPY_LEN_MAX};
 use crate::rpc::node::{Msg, MsgVec};
+
+/// The buffer in which a caller or a server encodes, again and again.
+pub(in crate::rpc) type Scratch = AlignedVec<16>;
 
 /// A caller's message, and what both ends do with it.
 pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
@@ -16,10 +20,10 @@ pub(in crate::rpc) trait Work: Clone + Send + Sync + 'static {
     fn new(runtime: &Arc<dyn Runtime>, size: usize) -> Self;
 
     /// Returns the body of a request.
-    fn request(&self) -> Bytes;
+    fn request<'a>(&'a self, scratch: &'a mut Scratch) -> Body<'a>;
 
     /// Returns the answer to a request.
-    fn handle(request: Bytes) -> Bytes;
+    fn handle(request: Bytes, scratch: &mut Scratch) -> Body<'_>;
 
     /// Panics unless this is the answer.
     fn check(&self, answer: &Bytes);
@@ -31,12 +35,12 @@ impl Work for Bytes {
         vec![7; size].into()
     }
 
-    fn request(&self) -> Bytes {
-        self.clone()
+    fn request<'a>(&'a self, _: &'a mut Scratch) -> Body<'a> {
+        if self.len() > COPY_LEN_MAX { Body::Owned(self.clone()) } else { Body::Borrowed(self) }
     }
 
-    fn handle(request: Bytes) -> Bytes {
-        request
+    fn handle(request: Bytes, _: &mut Scratch) -> Body<'_> {
+        Body::Owned(request)
     }
 
     fn check(&self, answer: &Bytes) {
@@ -78,13 +82,13 @@ impl<M: Echoed> Work for Rkyv<M> {
         Self { runtime: runtime.clone(), message: Arc::new(M::new(size)), size }
     }
 
-    fn request(&self) -> Bytes {
+    fn request<'a>(&'a self, scratch: &'a mut Scratch) -> Body<'a> {
         black_box(self.runtime.now());
-        encode(&*self.message, self.size)
+        encode(&*self.message, self.size, scratch)
     }
 
-    fn handle(request: Bytes) -> Bytes {
-        encode(&M::echo(validate::<M>(&request), &request), request.len())
+    fn handle(request: Bytes, scratch: &mut Scratch) -> Body<'_> {
+        encode(&M::echo(validate::<M>(&request), &request), request.len(), scratch)
     }
 
     fn check(&self, answer: &Bytes) {
@@ -92,11 +96,18 @@ impl<M: Echoed> Work for Rkyv<M> {
     }
 }
 
-/// Encodes into a buffer that never has to grow.
-fn encode(message: &impl Payload, size: usize) -> Bytes {
+/// Encodes into a buffer that never has to grow. A long message takes the buffer with it.
+fn encode<'a>(message: &impl Payload, size: usize, scratch: &'a mut Scratch) -> Body<'a> {
     const OTHER_FIELDS_LEN_MAX: usize = 64;
-    let buffer = AlignedVec::<16>::with_capacity(size + OTHER_FIELDS_LEN_MAX);
-    Bytes::from_owner(rkyv::api::high::to_bytes_in::<_, Error>(message, buffer).expect("encoded"))
+    let mut buffer = std::mem::take(scratch);
+    buffer.clear();
+    buffer.reserve_exact(size + OTHER_FIELDS_LEN_MAX);
+    let buffer = rkyv::api::high::to_bytes_in::<_, Error>(message, buffer).expect("encoded");
+    if buffer.len() > COPY_LEN_MAX {
+        return Body::Owned(Bytes::from_owner(buffer));
+    }
+    *scratch = buffer;
+    Body::Borrowed(scratch)
 }
 
 /// Headers and archives are multiples of 8 bytes long, so every body is aligned where it arrives.

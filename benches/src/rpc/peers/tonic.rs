@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::super::contender::{Caller, Setup};
+use super::super::mesh;
 use super::{ID, NAME};
 
 /// Whom the certificate is for.
@@ -37,19 +38,29 @@ pub(crate) struct Msg {
 }
 
 /// The handler.
-struct Echo;
+#[derive(Clone, Copy)]
+struct Echo {
+    /// Whether it waits once before it answers.
+    waits: bool,
+}
 
 impl UnaryService<Msg> for Echo {
     type Response = Msg;
     type Future = BoxFuture<Response<Msg>, Status>;
 
     fn call(&mut self, request: Request<Msg>) -> Self::Future {
-        Box::pin(async move { Ok(Response::new(request.into_inner())) })
+        let waits = self.waits;
+        Box::pin(async move {
+            if waits {
+                futures_lite::future::yield_now().await;
+            }
+            Ok(Response::new(request.into_inner()))
+        })
     }
 }
 
 #[derive(Clone)]
-struct EchoServer;
+struct EchoServer(Echo);
 
 impl NamedService for EchoServer {
     const NAME: &'static str = "bench.Echo";
@@ -66,9 +77,10 @@ impl Service<http::Request<Body>> for EchoServer {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         assert_eq!(request.uri().path(), PATH);
+        let echo = self.0;
         Box::pin(async move {
             let mut grpc = tonic::server::Grpc::new(ProstCodec::<Msg, Msg>::default());
-            Ok(grpc.unary(Echo, request).await)
+            Ok(grpc.unary(echo, request).await)
         })
     }
 }
@@ -77,10 +89,9 @@ pub(crate) struct Tonic<const IS_ENCRYPTED: bool = false> {
     channels: Vec<Channel>,
 }
 
-impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
-    type Caller = TonicCaller;
-
-    async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
+impl<const IS_ENCRYPTED: bool> Tonic<IS_ENCRYPTED> {
+    /// Starts a server, and opens so many connections to it.
+    async fn serve(echo: Echo, connections: usize) -> Self {
         let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
         let addr = incoming.local_addr().expect("bound");
         let incoming = incoming.with_nodelay(Some(true));
@@ -92,7 +103,7 @@ impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
             let tls = ServerTlsConfig::new().identity(identity);
             (server, scheme) = (server.tls_config(tls).expect("a good key"), "https");
         }
-        tokio::spawn(server.add_service(EchoServer).serve_with_incoming(incoming));
+        tokio::spawn(server.add_service(EchoServer(echo)).serve_with_incoming(incoming));
         let mut channels = Vec::new();
         for _ in 0..connections {
             let endpoint = Endpoint::from_shared(format!("{scheme}://{addr}"));
@@ -106,10 +117,38 @@ impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
         }
         Self { channels }
     }
+}
+
+impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
+    type Caller = TonicCaller;
+
+    async fn start(_: Arc<dyn Runtime>, connections: usize) -> Self {
+        Self::serve(Echo { waits: false }, connections).await
+    }
 
     fn caller(&self, connection: usize, size: usize) -> TonicCaller {
         let message = Msg { id: ID, name: NAME.into(), body: vec![7; size].into() };
         TonicCaller { grpc: tonic::client::Grpc::new(self.channels[connection].clone()), message }
+    }
+}
+
+/// The servers of a [`Mesh`](mesh::Mesh), each with a connection from every other node.
+pub(crate) struct TonicAllToAll(Vec<Tonic<true>>);
+
+impl Setup for TonicAllToAll {
+    type Caller = TonicCaller;
+
+    async fn start(_: Arc<dyn Runtime>, _: usize) -> Self {
+        let mut servers = Vec::new();
+        for _ in 0..mesh::NODES {
+            servers.push(Tonic::serve(Echo { waits: true }, mesh::NODES - 1).await);
+        }
+        Self(servers)
+    }
+
+    fn caller(&self, pair: usize, size: usize) -> TonicCaller {
+        let (from, to) = mesh::ends(pair);
+        self.0[to].caller(from - usize::from(from > to), size)
     }
 }
 
