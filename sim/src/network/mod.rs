@@ -490,8 +490,11 @@ impl Network {
         *sent
     }
 
+    /// Numbers the links so that the two directions of a pair are neighbours: an answer then finds
+    /// its counter in the cache.
     fn link(&self, from: u32, to: u32) -> usize {
-        let at = from as usize * self.nodes + to as usize;
+        let (low, high) = (from.min(to) as usize, from.max(to) as usize);
+        let at = high * high + 2 * low + usize::from(from > to);
         at & (self.links.sent.len() - 1)
     }
 }

@@ -33,7 +33,7 @@ impl World {
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
-        let before = machine.stats();
+        let before = self.setup.checks.then(|| machine.stats());
         self.tally.events += 1;
         match transmit.plane {
             Plane::Datagram => {
@@ -41,7 +41,7 @@ impl World {
             }
             Plane::Stream => machine.handle_stream(now, *peer, bytes),
         }
-        if self.setup.checks {
+        if let Some(before) = before {
             let after = machine.stats();
             self.machines.received(node, now.mono);
             if let Some(stamp) = stamp_of(&payload.bytes) {

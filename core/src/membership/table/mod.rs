@@ -9,6 +9,7 @@
 pub(super) mod hash;
 pub(super) mod lookup;
 pub(super) mod order;
+mod records;
 pub(super) mod ring;
 pub(super) mod round_trips;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use hashbrown::{HashMap, HashTable};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::claims::suspicion::Hasher;
 use crate::membership::table::order::Order;
+use crate::membership::table::records::Records;
 use crate::membership::table::ring::{Ring, Slot};
 use crate::membership::table::round_trips::RoundTrips;
 use crate::membership::types::member::{Member, Rank};
@@ -94,7 +96,7 @@ pub(crate) struct Entry {
 /// All records, and the orders they are looked up in.
 #[derive(Debug)]
 pub(crate) struct Table {
-    records: Vec<Option<Record>>,
+    records: Records,
     free: Vec<Slot>,
     index: HashTable<Slot>,
     ring: Ring,
@@ -117,8 +119,8 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new(local: Entry) -> Self {
         let mut table = Self {
-            records: Vec::new(),
-            free: Vec::new(),
+            records: Records::default(),
+            free: alloc::vec![LOCAL],
             index: HashTable::new(),
             ring: Ring::default(),
             order: Order::default(),
@@ -162,7 +164,7 @@ impl Table {
     }
 
     fn id_at(&self, slot: Slot) -> Option<NodeId> {
-        self.records.get(slot as usize)?.as_ref().map(|record| record.id)
+        self.records.get(slot).map(|record| record.id)
     }
 
     /// The record in a slot that is known to be taken.
@@ -173,7 +175,7 @@ impl Table {
     }
 
     pub(crate) fn try_get(&self, slot: Slot) -> Option<&Record> {
-        self.records.get(slot as usize)?.as_ref()
+        self.records.get(slot)
     }
 
     #[inline]
@@ -260,12 +262,12 @@ impl Table {
     }
 
     fn get_mut(&mut self, slot: Slot) -> &mut Record {
-        self.records[slot as usize].as_mut().expect("as in `get`")
+        self.records[slot].as_mut().expect("as in `get`")
     }
 
     /// The rumour-queue entry of a record.
     pub(crate) fn rumor_mut(&mut self, slot: Slot) -> Option<&mut u32> {
-        self.records.get_mut(slot as usize)?.as_mut().map(|record| &mut record.rumor)
+        self.records.get_mut(slot).map(|record| &mut record.rumor)
     }
 
     /// Other live members.
@@ -291,7 +293,7 @@ impl Table {
 
     /// Slots in use or free; a cursor over the table runs to here.
     pub(crate) fn slots_end(&self) -> Slot {
-        Slot::try_from(self.records.len()).expect("MEMBERS_MAX is far below 2^32")
+        self.records.end()
     }
 
     pub(crate) fn next_probe(&mut self, rng: &mut Rng) -> Option<Slot> {
@@ -303,7 +305,7 @@ impl Table {
     pub(crate) fn probed(&mut self, turn: u64) -> Option<Slot> {
         let own = self.local().id;
         let Self { order, records, .. } = self;
-        let id_of = |slot: Slot| records[slot as usize].as_ref().map_or(own, |record| record.id);
+        let id_of = |slot: Slot| records[slot].as_ref().map_or(own, |record| record.id);
         order.probed(own, turn, id_of)
     }
 
@@ -334,7 +336,9 @@ impl Table {
 
     /// Every record and its slot, the local one first, in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Record)> {
-        (LOCAL..).zip(&self.records).filter_map(|(slot, record)| Some((slot, record.as_ref()?)))
+        (LOCAL..)
+            .zip(self.records.iter())
+            .filter_map(|(slot, record)| Some((slot, record.as_ref()?)))
     }
 
     /// Adds a member that is not in the table. The caller has checked that there is room.
@@ -361,21 +365,13 @@ impl Table {
             state: entry.rank.state,
             versions: entry.versions,
         };
-        let slot = self.free.pop().unwrap_or_else(|| {
-            // By an eighth, not by doubling: records are most of what a node holds, and half of
-            // them would be air.
-            if self.records.len() == self.records.capacity() {
-                self.records.reserve_exact(self.records.len() / 8 + 16);
-            }
-            self.records.push(None);
-            self.slots_end() - 1
-        });
+        let slot = self.free.pop().unwrap_or_else(|| self.records.add_slot());
         let hash = mix(record.id.get());
-        self.records[slot as usize] = Some(record);
+        self.records[slot] = Some(record);
         self.set_addr(slot, entry.addr);
         let Self { index, records, .. } = self;
         index.insert_unique(hash, slot, |&slot| {
-            records[slot as usize].as_ref().map_or(0, |record| mix(record.id.get()))
+            records[slot].as_ref().map_or(0, |record| mix(record.id.get()))
         });
         slot
     }
@@ -426,7 +422,7 @@ impl Table {
         if let Ok(found) = self.index.find_entry(mix(id.get()), |&other| other == slot) {
             found.remove();
         }
-        self.records[slot as usize] = None;
+        self.records[slot] = None;
         self.version += 1;
         self.free.push(slot);
         self.forgotten = self.forgotten.max(Some(epoch));
@@ -435,7 +431,7 @@ impl Table {
     /// Puts `slot` into the orders of its state, in which it is since `since`.
     fn enlist(&mut self, slot: Slot, since: Since, rng: &mut Rng) {
         let Self { ring, order, records, dead, .. } = self;
-        let Some(state) = records[slot as usize].as_ref().map(|record| record.state) else {
+        let Some(state) = records[slot].as_ref().map(|record| record.state) else {
             return;
         };
         match state {
@@ -459,7 +455,7 @@ impl Table {
     /// Takes `slot` out of the orders it stood in as a member in state `was`.
     fn delist(&mut self, slot: Slot, was: State) {
         let Self { ring, order, records, dead, .. } = self;
-        let Some(at) = records[slot as usize].as_ref().map(|record| record.at) else { return };
+        let Some(at) = records[slot].as_ref().map(|record| record.at) else { return };
         match was {
             State::Alive | State::Suspect => {
                 ring.remove(at, |slot, at| set_at(records, slot, at));
@@ -499,8 +495,8 @@ impl Table {
     }
 }
 
-fn set_at(records: &mut [Option<Record>], slot: Slot, at: u32) {
-    if let Some(record) = &mut records[slot as usize] {
+fn set_at(records: &mut Records, slot: Slot, at: u32) {
+    if let Some(record) = &mut records[slot] {
         record.at = at;
     }
 }
