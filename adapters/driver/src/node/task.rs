@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use chinwag_core::address::Address;
 use chinwag_core::endpoint::{ConnectionId, Output, Report};
 use chinwag_core::membership::{Destination, Event};
+use chinwag_core::seal::OVERHEAD;
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::inbox::DialFailure;
@@ -44,7 +45,8 @@ pub(crate) struct NodeTask {
     seeds: Seeds,
     /// Whether there has been another member.
     was_joined: bool,
-    received: Box<[u8]>,
+    /// One byte longer than the datagrams of this node, until a longer one has come.
+    received: Vec<u8>,
     /// What the machine wrote last, and where it is to go if the socket was not ready to take it.
     transmit: Vec<u8>,
     unsent: Option<SocketAddr>,
@@ -63,9 +65,9 @@ pub(crate) struct NodeTask {
 
 impl NodeTask {
     pub(crate) fn spawn(shared: &Arc<Shared>, sockets: Sockets) {
+        let own_len_max = endpoint(shared).membership().config().datagram_len_max + OVERHEAD;
         let task = Self {
-            received: vec![0; if sockets.udp.is_some() { DATAGRAM_LEN_MAX } else { 0 }]
-                .into_boxed_slice(),
+            received: vec![0; if sockets.udp.is_some() { own_len_max + 1 } else { 0 }],
             sockets,
             shared: shared.clone(),
             seeds: seeds::of(&shared.node),
@@ -176,6 +178,12 @@ impl NodeTask {
         for count in 0..DATAGRAMS_PER_TURN_MAX {
             match udp.poll_recv_from(cx, &mut self.received) {
                 Poll::Pending => return count > 0,
+                // A peer has a higher limit. This datagram is cut, and counts as lost.
+                Poll::Ready(Ok((len, _)))
+                    if len == self.received.len() && len < DATAGRAM_LEN_MAX =>
+                {
+                    self.received.resize(DATAGRAM_LEN_MAX, 0);
+                }
                 Poll::Ready(Ok((len, from))) => {
                     let datagram = &mut self.received[..len];
                     let handled = endpoint(&self.shared).handle_datagram(now, from, datagram);
@@ -183,8 +191,10 @@ impl NodeTask {
                         security.handle_refusal(now, from, refusal);
                     }
                 }
-                // Some systems report here that an earlier datagram was not wanted.
+                // Some systems report here that an earlier datagram was not wanted, and Windows
+                // that this one was too long.
                 Poll::Ready(Err(error)) => {
+                    self.received.resize(DATAGRAM_LEN_MAX, 0);
                     tracing::trace!(target: "chinwag::node", %error, "receiving failed");
                 }
             }

@@ -136,6 +136,7 @@ pub struct Config {
 
     /// Bytes of one datagram at most, 1,204 to 65,507; with a secret, 1,232 at least. Default
     /// 1,400. A driver that seals datagrams gives the machine 28 fewer.
+    /// A node accepts longer ones from its peers, but may lose the first.
     pub datagram_len_max: usize,
 
     /// Each member is pinged once in this time, by another member each time, and each node sends

@@ -208,8 +208,9 @@ impl UdpSocket for FakeUdp {
         let Some((bytes, from)) = lock(&self.datagrams.to_node).pop_front() else {
             return Poll::Pending;
         };
-        buf[..bytes.len()].copy_from_slice(&bytes);
-        Poll::Ready(Ok((bytes.len(), from)))
+        let len = bytes.len().min(buf.len());
+        buf[..len].copy_from_slice(&bytes[..len]);
+        Poll::Ready(Ok((len, from)))
     }
 
     fn poll_send_to(

@@ -404,3 +404,16 @@ fn refusals_count_only_at_an_address_of_the_own_host() {
         assert_eq!(node.shared().membership(|it| it.config().refusals), Some(is_own));
     }
 }
+
+#[test]
+fn datagrams_beyond_the_own_limit_arrive_whole_after_the_first() {
+    let pair = Pair::new();
+    let arrives = |len: usize| {
+        let before = pair.node.stats().membership.datagram_bytes_in;
+        let from = OTHER.parse().expect("an address");
+        lock(&pair.runtime.udp.to_node).push_back((vec![7; len], from));
+        pair.runtime.run();
+        pair.node.stats().membership.datagram_bytes_in - before
+    };
+    assert_eq!([1_400, 9_000, 9_000, 65_507].map(arrives), [1_400, 0, 9_000, 65_507]);
+}
