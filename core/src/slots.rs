@@ -74,6 +74,7 @@ impl<T> Slots<T> {
     }
 
     /// Takes a value out of a slot that [`Slots::insert`] gave out, if it is the one that is meant.
+    #[inline(always)]
     pub(crate) fn remove_if(
         &mut self,
         slot: u32,

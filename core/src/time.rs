@@ -31,6 +31,7 @@ impl Instant {
     }
 
     /// Time from `earlier` to `self`; zero if `earlier` is later.
+    #[inline]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -38,6 +39,7 @@ impl Instant {
 
 impl Add<Duration> for Instant {
     type Output = Self;
+    #[inline]
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(nanos(by)))
     }
@@ -45,6 +47,7 @@ impl Add<Duration> for Instant {
 
 impl Sub<Duration> for Instant {
     type Output = Self;
+    #[inline]
     fn sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(by)))
     }
@@ -82,6 +85,7 @@ impl WallTime {
 
 impl Add<Duration> for WallTime {
     type Output = Self;
+    #[inline]
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(nanos(by)))
     }
@@ -89,6 +93,7 @@ impl Add<Duration> for WallTime {
 
 impl Sub<Duration> for WallTime {
     type Output = Self;
+    #[inline]
     fn sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(by)))
     }
@@ -110,6 +115,7 @@ pub struct Now {
 }
 
 /// `Duration` as nanoseconds, saturating after 584 years.
+#[inline]
 pub fn nanos(of: Duration) -> u64 {
     u64::try_from(of.as_nanos()).unwrap_or(u64::MAX)
 }

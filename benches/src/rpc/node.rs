@@ -199,7 +199,7 @@ impl Message for Later {
 
 impl Handler<Later> for Echo {
     async fn handle(&self, _: &Context, msg: View<Later>) -> Result<Later, Status> {
-        // The first poll is in the connection's task, and the second in a task of its own.
+        // The first poll is in the connection's task, and the second in another one.
         futures_lite::future::yield_now().await;
         Ok(Later(Msg::echo(&msg.0, msg.bytes())))
     }

@@ -85,6 +85,14 @@ pub const LONG_BATCH: Duration = Duration::from_millis(1);
 /// of a batch is timed alone. A look costs a thirtieth of a small call.
 pub const UNTIMED_MAX: u32 = 8;
 
+/// Tasks of one connection that wait for a further handler. As many again may be about to get one.
+/// Each holds under a kilobyte.
+pub(crate) const IDLE_TASKS_MAX: usize = 128;
+
+/// How often a connection ends those tasks, at most. Spawning them again then costs nothing
+/// measurable.
+pub(crate) const IDLE_TASKS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Bytes of a typed request up to which it is validated in the task of its connection. A request of
 /// short strings, the slowest to validate, takes about 2 ns a byte: 65 µs for one of this length.
 pub const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;

@@ -104,6 +104,7 @@ impl Board {
     }
 
     /// Counts a call to `peer` as outstanding until the result is dropped.
+    #[inline]
     pub(crate) fn outstanding(&self, peer: NodeId) -> Option<Outstanding> {
         if !self.has_selected.load(Ordering::Relaxed) {
             return None;

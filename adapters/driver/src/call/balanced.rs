@@ -183,7 +183,7 @@ impl<S: Service> Balanced<S> {
     {
         let outbound = OutboundRequest {
             fingerprint: stream_fingerprint::<M>(),
-            attachments: attachments.to_vec(),
+            attachments: attachments.to_vec().into(),
             ..outbound::<S, M>(request, self.target.options.headers.clone())?
         };
         self.clone().open_next(outbound, Attempts::begin(self)).await

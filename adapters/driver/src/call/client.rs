@@ -13,6 +13,7 @@ use crate::call::source::{self, Source};
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
 use crate::message::answer::ReplyParts;
+use crate::message::attachments::Attachments;
 use crate::message::method::{
     Body, Message, Method, Raw, Received, Streaming, call_fingerprint, stream_fingerprint,
 };
@@ -249,7 +250,7 @@ impl<S: Service> Client<S> {
         S: StreamHandler<M>,
     {
         let outbound = self.outbound::<M>(request)?;
-        let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec());
+        let (fingerprint, attachments) = (stream_fingerprint::<M>(), attachments.to_vec().into());
         let opened = stream_call::open(
             &self.target,
             OutboundRequest { fingerprint, attachments, ..outbound },
@@ -301,7 +302,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     pub async fn send(self) -> Result<Reply<M>, Status> {
         let ReplyParts { headers, body, attachments } =
             self.client.target.send(Source::own(&mut self.outbound()?, self.body)).await?;
-        Ok(Reply { headers, attachments, body: receive::<M>(body)? })
+        Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
     /// Sends it as a message that is not answered, as [`Client::one_way`] does.
@@ -313,7 +314,7 @@ impl<S: Handler<M>, M: Method> Request<'_, S, M> {
     }
 
     fn outbound(&self) -> Result<OutboundRequest, Status> {
-        let attachments = self.attachments.clone();
+        let attachments = self.attachments.clone().into();
         Ok(OutboundRequest { attachments, ..outbound::<S, M>(self.body, self.headers.clone())? })
     }
 }
@@ -347,7 +348,7 @@ pub(crate) fn outbound<S: Service, M: Method>(
         method: M::NAME,
         fingerprint: call_fingerprint::<M>(),
         headers,
-        attachments: Vec::new(),
+        attachments: Attachments::NONE,
     })
 }
 

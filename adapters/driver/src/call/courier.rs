@@ -204,7 +204,7 @@ impl Courier {
         let request = InboundRequest {
             deadline,
             headers,
-            attachments,
+            attachments: attachments.into(),
             stamp: node.clock.tick(self.now().wall),
             is_one_way: true,
             depth: 0,

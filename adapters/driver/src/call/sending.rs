@@ -4,6 +4,7 @@
 //! each level, which costs a small call more than its connection's machine does.
 
 use std::future::Future;
+use std::mem::{forget, replace};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -62,8 +63,9 @@ impl<'a> Sending<'a> {
         if node.is_at(target.peer) {
             return self.go_on_locally(cx, measured, now, request, deadline);
         }
-        self.stage =
-            Stage::Remote(RemoteCall::new(target, now, source, deadline, waiting), measured);
+        let remote = RemoteCall::new(target, now, source, deadline, waiting);
+        // The old stage is empty. Without its drop in between, the new one is written in place.
+        forget(replace(&mut self.stage, Stage::Remote(remote, measured)));
         let Stage::Remote(remote, measured) = &mut self.stage else {
             unreachable!("it is set above")
         };

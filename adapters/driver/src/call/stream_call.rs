@@ -171,7 +171,7 @@ impl<M: Streaming> CallReader<M> {
         drop(incoming);
         let parts = answer.end().await.into_parts();
         let ReplyParts { headers, attachments, body } = parts.map_err(|it| deadline.explain(it))?;
-        Ok(Reply { headers, attachments, body: receive::<M>(body)? })
+        Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
     }
 
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Chunk<M::Out>, Status>>> {

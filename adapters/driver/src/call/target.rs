@@ -29,6 +29,7 @@ use crate::link::state::Ended;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, depth_here};
+use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::one_way::Parcel;
@@ -61,7 +62,7 @@ pub(crate) struct OutboundRequest {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
-    pub(crate) attachments: Vec<Bytes>,
+    pub(crate) attachments: Attachments,
 }
 
 /// The streams that a call opens.
@@ -82,7 +83,7 @@ impl Streams<'_> {
 impl OutboundRequest {
     #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.body.len() + self.attachments.iter().map(Bytes::len).sum::<usize>()
+        self.body.len() + self.attachments.bytes_len()
     }
 }
 
@@ -256,17 +257,22 @@ impl Target {
         mut now: Now,
         request: &OutboundRequest,
         deadline: Option<Instant>,
-        Streams { shape, chunk_len_max, port }: Streams<'_>,
+        streams: Streams<'_>,
         waker: Option<&Waker>,
     ) -> Result<Call, Status> {
         for _ in 0..CALL_ATTEMPTS_MAX {
             let link = self.link(now)?;
-            let wire =
-                Request { shape, chunk_len_max, ..self.wire_request(now, request, deadline) };
-            match link.begin(now, wire, port, waker) {
+            let begun = link.begin(
+                now,
+                #[inline(always)]
+                || self.wire_request(now, request, deadline, streams),
+                streams.port,
+                waker,
+            );
+            match begun {
                 Ok(begun) => {
                     let call = Call::new(link, begun);
-                    if self.is_balanced && (call.may_wait || port.is_some()) {
+                    if self.is_balanced && (call.may_wait || streams.port.is_some()) {
                         call.fail_with_dials();
                     }
                     return Ok(call);
@@ -280,11 +286,12 @@ impl Target {
     }
 
     #[inline(always)]
-    pub(super) fn wire_request<'a>(
+    fn wire_request<'a>(
         &self,
         now: Now,
         request: &'a OutboundRequest,
         deadline: Option<Instant>,
+        Streams { shape, chunk_len_max, .. }: Streams<'_>,
     ) -> Request<'a> {
         Request {
             service: request.service,
@@ -298,8 +305,8 @@ impl Target {
                 _ => Body::Owned(request.body.clone()),
             },
             attachments: &request.attachments,
-            shape: Shape::UNARY,
-            chunk_len_max: 0,
+            shape,
+            chunk_len_max,
             depth: self.depth_now(),
             caller: self.caller,
         }
@@ -390,7 +397,7 @@ impl Target {
             self.arrive_locally(now, request, deadline, shape)?;
         let (meter, is_long) =
             (endpoint.about().meter.clone(), endpoint.about().is_long(body.len()));
-        let future = begin::begin(&self.shared, endpoint, caller, request, body, end);
+        let future = begin::begin(&self.shared, endpoint, &caller, request, body, end);
         Ok(LocalHandler { future, meter, is_long })
     }
 

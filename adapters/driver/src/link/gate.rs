@@ -75,6 +75,7 @@ impl Gate {
         Poll::Pending
     }
 
+    #[inline]
     pub(crate) fn leave(&self, entrant: &Entrant) {
         if let Some(place) = entrant.place {
             let _removed = { lock(&self.waiting).handlers.remove(&place) };

@@ -140,12 +140,13 @@ impl Link {
     /// Hands a call over to the connection, which sends it when there is room for it; its future
     /// only takes the outcome, and cancels when dropped.
     ///
-    /// `waker` is woken at the call's end, as if it had polled the future.
+    /// `waker` is woken at the call's end, as if it had polled the future. `request` is made under
+    /// the lock, where the machine reads it, which spares two copies.
     #[inline(always)]
-    pub(crate) fn begin(
+    pub(crate) fn begin<'a>(
         &self,
         now: Now,
-        request: Request<'_>,
+        request: impl FnOnce() -> Request<'a>,
         port: Option<&Arc<Port>>,
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
@@ -153,7 +154,7 @@ impl Link {
         let (id, entry, may_wait) = {
             let mut state = self.state.lock();
             state.admit_call()?;
-            let call = state.machine.request(now, request)?;
+            let call = state.machine.request(now, request())?;
             state.used_at = now.mono;
             if let Some(port) = port {
                 state.ports.open(StreamRef::Call(call), port.clone());
@@ -261,13 +262,13 @@ impl Link {
     }
 
     /// Answers a call of the peer. The caller may be gone by now: that changes nothing.
-    #[expect(clippy::needless_pass_by_value, reason = "it is dropped here, under no lock")]
-    pub(crate) fn respond(&self, now: Now, id: InboundId, answered: Response) {
+    #[inline]
+    pub(crate) fn respond(&self, now: Now, id: InboundId, answered: &Response) {
         let mut wakers = Vec::new();
         let refused = {
             let mut state = self.state.lock();
             state.used_at = now.mono;
-            let refused = state.respond(now, id, &answered, &mut wakers);
+            let refused = state.respond(now, id, answered, &mut wakers);
             self.gate.set(state.machine.are_answers_behind());
             refused
         };

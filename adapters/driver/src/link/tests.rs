@@ -66,8 +66,9 @@ impl Answers {
             lock(&self.answerer.ends).extend(RemoteEnd::of_inbound(&self.link, id));
         } else if text.starts_with("echo") {
             let result = Ok(body.clone());
-            let response = Response { headers: Headers::new(), attachments: Vec::new(), result };
-            self.link.respond(now, id, response);
+            let response =
+                Response { headers: Headers::new(), attachments: Vec::new().into(), result };
+            self.link.respond(now, id, &response);
         } else if text.starts_with("slow") {
             let runtime = &self.answerer.runtime;
             lock(&self.answerer.seen)
@@ -75,7 +76,7 @@ impl Answers {
             runtime.advance(Duration::from_secs(1));
         } else if text.starts_with("refuse") {
             let refused = Status::never_ran(Code::Overloaded, "as asked");
-            self.link.respond(now, id, refused.into());
+            self.link.respond(now, id, &refused.into());
         }
     }
 }
@@ -160,7 +161,7 @@ impl Pair {
     }
 
     fn begin(&self, link: &Arc<Link>, body: &'static [u8]) -> Result<Call, RequestError> {
-        let begun = link.begin(self.runtime.now(), request(body, Shape::UNARY), None, None)?;
+        let begun = link.begin(self.runtime.now(), || request(body, Shape::UNARY), None, None)?;
         Ok(Call::new(link.clone(), begun))
     }
 
@@ -172,7 +173,7 @@ impl Pair {
     /// Opens a stream to the second side. Returns the call, the caller's end and the handler's.
     fn open(&self, link: &Arc<Link>) -> (Call, RemoteEnd, RemoteEnd) {
         let (port, request) = (Arc::<Port>::default(), request(b"", Shape::BIDIRECTIONAL));
-        let begun = link.begin(self.runtime.now(), request, Some(&port), None);
+        let begun = link.begin(self.runtime.now(), || request, Some(&port), None);
         let call = Call::new(link.clone(), begun.expect("it has room"));
         let ours = RemoteEnd::of_call(&call, port);
         self.runtime.run();
@@ -287,7 +288,7 @@ fn both_directions_of_a_stream_carry_chunks_and_end() {
     let end = pair.runtime.block_on(std::future::poll_fn(|cx| theirs.port.incoming.poll_take(cx)));
     assert!(end.is_none(), "the caller has finished");
     let StreamRef::Inbound(id) = theirs.stream else { panic!("an inbound call") };
-    theirs.link.respond(pair.runtime.now(), id, Status::new(Code::AppError, "done").into());
+    theirs.link.respond(pair.runtime.now(), id, &Status::new(Code::AppError, "done").into());
     let (_, response) = pair.runtime.block_on(call);
     assert_eq!(response.error(), Some(Code::AppError));
     let end = pair.runtime.block_on(std::future::poll_fn(|cx| ours.port.incoming.poll_take(cx)));
@@ -366,7 +367,7 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
         let attachments = [owned(20), owned(0)];
         let body = Body::Owned(owned(len));
         let request = Request { body, attachments: &attachments, ..request(b"", Shape::UNARY) };
-        let call = Call::new(link.clone(), link.begin(now, request, None, None).expect("taken"));
+        let call = Call::new(link.clone(), link.begin(now, || request, None, None).expect("taken"));
         drop(attachments);
         if is_given_up {
             drop(call);
@@ -378,7 +379,7 @@ fn what_users_gave_is_dropped_where_the_link_is_not_locked() {
     pair.runtime.run();
     let refused =
         Request { service: "", body: Body::Owned(owned(10)), ..request(b"", Shape::UNARY) };
-    assert!(link.begin(now, refused, None, None).is_err());
+    assert!(link.begin(now, || refused, None, None).is_err());
     assert_eq!(dropped.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 

@@ -11,12 +11,13 @@ use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, Config, Headers, Status};
 
 use crate::base::runtime::BoxFuture;
+use crate::message::attachments::Attachments;
 
 /// How a call ended, with what travels beside the result.
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) headers: Headers,
-    pub(crate) attachments: Vec<Bytes>,
+    pub(crate) attachments: Attachments,
     pub(crate) result: Result<Bytes, Status>,
 }
 
@@ -24,14 +25,14 @@ pub(crate) struct Response {
 pub(crate) struct ReplyParts {
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
-    pub(crate) attachments: Vec<Bytes>,
+    pub(crate) attachments: Attachments,
 }
 
 impl From<Status> for Response {
     fn from(status: Status) -> Self {
         let mut headers = Headers::new();
         status.add_errors_to(&mut headers).expect("they fitted into the headers of the status");
-        Self { headers, attachments: Vec::new(), result: Err(status) }
+        Self { headers, attachments: Attachments::NONE, result: Err(status) }
     }
 }
 
@@ -58,8 +59,7 @@ impl Response {
     /// Bytes of the bodies, those beside the answer included.
     #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.result.as_ref().map_or(0, Bytes::len)
-            + self.attachments.iter().map(Bytes::len).sum::<usize>()
+        self.result.as_ref().map_or(0, Bytes::len) + self.attachments.bytes_len()
     }
 
     /// Its parts. A failure keeps the headers in its status.
@@ -107,7 +107,7 @@ impl HandlerFuture {
 impl Future for HandlerFuture {
     type Output = Response;
 
-    #[inline]
+    #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
         let depth = self.depth;
         let Some(future) = &mut self.future else {

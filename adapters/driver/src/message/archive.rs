@@ -5,7 +5,7 @@
 //!   long:  the scratch buffer itself, given away; the next one is one that came back
 //! ```
 
-use std::cell::RefCell;
+use std::cell::Cell;
 
 use bytes::{Bytes, BytesMut};
 use chinwag_core::rpc::config::COPY_LEN_MAX;
@@ -37,28 +37,23 @@ struct Scratch {
 }
 
 thread_local! {
-    static SCRATCH: RefCell<Scratch> = RefCell::default();
+    /// `None` while it is in use: serializing calls the user's code, which may come here again.
+    static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
 }
 
 /// `payload` as bytes.
-#[inline]
+#[inline(always)]
 pub(crate) fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
-    SCRATCH.with(|scratch| match scratch.try_borrow_mut() {
-        Ok(mut scratch) => scratch.encode(payload),
-        // Serializing calls the user's code, which has come here again.
-        Err(_) => encode_nested(payload),
-    })
+    let mut scratch = SCRATCH.take().unwrap_or_default();
+    let encoded = scratch.encode(payload);
+    SCRATCH.set(Some(scratch));
+    encoded
 }
 
 /// Returns why `payload` was not encoded.
 #[cold]
 pub fn explain_payload<T: Payload>(payload: &T, error: &Error) -> String {
-    cause::explain(error, &|| drop(encode_nested(payload)))
-}
-
-#[cold]
-fn encode_nested<T: Payload>(payload: &T) -> Result<Bytes, Error> {
-    Scratch::default().encode(payload)
+    cause::explain(error, &|| drop(encode(payload)))
 }
 
 impl Scratch {
@@ -91,6 +86,7 @@ impl Scratch {
     }
 
     /// Returns a copy of the short message in the archive.
+    #[inline]
     fn copy(&mut self) -> Bytes {
         let bytes = &self.archive[..];
         if self.chunk.capacity() < bytes.len() && !self.chunk.try_reclaim(CHUNK_LEN) {

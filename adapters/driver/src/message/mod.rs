@@ -2,6 +2,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod archive;
+pub(crate) mod attachments;
 pub mod body;
 mod buffers;
 mod cast;

@@ -168,7 +168,7 @@ impl Guest {
             fingerprint: raw_fingerprint(method),
             headers: Headers::new(),
             body: body.into(),
-            attachments: Vec::new(),
+            attachments: Vec::new().into(),
         };
         target.send_with(&request, None).await.map(|reply| reply.body)
     }

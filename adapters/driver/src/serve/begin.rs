@@ -11,7 +11,7 @@ use tracing::Instrument;
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, Response};
-use crate::serve::context::{Caller, Context, InboundRequest};
+use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::SharedRef;
 use crate::stats::counters::Role;
@@ -23,7 +23,7 @@ use crate::stats::interceptor::CallInfo;
 pub(crate) fn begin(
     shared: &SharedRef,
     endpoint: Arc<dyn Endpoint>,
-    caller: Caller,
+    caller: &Caller,
     request: InboundRequest,
     body: Bytes,
     end: Option<End>,
@@ -32,9 +32,9 @@ pub(crate) fn begin(
     let own_deadline = request.deadline.filter(|_| request.is_one_way);
     let depth = request.depth;
     let handling = if shared.inbound.is_watched(None) {
-        Box::pin(begin_watched(shared.clone(), endpoint, caller, request, body, end))
+        boxed_watched(endpoint, shared, caller, request, body, end)
     } else {
-        endpoint.begin(Context::new(shared.clone(), caller, request), body, end)
+        endpoint.begin(shared, caller, request, body, end)
     };
     let handling = match own_deadline {
         Some(deadline) => Box::pin(until(shared.clone(), deadline, handling)),
@@ -57,6 +57,19 @@ fn until(
         let alarm = alarm.get_or_insert_with(|| Alarm::new(&*shared.node.runtime));
         alarm.poll(cx, Some(deadline)).map(|()| Response::late())
     })
+}
+
+/// Takes the arguments of [`Endpoint::begin`], so that they are not copied before the choice.
+#[inline(never)]
+fn boxed_watched(
+    endpoint: Arc<dyn Endpoint>,
+    shared: &SharedRef,
+    caller: &Caller,
+    request: InboundRequest,
+    body: Bytes,
+    end: Option<End>,
+) -> BoxFuture<Response> {
+    Box::pin(begin_watched(shared.clone(), endpoint, *caller, request, body, end))
 }
 
 /// All of it is inside of the future whose panics become statuses.
@@ -86,9 +99,8 @@ async fn begin_watched(
     request.headers = passed.headers;
     request.deadline = passed.deadline;
     request.trace = passed.trace.map(Box::new);
-    let context = Context::new(shared.clone(), caller, request);
     let span = entered.span().clone();
-    let response = endpoint.begin(context, body, end).instrument(span).await;
+    let response = endpoint.begin(&shared, &caller, request, body, end).instrument(span).await;
     entered.finish(response.result.as_ref().map(drop), shared.node.runtime.now().mono);
     response
 }

@@ -13,6 +13,7 @@ use chinwag_core::time::Instant;
 
 use crate::base::sync::lock;
 use crate::message::answer::Response;
+use crate::message::attachments::Attachments;
 use crate::serve::shared::SharedRef;
 use crate::stats::trace::TraceContext;
 
@@ -52,7 +53,7 @@ pub struct Caller {
 pub(crate) struct InboundRequest {
     pub(crate) deadline: Option<Instant>,
     pub(crate) headers: Headers,
-    pub(crate) attachments: Vec<Bytes>,
+    pub(crate) attachments: Attachments,
     pub(crate) stamp: Timestamp,
     pub(crate) is_one_way: bool,
     /// Calls around this one: those that its handler makes are one deeper.
@@ -63,8 +64,9 @@ pub(crate) struct InboundRequest {
 }
 
 impl Context {
-    #[inline]
-    pub(crate) fn new(shared: SharedRef, caller: Caller, request: InboundRequest) -> Self {
+    #[inline(always)]
+    pub(crate) fn new(shared: &SharedRef, caller: &Caller, request: InboundRequest) -> Self {
+        let (shared, caller) = (shared.clone(), *caller);
         Self { shared, caller, request, beside: OnceLock::new(), number: OnceLock::new() }
     }
 
@@ -77,7 +79,7 @@ impl Context {
     pub(crate) fn answer(&self, result: Result<Bytes, Status>) -> Response {
         match result {
             Ok(_) if self.beside.get().is_none() => {
-                Response { headers: Headers::new(), attachments: Vec::new(), result }
+                Response { headers: Headers::new(), attachments: Attachments::NONE, result }
             }
             _ => self.answer_with_headers(result),
         }
@@ -90,7 +92,7 @@ impl Context {
             Ok(()) => status,
             Err(why) => Status::new(Code::TooLarge, format!("the handler's error: {why}")),
         });
-        Response { headers, attachments, result }
+        Response { headers, attachments: attachments.into(), result }
     }
 
     /// Who calls. Without security this is the caller's own word.

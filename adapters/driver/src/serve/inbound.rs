@@ -1,7 +1,7 @@
 //! [`InboundCalls`]: the handlers of one connection, from the request to the answer.
 //!
 //! A handler that is known to be short is polled once in place. Most are done then, and the answers
-//! of a batch ride on one write; one that waits becomes a task. Others are tasks from the start
+//! of a batch ride on one write; one that waits gets a task. Others get one from the start
 //! ([`Pace`](super::pace::Pace)), and so are those whose request takes long to validate. A
 //! one-way message begins in place only if none waits before it in its sender's mailbox.
 
@@ -10,7 +10,7 @@ use std::future::Future;
 use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use chinwag_core::time::Now;
 
 use super::arrivals::{Arrivals, Delivery};
 use super::one_way::Parcel;
-use super::tasks::{Begun, HandlerTask, Home, Running};
+use super::tasks::{Begun, Tasks};
 use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
@@ -38,7 +38,9 @@ const LEAVING: &str = "the called node is leaving";
 struct InboundCalls {
     shared: SharedRef,
     link: Arc<Link>,
-    home: Arc<Home>,
+    /// The peer, once its hello is accepted.
+    caller: Option<Caller>,
+    tasks: Tasks,
     /// Methods of this node that the peer has named.
     known: MethodCache,
     replies: Vec<Reply>,
@@ -52,8 +54,6 @@ struct InboundCalls {
     /// Of the batch, and not yet among the node's.
     calls_in: u64,
     handlers_spawned: u64,
-    /// Handlers that wait, by the slot of their call.
-    running: Vec<Option<(InboundId, Arc<Running>)>>,
     arrivals: Arrivals,
 }
 
@@ -75,13 +75,51 @@ impl Inbound for InboundCalls {
     fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) {
         self.begin_batch();
         while let Some(event) = events.pop_front() {
-            self.begin(now, event);
+            match event {
+                Event::Request {
+                    id,
+                    method_id,
+                    headers,
+                    deadline,
+                    stamp,
+                    body,
+                    attachments,
+                    shape,
+                    depth,
+                } => {
+                    let request = InboundRequest {
+                        deadline,
+                        headers,
+                        attachments: attachments.into(),
+                        stamp,
+                        is_one_way: false,
+                        depth,
+                        trace: None,
+                    };
+                    self.dispatch(now, (id, shape), method_id, request, body);
+                }
+                Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth } => {
+                    let request = InboundRequest {
+                        deadline,
+                        headers,
+                        attachments: attachments.into(),
+                        stamp,
+                        is_one_way: true,
+                        depth,
+                        trace: None,
+                    };
+                    self.deliver(now, method_id, request, body);
+                }
+                Event::Cancelled(id) => self.tasks.cancel(id),
+                Event::Connected(_) if self.link.peer().is_some() => self.arrivals.connect(),
+                _ => {}
+            }
         }
         self.end_batch(now);
     }
 
     fn finish(&mut self) {
-        self.running.drain(..).flatten().for_each(|(_, running)| running.cancel());
+        self.tasks.finish();
         self.arrivals.finish();
     }
 }
@@ -90,10 +128,11 @@ impl InboundCalls {
     fn new(shared: SharedRef, link: Arc<Link>) -> Self {
         let (known, replies) = (MethodCache::default(), Vec::new());
         Self {
-            home: Home::new(shared.clone(), link.clone()),
+            tasks: Tasks::new(shared.clone(), link.clone()),
             arrivals: Arrivals::new(shared.clone(), link.clone()),
             shared,
             link,
+            caller: None,
             known,
             replies,
             replies_len: 0,
@@ -101,64 +140,15 @@ impl InboundCalls {
             ran_in_place: 0,
             calls_in: 0,
             handlers_spawned: 0,
-            running: Vec::new(),
         }
     }
 
     fn begin_batch(&mut self) {
         self.known.refresh(&self.shared.registry);
-    }
-
-    #[inline(always)]
-    fn begin(&mut self, now: Now, event: Event) {
-        match event {
-            Event::Request {
-                id,
-                method_id,
-                headers,
-                deadline,
-                stamp,
-                body,
-                attachments,
-                shape,
-                depth,
-            } => {
-                let request = InboundRequest {
-                    deadline,
-                    headers,
-                    attachments,
-                    stamp,
-                    is_one_way: false,
-                    depth,
-                    trace: None,
-                };
-                self.dispatch(now, (id, shape), method_id, request, body);
-            }
-            Event::OneWay { method_id, headers, deadline, stamp, body, attachments, depth } => {
-                let request = InboundRequest {
-                    deadline,
-                    headers,
-                    attachments,
-                    stamp,
-                    is_one_way: true,
-                    depth,
-                    trace: None,
-                };
-                self.deliver(now, method_id, request, body);
-            }
-            Event::Cancelled(id) => self.cancel(id),
-            Event::Connected(_) if self.link.peer().is_some() => self.arrivals.connect(),
-            _ => {}
-        }
-    }
-
-    /// A call that nobody waits for any more.
-    fn cancel(&mut self, id: InboundId) {
-        if let Some(Some((running_id, running))) = self.running.get(id.slot())
-            && *running_id == id
+        if self.caller.is_none()
+            && let Some(&PeerHello { id, epoch, addr, is_guest, .. }) = self.link.peer()
         {
-            running.cancel();
-            self.running[id.slot()] = None;
+            self.caller = Some(Caller { id, epoch, addr, is_guest });
         }
     }
 
@@ -170,6 +160,7 @@ impl InboundCalls {
         if self.handlers_spawned > 0 {
             self.shared.links.counters.handlers_spawned.add(take(&mut self.handlers_spawned));
         }
+        self.tasks.trim(now.mono);
         self.arrivals.end_batch(now);
         if self.in_place.is_empty() {
             self.respond(now, Duration::ZERO);
@@ -209,21 +200,21 @@ impl InboundCalls {
     }
 
     /// Why a call is turned away before anybody looks at it.
-    fn refusal(&self, depth: u8) -> Option<Status> {
-        let (code, why) = if self.shared.node.life.is_draining() {
-            (Code::Unavailable, LEAVING)
+    #[inline]
+    fn refusal(&self, depth: u8) -> Option<(Code, &'static str)> {
+        if self.shared.node.life.is_draining() {
+            Some((Code::Unavailable, LEAVING))
         } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
-            (Code::Overloaded, why)
+            Some((Code::Overloaded, why))
         } else {
-            return None;
-        };
-        Some(Status::never_ran(code, why))
+            None
+        }
     }
 
-    fn caller(&self) -> Option<Caller> {
-        let &PeerHello { id, epoch, addr, is_guest, .. } = self.link.peer()?;
-        Some(Caller { id, epoch, addr, is_guest })
+    #[cold]
+    fn refuse(&mut self, id: InboundId, status: Status) {
+        self.replies.push(Reply { id, method_id: None, response: status.into() });
     }
 
     #[inline(always)]
@@ -249,6 +240,7 @@ impl InboundCalls {
         }
     }
 
+    #[inline(always)]
     fn dispatch(
         &mut self,
         now: Now,
@@ -257,23 +249,28 @@ impl InboundCalls {
         request: InboundRequest,
         body: Bytes,
     ) {
-        let Some(caller) = self.caller() else { return };
+        if self.caller.is_none() {
+            return;
+        }
         self.calls_in += 1;
-        let refused = self.refusal(request.depth);
-        let endpoint = match refused.map_or_else(|| self.endpoint(method_id, shape), Err) {
-            Ok(endpoint) => endpoint,
-            Err(status) => {
-                return self.replies.push(Reply { id, method_id: None, response: status.into() });
-            }
+        let endpoint = match self.refusal(request.depth) {
+            Some((code, why)) => return self.refuse(id, Status::never_ran(code, why)),
+            None => match self.endpoint(method_id, shape) {
+                Ok(endpoint) => endpoint,
+                Err(status) => return self.refuse(id, status),
+            },
         };
         let about = endpoint.about();
-        about.meter.arrived(body.len() + request.attachments.iter().map(Bytes::len).sum::<usize>());
+        about.meter.arrived(body.len() + request.attachments.bytes_len());
         let end = shape.is_streaming().then(|| RemoteEnd::of_inbound(&self.link, id));
         let end = end.flatten().map(End::Remote);
         let (at, entrant) = (now.mono, Entrant::new(request.deadline));
         let is_gated = self.link.gate.is_closed() && about.pace.answers_large();
-        if !self.is_short(now, about, body.len()) || is_gated {
-            let future = begin::begin(&self.shared, endpoint.clone(), caller, request, body, end);
+        let in_task =
+            (!self.is_short(now, about, body.len()) || is_gated).then(|| endpoint.clone());
+        let Some(caller) = &self.caller else { return };
+        let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end);
+        if let Some(endpoint) = in_task {
             return self.keep_running(Begun {
                 future,
                 id,
@@ -284,11 +281,7 @@ impl InboundCalls {
             });
         }
         self.note_in_place(method_id);
-        let mut future = begin::begin(&self.shared, endpoint, caller, request, body, end);
-        // A handler that waits is polled again as soon as it is a task, and registers that task's
-        // waker then: this poll's waker is never needed, and waking the connection with it
-        // would be for nothing.
-        let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
+        let polled = Pin::new(&mut future).poll(&mut Context::from_waker(self.tasks.waker()));
         let Poll::Ready(response) = polled else {
             let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
             return self.keep_running(Begun { future, id, endpoint, at, entrant, is_polled: true });
@@ -308,7 +301,7 @@ impl InboundCalls {
 
     /// Begins a one-way message, or puts it into its sender's mailbox.
     fn deliver(&mut self, now: Now, method_id: u16, request: InboundRequest, body: Bytes) {
-        let Some(caller) = self.caller() else { return };
+        let Some(caller) = self.caller else { return };
         let endpoint = self.endpoint(method_id, Shape::UNARY).ok();
         let is_short = |it: &About| !it.is_serial && self.is_short(now, it, body.len());
         let short = endpoint.as_ref().filter(|endpoint| is_short(endpoint.about()));
@@ -329,14 +322,9 @@ impl InboundCalls {
         }
     }
 
+    #[inline(always)]
     fn keep_running(&mut self, begun: Begun) {
-        let id = begun.id;
-        if self.running.len() <= id.slot() {
-            self.running.resize_with(id.slot() + 1, || None);
-        }
-        let slot = &mut self.running[id.slot()];
-        let spare = slot.take().map(|(_, running)| running);
-        *slot = Some((id, HandlerTask::spawn(&self.home, begun, spare)));
+        self.tasks.start(begun);
         self.handlers_spawned += 1;
     }
 }

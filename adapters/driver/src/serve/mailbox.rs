@@ -213,7 +213,7 @@ impl Confirm {
 /// A small body shares its memory with those that came beside it. Copied, it keeps none of them
 /// alive while it waits.
 fn copy_out(parcel: &mut Parcel) {
-    for part in std::iter::once(&mut parcel.body).chain(&mut parcel.request.attachments) {
+    for part in std::iter::once(&mut parcel.body).chain(&mut *parcel.request.attachments) {
         let mut copy = AlignedVec::<16>::with_capacity(part.len().max(1));
         copy.extend_from_slice(part);
         *part = Bytes::from_owner(copy);

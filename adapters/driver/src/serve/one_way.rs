@@ -15,9 +15,9 @@ use chinwag_core::time::Instant;
 use super::begin::begin;
 use super::context::{Caller, InboundRequest};
 use super::handlers::{Handlers, Permit};
-use super::registry::{About, Endpoint, shaped};
+use super::registry::{About, Endpoint, LastMethod, shaped};
 use super::shared::SharedRef;
-use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX};
+use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
 use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
@@ -51,6 +51,7 @@ pub(crate) enum Pause {
 pub(crate) struct Opener {
     shared: SharedRef,
     handlers: Arc<Handlers>,
+    method: LastMethod,
     /// Handlers since the last yield. A long one counts as a whole streak.
     streak: u32,
     /// The service of the last message, and for how long its messages in a row have waited.
@@ -64,7 +65,14 @@ impl Opener {
     }
 
     pub(super) fn new(shared: &SharedRef, handlers: Arc<Handlers>) -> Self {
-        Self { shared: shared.clone(), handlers, streak: 0, service: "", waited: Duration::ZERO }
+        Self {
+            shared: shared.clone(),
+            handlers,
+            method: LastMethod::default(),
+            streak: 0,
+            service: "",
+            waited: Duration::ZERO,
+        }
     }
 
     /// Whether [`Opener::pace`] is going to yield.
@@ -97,8 +105,8 @@ impl Opener {
         let mut permit = None;
         // The service may be replaced during a wait, so each one is followed by a new look-up.
         let endpoint = loop {
-            let found = self.shared.registry.find(name).and_then(|it| shaped(it, Shape::UNARY));
-            let endpoint = match found {
+            let found = self.method.find(&self.shared.registry, name);
+            let endpoint = match found.and_then(|it| shaped(it, Shape::UNARY)) {
                 Ok(endpoint) => endpoint,
                 Err(status) => return Some(failed(None, &status)),
             };
@@ -119,19 +127,21 @@ impl Opener {
             }
         };
         let about = endpoint.about();
-        let began = self.now();
-        if parcel.request.deadline.is_some_and(|at| at <= began) {
+        if parcel.request.deadline.is_some_and(|at| at <= self.now()) {
             let late =
                 Status::never_ran(Code::DeadlineExceeded, "the deadline passed in the mailbox");
             count(&about.meter, &parcel);
             return Some(failed(Some(&about.meter), &late));
         }
-        let is_timed = !about.is_long(parcel.body.len());
+        let is_long = about.is_long(parcel.body.len());
+        // Two looks at the clock cost as much as a short handler, so only some of those are timed.
+        let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
+        let began = is_timed.then(|| self.now());
         let refusal = start(&self.shared, &self.handlers, &endpoint, parcel, permit);
-        if is_timed {
+        if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
-        if !is_timed || !about.pace.is_short() {
+        if is_long || !about.pace.is_short() {
             self.streak = STREAK_MAX;
         }
         refusal
@@ -143,7 +153,7 @@ impl Opener {
 
     /// Warns if the message of `service` has waited long behind those of another one.
     fn note_service(&mut self, service: &'static str) {
-        if service == self.service {
+        if std::ptr::eq(service, self.service) || service == self.service {
             return;
         }
         let slow = std::mem::replace(&mut self.service, service);
@@ -238,7 +248,7 @@ pub(super) fn start(
     let about = endpoint.about();
     let len = count(&about.meter, &parcel);
     let Parcel { caller, request, body } = parcel;
-    let mut future = begin(shared, endpoint.clone(), caller, request, body, None);
+    let mut future = begin(shared, endpoint.clone(), &caller, request, body, None);
     // One that waits is polled again as soon as it is a task, and then with that one's waker.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
@@ -286,6 +296,6 @@ impl Parcel {
     /// Bytes of its body and its attachments.
     #[inline]
     pub(super) fn len(&self) -> usize {
-        self.body.len() + self.request.attachments.iter().map(Bytes::len).sum::<usize>()
+        self.body.len() + self.request.attachments.bytes_len()
     }
 }

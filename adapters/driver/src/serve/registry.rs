@@ -27,16 +27,24 @@ use crate::message::method::{
     Body, Method, Streaming, call_fingerprint, encode_checked, stream_fingerprint,
 };
 use crate::message::mismatch;
-use crate::serve::context::Context;
+use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Handler, Methods, Service, StreamHandler};
+use crate::serve::shared::SharedRef;
 use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 
 /// One method of a service that is offered, its types forgotten.
 pub(crate) trait Endpoint: Send + Sync {
     /// `end` is the stream of a call whose [`shape`](About::shape) has one.
-    fn begin(self: Arc<Self>, cx: Context, body: Bytes, end: Option<End>) -> BoxFuture<Response>;
+    fn begin(
+        self: Arc<Self>,
+        shared: &SharedRef,
+        caller: &Caller,
+        request: InboundRequest,
+        body: Bytes,
+        end: Option<End>,
+    ) -> BoxFuture<Response>;
     fn about(&self) -> &About;
 }
 
@@ -148,9 +156,18 @@ struct Offered<S, M> {
 impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
     /// Validates, handles, encodes: all of it where the handler runs, so that a large message does
     /// not hold up its connection.
-    fn begin(self: Arc<Self>, cx: Context, body: Bytes, _: Option<End>) -> BoxFuture<Response> {
+    fn begin(
+        self: Arc<Self>,
+        shared: &SharedRef,
+        caller: &Caller,
+        request: InboundRequest,
+        body: Bytes,
+        _: Option<End>,
+    ) -> BoxFuture<Response> {
         // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
-        let future = Box::write(Box::new_uninit(), async move {
+        let place = Box::new_uninit();
+        let cx = Context::new(shared, caller, request);
+        let future = Box::write(place, async move {
             let result = match M::Request::receive(body) {
                 Ok(request) => {
                     // The mailbox has learnt that the message is not refused. A long handler goes
@@ -180,7 +197,15 @@ struct Streamed<S, M> {
 }
 
 impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
-    fn begin(self: Arc<Self>, cx: Context, body: Bytes, end: Option<End>) -> BoxFuture<Response> {
+    fn begin(
+        self: Arc<Self>,
+        shared: &SharedRef,
+        caller: &Caller,
+        request: InboundRequest,
+        body: Bytes,
+        end: Option<End>,
+    ) -> BoxFuture<Response> {
+        let cx = Context::new(shared, caller, request);
         Box::pin(async move {
             let Some(end) = end else {
                 // It ended while it was on its way here.
@@ -331,6 +356,33 @@ impl Registry {
 
     pub(crate) fn read(&self, into: &mut Vec<MethodStats>) {
         self.meters.read(Role::Inbound, into);
+    }
+}
+
+/// The method that a mailbox has looked up last, since most messages are like the one before. It
+/// does not keep a service alive.
+#[derive(Default)]
+pub(crate) struct LastMethod(Option<(u64, Weak<dyn Endpoint>)>);
+
+impl LastMethod {
+    /// Returns what [`Registry::find`] does.
+    #[inline]
+    pub(crate) fn find(
+        &mut self,
+        registry: &Registry,
+        call: MethodName<'_>,
+    ) -> Result<Arc<dyn Endpoint>, Status> {
+        let version = registry.version.load(Ordering::Acquire);
+        if let Some((_, last)) = self.0.as_ref().filter(|(known, _)| *known == version)
+            && let Some(last) = last.upgrade()
+            && let &About { service, method, fingerprint, .. } = last.about()
+            && call == (MethodName { service, method, fingerprint })
+        {
+            return Ok(last);
+        }
+        let endpoint = registry.find(call)?;
+        self.0 = Some((version, Arc::downgrade(&endpoint)));
+        Ok(endpoint)
     }
 }
 

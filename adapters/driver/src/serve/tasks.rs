@@ -1,40 +1,37 @@
-//! Handlers of calls that had to wait: each is a task of its own, which its connection can cancel.
+//! [`Tasks`]: the tasks in which the handlers of one connection's calls wait, one handler at a time.
+//!
+//! A task whose handler has ended stays for the next one, because a spawn costs a quarter of a
+//! call. A handler's first poll, in the task of the connection, gets the waker of an idle task. So
+//! a handler that waits is handed to that task, which sleeps on until the handler can go on.
 
 use std::future::Future;
+use std::mem::{swap, take};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
 
 use chinwag_core::rpc::{Code, InboundId, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::life::Alive;
-
-use crate::base::sync::Bell;
+use crate::base::limits::{IDLE_TASKS_INTERVAL, IDLE_TASKS_MAX};
+use crate::base::sync::lock;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{HandlerFuture, Response};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::SharedRef;
 
-/// A handler's task as its connection sees it.
-#[derive(Default)]
-pub(crate) struct Running {
-    is_cancelled: AtomicBool,
-    bell: Bell,
-}
-
-impl Running {
-    /// Has the task drop the handler, soon.
-    pub(crate) fn cancel(&self) {
-        self.is_cancelled.store(true, Ordering::SeqCst);
-        self.bell.ring();
-    }
-
-    fn is_cancelled(&self) -> bool {
-        self.is_cancelled.load(Ordering::SeqCst)
-    }
+/// The handlers' tasks as their connection sees them.
+pub(super) struct Tasks {
+    home: Arc<Home>,
+    /// Idle tasks that were taken from the [`Home`]. The last one is used next.
+    spares: Vec<Idle>,
+    /// The latest call in each slot that has needed a task. It may have ended.
+    running: Vec<Option<(InboundId, Arc<Seat>)>>,
+    /// When the idle tasks are ended next.
+    dismiss_at: Instant,
 }
 
 /// The handler of a call.
@@ -43,71 +40,247 @@ pub(super) struct Begun {
     pub(super) id: InboundId,
     pub(super) endpoint: Arc<dyn Endpoint>,
     pub(super) at: Instant,
-    /// Whether anything of it has run.
+    /// Whether it has been polled, which must have been with [`Tasks::waker`].
     pub(super) is_polled: bool,
     pub(super) entrant: Entrant,
 }
 
-/// What the handlers of one connection share. A task counts one reference to it, in place of
-/// one to each part.
-pub(super) struct Home {
+/// The state that all tasks of one connection share.
+struct Home {
     link: Arc<Link>,
     shared: SharedRef,
+    /// Tasks that have become idle; `None` once the connection has ended.
+    idle: Mutex<Option<Vec<Idle>>>,
+    /// Whether `idle` has any. It changes under that lock.
+    has_idle: AtomicBool,
     _alive: Alive,
 }
 
-impl Home {
-    pub(super) fn new(shared: SharedRef, link: Arc<Link>) -> Arc<Self> {
-        Arc::new(Self { _alive: Alive::new(&shared.node.life), link, shared })
-    }
+/// A task without a handler, and the waker of its last poll.
+struct Idle {
+    seat: Arc<Seat>,
+    waker: Waker,
 }
 
-/// Runs a handler to its end, or until it is cancelled, and puts the result on the link.
-pub(super) struct HandlerTask {
-    begun: Begun,
-    has_ended: bool,
-    running: Arc<Running>,
-    home: Arc<Home>,
+/// The state that one task shares with its connection. Wakers and handlers are user code, so they
+/// only move while it is locked.
+struct Seat(Mutex<SeatState>);
+
+struct SeatState {
+    /// The latest call that the task was given.
+    call: InboundId,
+    /// That call's handler, until the task takes it.
+    begun: Option<Begun>,
+    /// The task was polled while it was idle, maybe for the handler that it is about to get.
+    was_woken: bool,
+    /// The task has ended or is to end, and takes no further handler.
+    is_ended: bool,
+    waker: Option<Waker>,
 }
 
-impl HandlerTask {
-    /// `spare` is what an earlier task had. It is used again if that task is gone.
-    pub(super) fn spawn(
-        home: &Arc<Home>,
-        begun: Begun,
-        spare: Option<Arc<Running>>,
-    ) -> Arc<Running> {
-        // Nothing rings the bell of a task that is not cancelled, so it is as good as new.
-        let running = spare.filter(|spare| Arc::strong_count(spare) == 1).unwrap_or_default();
-        let shared = &home.shared;
-        shared.node.begin_handler();
-        let task = Self { begun, has_ended: false, running: running.clone(), home: home.clone() };
-        shared.node.tasks.spawn_driver(task);
-        running
+impl Tasks {
+    pub(super) fn new(shared: SharedRef, link: Arc<Link>) -> Self {
+        let home = Arc::new(Home {
+            _alive: Alive::new(&shared.node.life),
+            link,
+            shared,
+            idle: Mutex::new(Some(Vec::new())),
+            has_idle: AtomicBool::new(false),
+        });
+        Self { home, spares: Vec::new(), running: Vec::new(), dismiss_at: Instant::ZERO }
     }
 
-    /// The first poll of the handler, which shows how long the method's handlers take.
-    fn poll_first(&mut self, cx: &mut Context<'_>) -> Poll<Response> {
-        let endpoint = &*self.begun.endpoint;
-        if endpoint.about().pace.answers_large() {
-            ready!(self.home.link.gate.poll(cx, &mut self.begun.entrant, &self.home.link.bell));
+    /// Returns the waker of the task that gets the next handler. A new task polls its handler at
+    /// once, so it needs no wake-up.
+    #[inline]
+    pub(super) fn waker(&mut self) -> &Waker {
+        if self.spares.is_empty() && self.home.has_idle.load(Relaxed) {
+            self.take_idle();
         }
-        self.begun.is_polled = true;
-        let service = endpoint.about().service;
-        if !self.home.shared.registry.has(service) {
+        self.spares.last().map_or(Waker::noop(), |idle| &idle.waker)
+    }
+
+    fn take_idle(&mut self) {
+        if let Some(idle) = &mut *lock(&self.home.idle) {
+            swap(idle, &mut self.spares);
+            self.home.has_idle.store(false, Relaxed);
+        }
+    }
+
+    /// Gives a handler to an idle task, or to a new one.
+    #[inline(always)]
+    pub(super) fn start(&mut self, begun: Begun) {
+        let id = begun.id;
+        if !begun.is_polled {
+            self.waker();
+        }
+        self.home.shared.node.begin_handler();
+        let seat = match self.spares.pop() {
+            Some(idle) => idle.give(begun).unwrap_or_else(|begun| self.spawn(begun)),
+            None => self.spawn(begun),
+        };
+        if self.running.len() <= id.slot() {
+            self.running.resize_with(id.slot() + 1, || None);
+        }
+        self.running[id.slot()] = Some((id, seat));
+    }
+
+    #[inline(never)]
+    fn spawn(&self, begun: Begun) -> Arc<Seat> {
+        let state = SeatState {
+            call: begun.id,
+            begun: None,
+            was_woken: false,
+            is_ended: false,
+            waker: None,
+        };
+        let seat = Arc::new(Seat(Mutex::new(state)));
+        let task = HandlerTask { begun: Some(begun), seat: seat.clone(), home: self.home.clone() };
+        self.home.shared.node.tasks.spawn_driver(task);
+        seat
+    }
+
+    /// Drops the handler of a call that nobody waits for any more, soon.
+    pub(super) fn cancel(&mut self, id: InboundId) {
+        let slot = self.running.get_mut(id.slot());
+        if let Some((_, seat)) = slot.and_then(|slot| slot.take_if(|(call, _)| *call == id)) {
+            seat.end_if(|state| state.call == id);
+        }
+    }
+
+    /// Ends the idle tasks now and then, so that a burst is not paid for afterwards.
+    #[inline]
+    pub(super) fn trim(&mut self, now: Instant) {
+        if now >= self.dismiss_at {
+            self.dismiss_at = now + IDLE_TASKS_INTERVAL;
+            dismiss(take(&mut self.spares));
+            self.take_idle();
+            dismiss(take(&mut self.spares));
+        }
+    }
+
+    /// Ends all tasks, because the connection is over.
+    pub(super) fn finish(&mut self) {
+        self.running.drain(..).flatten().for_each(|(_, seat)| seat.end_if(|_| true));
+        dismiss(take(&mut self.spares));
+        let idle = lock(&self.home.idle).take();
+        dismiss(idle.unwrap_or_default());
+    }
+}
+
+fn dismiss(tasks: Vec<Idle>) {
+    tasks.into_iter().for_each(|idle| idle.seat.end_if(|_| true));
+}
+
+impl Idle {
+    /// Hands a handler to the task. Gives it back if the task has ended.
+    #[inline(always)]
+    fn give(self, begun: Begun) -> Result<Arc<Seat>, Begun> {
+        let needs_poll = {
+            let mut state = lock(&self.seat.0);
+            if state.is_ended {
+                return Err(begun);
+            }
+            let needs_poll = take(&mut state.was_woken) || !begun.is_polled;
+            state.call = begun.id;
+            state.begun = Some(begun);
+            needs_poll
+        };
+        if needs_poll {
+            self.waker.wake();
+        }
+        Ok(self.seat)
+    }
+}
+
+impl Seat {
+    fn end_if(&self, is_meant: impl FnOnce(&SeatState) -> bool) {
+        let waker = {
+            let mut state = lock(&self.0);
+            if !is_meant(&state) {
+                return;
+            }
+            state.is_ended = true;
+            state.waker.take()
+        };
+        waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Home {
+    /// Adds a task to the idle ones. Returns `false` if there are enough, or the connection is over.
+    fn keep(&self, task: Idle) -> bool {
+        let mut idle = lock(&self.idle);
+        let Some(tasks) = idle.as_mut().filter(|tasks| tasks.len() < IDLE_TASKS_MAX) else {
+            return false;
+        };
+        tasks.push(task);
+        self.has_idle.store(true, Relaxed);
+        true
+    }
+
+    /// The first poll of a handler, which shows how long the method's handlers take.
+    #[inline(never)]
+    fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Response> {
+        let about = begun.endpoint.about();
+        if about.pace.answers_large() {
+            ready!(self.link.gate.poll(cx, &mut begun.entrant, &self.link.bell));
+        }
+        begun.is_polled = true;
+        let service = about.service;
+        if !self.shared.registry.has(service) {
             // It was removed meanwhile, so the call is refused like one that came after that.
             let why = format!("the service {service:?} was removed before the call began");
             return Poll::Ready(Status::never_ran(Code::UnknownService, why).into());
         }
         // A call of a short method is here for the length of its request alone, which says nothing
         // of the method.
-        if endpoint.about().pace.is_short() {
-            return Pin::new(&mut self.begun.future).poll(cx);
+        if about.pace.is_short() {
+            return Pin::new(&mut begun.future).poll(cx);
         }
-        let began = self.home.shared.node.runtime.now().mono;
-        let polled = Pin::new(&mut self.begun.future).poll(cx);
-        endpoint.about().pace.polled(self.home.shared.node.runtime.now().mono.since(began));
+        let began = self.shared.node.runtime.now().mono;
+        let polled = Pin::new(&mut begun.future).poll(cx);
+        about.pace.polled(self.shared.node.runtime.now().mono.since(began));
         polled
+    }
+
+    /// Gives back the room of a handler that has ended, or is about to be dropped.
+    #[inline]
+    fn release(&self, begun: &Begun) {
+        self.shared.node.end_handler();
+        self.link.gate.leave(&begun.entrant);
+    }
+}
+
+/// Runs handlers to their ends, and puts their answers on the link. It ends if one is cancelled.
+struct HandlerTask {
+    begun: Option<Begun>,
+    seat: Arc<Seat>,
+    home: Arc<Home>,
+}
+
+impl HandlerTask {
+    /// Takes the handler that waits in the seat, and leaves the waker there. Returns whether the
+    /// task has to end.
+    #[inline]
+    fn look(&mut self, waker: &Waker) -> bool {
+        {
+            let mut state = lock(&self.seat.0);
+            let is_known = state.waker.as_ref().is_some_and(|known| known.will_wake(waker));
+            if self.begun.is_none() {
+                self.begun = state.begun.take();
+                state.was_woken = self.begun.is_none();
+                // The connection has the earlier waker, which may no longer work.
+                state.is_ended |= state.was_woken && !is_known;
+            }
+            if is_known || state.is_ended {
+                return state.is_ended;
+            }
+        }
+        let mut waker = Some(waker.clone());
+        let mut state = lock(&self.seat.0);
+        swap(&mut state.waker, &mut waker);
+        state.is_ended
     }
 }
 
@@ -115,38 +288,40 @@ impl Future for HandlerTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.running.is_cancelled() {
+        if self.look(cx.waker()) {
             return Poll::Ready(());
         }
-        let polled = match self.begun.is_polled {
-            true => Pin::new(&mut self.begun.future).poll(cx),
-            false => self.poll_first(cx),
-        };
-        let Poll::Ready(response) = polled else {
-            // Only a task that waits has to be woken by a cancellation.
-            self.running.bell.begin(cx.waker());
-            return if self.running.is_cancelled() { Poll::Ready(()) } else { Poll::Pending };
-        };
-        let now = self.home.shared.node.runtime.now();
-        self.has_ended = true;
-        let Begun { id, endpoint, at, .. } = &self.begun;
-        let about = endpoint.about();
-        let len = response.len();
-        about.meter.end_all([(response.error(), len)].into_iter(), now.mono.since(*at));
+        let Self { begun: held, seat, home } = &mut *self;
+        let Some(begun) = held else { return Poll::Pending };
+        let response = ready!(match begun.is_polled {
+            true => Pin::new(&mut begun.future).poll(cx),
+            false => home.poll_first(cx, begun),
+        });
+        let now = home.shared.node.runtime.now();
+        let (id, about, len) = (begun.id, begun.endpoint.about(), response.len());
+        about.meter.end_all(std::iter::once((response.error(), len)), now.mono.since(begun.at));
         about.pace.answered(len);
-        self.home.link.respond(now, *id, response);
-        Poll::Ready(())
+        home.release(begun);
+        let _ended = held.take();
+        // Before the answer, which may bring the next call.
+        let is_kept = home.keep(Idle { seat: seat.clone(), waker: cx.waker().clone() });
+        home.link.respond(now, id, &response);
+        if is_kept { Poll::Pending } else { Poll::Ready(()) }
     }
 }
 
-/// Done, cancelled, or its runtime is gone.
+/// Dismissed, cancelled, or its runtime is gone.
 impl Drop for HandlerTask {
     fn drop(&mut self) {
-        self.home.shared.node.end_handler();
-        self.home.link.gate.leave(&self.begun.entrant);
-        if !self.has_ended {
-            let took = self.home.shared.node.runtime.now().mono.since(self.begun.at);
-            self.begun.endpoint.about().meter.end(Some(Code::Cancelled), took);
+        let (given, _waker) = {
+            let mut state = lock(&self.seat.0);
+            state.is_ended = true;
+            (state.begun.take(), state.waker.take())
+        };
+        for begun in self.begun.iter().chain(&given) {
+            self.home.release(begun);
+            let took = self.home.shared.node.runtime.now().mono.since(begun.at);
+            begun.endpoint.about().meter.end(Some(Code::Cancelled), took);
         }
     }
 }

@@ -79,6 +79,7 @@ impl Meter {
     }
 
     /// Counts calls that have ended together. Each is given by its error and its answer's length.
+    #[inline(always)]
     pub(crate) fn end_all(
         &self,
         calls: impl Iterator<Item = (Option<Code>, usize)>,

@@ -16,3 +16,4 @@ mod reentrant;
 mod services;
 mod shop;
 mod suite;
+mod tasks;

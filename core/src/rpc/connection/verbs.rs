@@ -38,14 +38,24 @@ impl Connection {
     /// See [`RequestError`]; nothing changed.
     #[inline(always)]
     pub fn request(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
-        let Request { service, method, fingerprint, deadline, depth, .. } = request;
+        // Taken apart and put together again, so that the short way does not pay for a copy of it.
+        #[rustfmt::skip]
+        let Request {
+            service, method, fingerprint, headers, deadline, body, attachments, shape,
+            chunk_len_max, depth, caller,
+        } = request;
         let name = MethodName { service, method, fingerprint };
-        if let Some(body) = request.body.plain(&request.headers, request.attachments)
-            && !request.shape.is_streaming()
+        if let Some(body) = body.plain(&headers, attachments)
+            && !shape.is_streaming()
             && let Some(call) = self.request_plain(now, &name, body, deadline, depth)
         {
             return Ok(call);
         }
+        #[rustfmt::skip]
+        let request = Request {
+            service, method, fingerprint, headers, deadline, body, attachments, shape,
+            chunk_len_max, depth, caller,
+        };
         self.request_any(now, request)
     }
 

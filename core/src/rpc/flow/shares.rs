@@ -89,13 +89,13 @@ impl Shares {
     }
 
     /// A call begins.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(&mut self, class: Class) {
         self.change(class, Tally::plus);
     }
 
     /// A call that was added ends.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn remove(&mut self, class: Class) {
         self.change(class, Tally::minus);
     }

@@ -97,7 +97,8 @@ impl State {
             if let Some(Event::Response { call, headers, result, attachments, held }) =
                 events.pop_front()
             {
-                self.answered(now, call, Response { headers, attachments, result }, held, wakers);
+                let response = Response { headers, attachments: attachments.into(), result };
+                self.answered(now, call, response, held, wakers);
             }
         }
         for event in events {
@@ -108,7 +109,7 @@ impl State {
                     }
                     let response = Response {
                         headers: take(headers),
-                        attachments: take(attachments),
+                        attachments: take(attachments).into(),
                         result: replace(result, Ok(Bytes::new())),
                     };
                     self.answered(now, *call, response, replace(held, Held::NOTHING), wakers);
