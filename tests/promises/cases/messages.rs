@@ -196,6 +196,44 @@ fn a_receiver_that_leaves_gets_the_messages_that_were_queued_beyond_the_window()
 }
 
 #[test]
+fn a_sender_that_leaves_delivers_its_messages_across_resets_and_a_stall() {
+    let resets = Quality { reset: 300_000, ..Quality::default() };
+    let stall = Quality { no_streams: true, ..Quality::default() };
+    for (quality, lasts) in [(resets, secs(3)), (stall, secs(20))] {
+        check(0..3, move |world| async move {
+            let pair = Pair::start(&world).await;
+            for number in 0..100 {
+                pair.worker().parcel(&Parcel { number, content: vec![] }).await.expect("accepted");
+            }
+            world.now_goes_wrong().lasting(lasts).links(quality);
+            for number in 100..200 {
+                pair.client().one_way(&Parcel { number, content: vec![] }).expect("queued");
+            }
+            pair.caller.leave().await.expect("it leaves");
+            pair.caller.shutdown().await;
+            assert_in_order(&pair.journal.begun(), 200);
+        });
+    }
+}
+
+#[test]
+fn a_sender_that_leaves_does_not_wait_for_a_receiver_whose_process_has_ended() {
+    check(0..3, |world| async move {
+        let pair = Pair::start(&world).await;
+        for number in 0..2 {
+            pair.worker().job(&work(number, 60_000)).await.expect("accepted");
+        }
+        let start = world.now();
+        let kill = async {
+            world.run_for(secs(1)).await;
+            world.now_goes_wrong().kill(1);
+        };
+        join(pair.caller.leave(), kill).await.0.expect("it leaves");
+        assert!(world.now() - start < secs(5), "{:?}", world.now() - start);
+    });
+}
+
+#[test]
 fn two_hundred_senders_to_one_serial_handler_all_flush() {
     check(0..1, |world| async move {
         let pair = Pair::start(&world).await;

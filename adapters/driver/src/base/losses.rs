@@ -61,14 +61,14 @@ impl Losses {
         }
     }
 
-    /// Logs a loss: as a warning once a minute for each peer and cause. Nothing may be locked.
-    pub(crate) fn log(&self, now: Instant, peer: NodeId, lost: Lost) {
+    /// Logs a loss: as a warning once a minute for each mailbox and cause. Nothing may be locked.
+    pub(crate) fn log(&self, now: Instant, peer: NodeId, mailbox: MailboxId, lost: Lost) {
         // The panic may be the log's own, and a second one would abort the process.
         if std::thread::panicking() {
             return;
         }
         let text = describe(peer, lost);
-        let repeats = lock(&self.warned).admit(now, &format!("{peer} {:?}", lost.why));
+        let repeats = lock(&self.warned).admit(now, &format!("{peer} {mailbox:?} {:?}", lost.why));
         match repeats {
             Some(repeats) => tracing::warn!(target: "chinwag::call", "{text}{repeats}"),
             None => tracing::debug!(target: "chinwag::call", "{text}"),

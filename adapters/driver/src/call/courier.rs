@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Carrier, Intake, Message, Receipt};
+use chinwag_core::rpc::channel::{Carrier, Channel, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -24,8 +24,9 @@ use crate::serve::shared::SharedRef;
 /// How long an idle outbox without a link stays.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The wait before the next dial while the node has as many connections as it may.
-const FULL_TABLE_PAUSE: Duration = Duration::from_millis(100);
+/// The wait before the next dial while the node has as many connections as it may, or leaves and
+/// backs off.
+const DIAL_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Courier {
     /// The peer. Its options are not used.
@@ -122,7 +123,7 @@ impl Courier {
                 return is_due.then_some(now.mono);
             }
             Err(status) if status.code == Code::Overloaded => {
-                return Some(now.mono + FULL_TABLE_PAUSE);
+                return Some(now.mono + DIAL_PAUSE);
             }
             Err(_) if self.target.shared.node.life.is_closed() => Loss::ShutDown,
             // This node leaves, and could not connect.
@@ -131,13 +132,22 @@ impl Courier {
             }
             Ok(_) | Err(_) => Loss::Gone,
         };
-        // A receiver that leaves still takes and confirms the accepted messages.
+        let redials = why == Loss::Closed && self.may_redial(now.mono);
         let outboxes = &self.target.shared.links.mail;
         let is_closed = outboxes.close(now.mono, &self.outbox, why, |channel, is_link_open| {
             channel.dismiss_line();
-            is_link_open && channel.awaits_receipt()
+            // A receiver that leaves still takes and confirms the accepted messages.
+            is_link_open && channel.awaits_receipt() || redials && !channel.is_idle()
         });
-        is_closed.then_some(now.mono)
+        is_closed.then_some(now.mono).or(redials.then(|| now.mono + DIAL_PAUSE))
+    }
+
+    /// Whether a node that leaves tries another dial. It no longer learns who is gone, so only a
+    /// refusal or the end of its time stops it (`docs/protocol.md` §5.9.5).
+    fn may_redial(&self, now: Instant) -> bool {
+        let node = &self.target.shared.node;
+        let until = self.outbox.read(Channel::moved_at) + node.rpc.drain_timeout;
+        now < until && !node.life.has_left() && !self.next.as_ref().is_some_and(Watch::was_refused)
     }
 
     /// Closes the outbox once it has been idle for long enough. Returns when to look again.

@@ -218,7 +218,10 @@ impl Target {
 
     fn no_room(&self) -> Status {
         let (peer, trouble) = (self.peer, self.trouble());
-        let why = format!("node {peer} had no room for the message in time{trouble}");
+        let why = format!(
+            "node {peer} had no room for the message in time: its mailbox is behind, or its \
+             handlers hold the `request_budget`{trouble}"
+        );
         Status::unsent(Code::DeadlineExceeded, why)
     }
 }

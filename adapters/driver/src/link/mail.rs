@@ -97,6 +97,11 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
+    /// Whether the link's dial found no process at the address.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.link.state.lock().was_refused
+    }
+
     /// Makes `watch` wake `waker` at the next news of `link`, and no longer of any other link.
     pub(crate) fn renew(watch: &mut Option<Self>, link: &Arc<Link>, waker: &Waker) {
         match watch {

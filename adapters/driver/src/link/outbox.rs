@@ -164,7 +164,7 @@ impl Outbox {
         promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.due_at()));
         self.settled.advance(settled);
         self.called.advance(called);
-        losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, lost));
+        losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));
     }
 
     /// Reads the channel, also that of a closed outbox.

@@ -145,8 +145,7 @@ impl Prober {
 
     /// How long a ping waits for its ack before the next one (`docs/protocol.md` §4.3.1).
     fn ping_wait(&self, config: &Config) -> Duration {
-        // D2 of other implementations: the timeout stretches with the interval, not the interval
-        // alone.
+        // A node that doubts its own health stretches the timeout too, not only the interval.
         self.awareness.scale(self.healthy_wait(config))
     }
 

@@ -265,7 +265,7 @@ impl fmt::Display for Loss {
             }
             Self::Gone => "the receiver died, left or restarted",
             Self::Forgotten => "the receiver forgot this sender while they had no connection",
-            Self::ShutDown => "this node shut down: call `flush` or `leave` before that",
+            Self::ShutDown => "this node shut down before a `flush` or a `leave` had finished",
             Self::Closed => "the connection ended",
             Self::Unconfirmed => "the receiver runs a release that confirms no one-way messages",
         })

@@ -70,11 +70,13 @@ impl Court<'_> {
         })
     }
 
-    /// Whether the leave of `run` ran out of time, or could not reach the other end of `op`.
+    /// Whether the leave of `run` ran out of time, or could not reach the other end of `op`. A
+    /// leaver dials again for its own messages.
     fn was_cut_off(&self, op: &Op, run: RunId) -> bool {
         let leaver = &self.history.runs[run];
         let Some((from, to)) = leaver.leaving.zip(leaver.left) else { return false };
-        self.has_run_out(run) || self.was_broken(op, &(from.time..to.time))
+        let redials = run == op.via.run && op.order.kind.letter().is_some() && op.is_ok();
+        self.has_run_out(run) || !redials && self.was_broken(op, &(from.time..to.time))
     }
 
     pub(super) fn was_broken(&self, op: &Op, time: &Range<Duration>) -> bool {

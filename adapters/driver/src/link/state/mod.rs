@@ -48,6 +48,8 @@ pub(super) struct State {
     pub(super) is_to_go_away: bool,
     /// The stream is open: the peer may have this side's hello.
     pub(super) has_stream: bool,
+    /// Whether the dial found no process at the address.
+    pub(super) was_refused: bool,
     /// Bytes that the machine gave out are not written yet.
     pub(super) has_unwritten: bool,
     /// Gossip was queued after everything queued had last been written.
@@ -71,6 +73,7 @@ impl State {
             is_to_go_away: false,
             // Whoever accepts has one.
             has_stream: target.is_none(),
+            was_refused: false,
             has_unwritten: false,
             is_gossip_unflushed: false,
             mail: None,

@@ -167,6 +167,7 @@ impl LinkTask {
                 }
                 Poll::Ready(Err(error)) => {
                     self.is_refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
+                    self.link.state.lock().was_refused = self.is_refused;
                     self.fail(now, &error);
                     true
                 }
