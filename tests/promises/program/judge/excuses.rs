@@ -14,6 +14,8 @@ use crate::program::record::Trouble;
 /// A watch may report a death this long after a call has failed for it.
 const SLACK: Duration = millis(10);
 
+const MANY_PACKETS_LEN: usize = 60_000;
+
 /// Returns the time from the start of an operation to its end.
 pub(super) fn life_of(op: &Op) -> Range<Duration> {
     op.started.time..op.ended().time
@@ -116,7 +118,9 @@ impl Court<'_> {
             }
             Code::ConnectionLost => {
                 let is_cut = self.was_broken(op, life) || self.has_lost_its_key(op);
-                was_gone || op.order.kind.is_call() && status.may_have_run() && is_cut
+                // Resets can cut a request of many packets short in each of its four attempts.
+                let may_fail = status.may_have_run() || op.order.len > MANY_PACKETS_LEN;
+                was_gone || op.order.kind.is_call() && may_fail && is_cut
             }
             Code::Cancelled => self.has_own_node_left(op),
             _ => false,
