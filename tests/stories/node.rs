@@ -1,13 +1,10 @@
-//! The node level as users of the crate meet it: determinism, a slice of the swarm, and runs whose
-//! outcome is known.
+//! The node level as users of the crate meet it: determinism, and runs whose outcome is known.
 
 use std::time::Duration;
 
 use chinwag_sim::args::parse_token;
 use chinwag_sim::choices::{Recorder, Seeded};
-use chinwag_sim::explore::search;
 use chinwag_sim::fault::{Fault, Plan};
-use chinwag_sim::repeat::Twice;
 use chinwag_sim::run::{Faults, Level, RunOutcome, Scenario, run, run_with};
 
 const SECOND: u64 = 1_000_000_000;
@@ -24,28 +21,6 @@ fn held(outcome: &RunOutcome) {
     assert_eq!(outcome.failure, None);
     let calls = outcome.calls.expect("there is a workload");
     assert!(calls.answered > 100, "{calls:?}");
-}
-
-#[test]
-fn a_slice_of_the_swarm_holds_on_any_number_of_threads() {
-    let quiet = |_: u64| {};
-    let one = search(&swarm(0, 30), 0..12, 1, Twice::Some, 1, &quiet);
-    let failure = one.failures.first().map(|(seed, outcome)| (seed, outcome.failure.clone()));
-    assert_eq!(failure, None, "seed and what it violated");
-    let two = search(&swarm(0, 30), 0..12, 2, Twice::All, 1, &quiet);
-    assert_eq!((one.hash, one.events), (two.hash, two.events));
-}
-
-#[test]
-fn a_slice_of_the_odd_swarm_holds_and_its_tokens_repeat_it() {
-    let odd = Scenario { faults: Faults::Odd(None), ..swarm(0, 30) };
-    let found = search(&odd, 0..12, 2, Twice::Some, 1, &|_: u64| {});
-    let failure = found.failures.first().map(|(seed, outcome)| (seed, outcome.failure.clone()));
-    assert_eq!(failure, None, "seed and what it violated");
-    let (again, _) = parse_token("n1o.lan.5.7.20000.all").expect("a token");
-    let straight = run(&Scenario { faults: Faults::Odd(None), ..swarm(7, 20) });
-    assert_eq!(run(&again).hash, straight.hash);
-    assert_ne!(straight.hash, run(&swarm(7, 20)).hash);
 }
 
 #[test]

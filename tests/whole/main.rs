@@ -10,3 +10,4 @@ mod mutants;
 mod program;
 mod share;
 mod store;
+mod swarms;
