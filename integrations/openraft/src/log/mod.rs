@@ -102,7 +102,7 @@ impl RedbLog {
         Ok(self.journal.snapshot().await?)
     }
 
-    /// Replaces the saved snapshot, unless that covers more entries.
+    /// Replaces the saved snapshot, unless that covers at least as many entries.
     pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<()> {
         Ok(self.journal.write(Change::Snapshot(snapshot)).await?)
     }

@@ -143,8 +143,8 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
 
 fn replace_snapshot(writes: &WriteTransaction, new: &StoredSnapshot) -> Result<(), LogFault> {
     let mut head = writes.open_table(HEAD)?;
-    // A later snapshot was installed while this one was built.
-    if head.get(SNAPSHOT_END_KEY)?.is_some_and(|end| end.value() > new.end) {
+    // It is the saved one, as at a start, or a later one was installed while it was built.
+    if head.get(SNAPSHOT_END_KEY)?.is_some_and(|end| end.value() >= new.end) {
         return Ok(());
     }
     head.insert(SNAPSHOT_END_KEY, new.end)?;

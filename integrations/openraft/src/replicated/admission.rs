@@ -48,8 +48,8 @@ impl Applicant<'_> {
         if floor.is_none_or(|floor| floor.index == 0) {
             return self.found(answers);
         }
-        let newest = answers.values().max_by_key(|it| it.progress.and_then(|it| it.last));
-        let newest = newest.filter(|it| it.progress.is_some_and(|it| it.last.is_some()));
+        // A replica that is still catching up may know only earlier voters.
+        let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
         for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
             let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
             let (heard, needed) =
