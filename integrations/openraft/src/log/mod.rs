@@ -82,6 +82,11 @@ impl RedbLog {
         Ok(Self { journal: Arc::new(journal.map_err(|fault| LogError { path, fault })?) })
     }
 
+    /// Returns why every call fails, if it does.
+    pub(crate) fn failure(&self) -> Option<LogError> {
+        self.journal.mark(Mark::Vote).err()
+    }
+
     pub(crate) fn mark<T: Serialize + DeserializeOwned>(
         &self,
         mark: Mark,
@@ -123,14 +128,14 @@ impl fmt::Debug for RedbLog {
 }
 
 pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Bytes> {
-    CborCodec::encode(value).map(Bytes::from).map_err(|why| invalid::<T>("encode", &why))
+    CborCodec::encode(value).map(Bytes::from).map_err(|why| invalid("encode", &why))
 }
 
 pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: Bytes) -> io::Result<T> {
-    CborCodec::decode(bytes).map_err(|why| invalid::<T>("decode", &why))
+    CborCodec::decode(bytes).map_err(|why| invalid("decode", &why))
 }
 
-fn invalid<T>(verb: &str, why: &dyn fmt::Display) -> io::Error {
-    let text = format!("CBOR does not {verb} a value: {why} (in `{}`)", std::any::type_name::<T>());
+fn invalid(verb: &str, why: &dyn fmt::Display) -> io::Error {
+    let text = format!("CBOR does not {verb} a command or a snapshot: {why}");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }

@@ -29,6 +29,7 @@ pub(super) struct Applicant<'a> {
     pub(super) run: u64,
     /// The voters that the program has named.
     pub(super) voters: &'a Ids,
+    pub(super) may_found: bool,
     /// Whether the voters that have not answered have had their time.
     pub(super) has_waited: bool,
 }
@@ -37,7 +38,9 @@ impl Applicant<'_> {
     /// Returns the admission that the answers of other nodes allow, or what is missing.
     pub(super) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
         // This run was there at the founding, so it has forgotten nothing.
-        if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run)) {
+        if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run))
+            && self.may_found
+        {
             return Ok(Admission::Found {
                 with: founder.founded_with.clone(),
                 is_first: self.is_first(answers),
@@ -56,7 +59,7 @@ impl Applicant<'_> {
                 (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
             if heard < needed {
                 return Err(format!(
-                    "{needed} of the voters {voters:?} to answer with their logs, since its own is \
+                    "{needed} of the voters {voters:?} to answer with a log, since its own is \
                      empty; {heard} did"
                 ));
             }
@@ -71,12 +74,17 @@ impl Applicant<'_> {
 
     fn found(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
         let voters = self.voters;
-        if !voters.contains(&self.id) {
+        if !self.may_found {
+            return Err(
+                "a replica of the existing group to answer, since `may_found` is off".into()
+            );
+        } else if !voters.contains(&self.id) {
             return Err(format!("the voters {voters:?} to form the group"));
         }
         let (agreeing, others): (Vec<_>, Vec<_>) = answers
             .iter()
             .filter(|(id, _)| voters.contains(id))
+            .filter(|(_, it)| it.may_found)
             .partition(|(_, it)| it.voters == std::slice::from_ref(voters));
         let count = agreeing.len() + 1;
         if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {

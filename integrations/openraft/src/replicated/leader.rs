@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
+use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
-use super::bridge::{Proposal, Types, caught};
+use super::bridge::{Machine, Proposal, Types, caught};
 use super::machine::StateMachine;
 use super::service::MemberOf;
 use super::wire::{Ids, Outcome, Report};
+use crate::handover::would_lead;
 use crate::log::{decode, encode};
 
 /// A replica that was the leader a moment ago.
@@ -64,18 +66,26 @@ impl<S: StateMachine> Leader<S> {
         }
     }
 
-    pub(super) fn report(&self) -> Report {
+    pub(super) async fn report(self) -> Result<Outcome<Report>, Status> {
+        let voters: Ids = self.metrics().membership_config.voter_ids().collect();
+        let ask = |&id| would_lead::<Types<S>, Machine<S>>(&self.0.node, id);
+        let answers = join_all(voters.iter().map(ask)).await;
+        let ready = voters.iter().zip(answers).filter_map(|(&id, is)| is.then_some(id)).collect();
         let now = self.metrics();
+        if !now.state.is_leader() {
+            return Ok(deposed());
+        }
         let end = now.last_log_index.map_or(0, |last| last + 1);
         let confirmed = now.replication.iter().flatten();
-        Report {
+        Ok(Outcome::Done(Report {
             leader: now.id,
             term: now.current_term,
-            voters: now.membership_config.voter_ids().collect(),
+            voters,
+            ready,
             behind: confirmed
                 .map(|(&id, last)| (id, end.saturating_sub(last.next_index())))
                 .collect(),
-        }
+        }))
     }
 
     /// The caller waits for `remaining`. The change runs in a task, so that it does not stop

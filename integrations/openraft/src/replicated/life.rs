@@ -23,8 +23,8 @@ use super::machine::StateMachine;
 use super::peers::{Origin, Peers};
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, Position};
-use crate::RedbLog;
 use crate::log::Mark;
+use crate::{RedbLog, handover};
 
 const TARGET: &str = "chinwag::raft";
 /// A majority waits so long for the other voters before it founds a group without them.
@@ -45,11 +45,35 @@ pub(super) struct Signals {
     pub(super) ended: SetOnce<ReplicaError>,
 }
 
+impl Signals {
+    /// Waits until the replica has started. Stops it if the wait is dropped, because nobody gets
+    /// its handle then.
+    pub(super) async fn until_started(&self) -> Result<(), ReplicaError> {
+        struct StopOnDrop<'a>(&'a Signals);
+
+        impl Drop for StopOnDrop<'_> {
+            fn drop(&mut self) {
+                let _may_be_stopping = self.0.stop.set(());
+            }
+        }
+
+        let guard = StopOnDrop(self);
+        let started = async {
+            self.started.wait().await;
+            Ok(())
+        };
+        let started = or(started, async { Err(self.ended.wait().await.clone()) }).await;
+        std::mem::forget(guard);
+        started
+    }
+}
+
 /// The task of a replica whose service was added to its node.
 pub(super) struct Life<S: StateMachine> {
     pub(super) node: WeakNode,
     pub(super) replica: Arc<Replica<S>>,
     pub(super) voters: Ids,
+    pub(super) may_found: bool,
     pub(super) log: RedbLog,
     pub(super) signals: Arc<Signals>,
 }
@@ -110,10 +134,12 @@ impl<S: StateMachine> Life<S> {
             self.stand_first(&member).await;
         }
         member.ended().await;
+        handover::abdicate(&member.raft, &self.node).await;
         let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
-        Err(cause
-            .map_or_else(|| io::Error::other("openraft has panicked"), io::Error::other)
-            .into())
+        let cause =
+            cause.map_or_else(|| io::Error::other("openraft has panicked"), io::Error::other);
+        // The log's own words are plainer than openraft's account of them.
+        Err(self.log.failure().map_or(cause, io::Error::from).into())
     }
 
     async fn claim_log(&self) -> Result<(), ReplicaError> {
@@ -141,8 +167,13 @@ impl<S: StateMachine> Life<S> {
                 .zip(answers)
                 .filter_map(|(id, it)| Some((id, it.ok()?)))
                 .collect();
-            let applicant =
-                Applicant { id, run, voters: &self.voters, has_waited: waited >= FOUNDING_WAIT };
+            let applicant = Applicant {
+                id,
+                run,
+                voters: &self.voters,
+                may_found: self.may_found,
+                has_waited: waited >= FOUNDING_WAIT,
+            };
             let missing = match applicant.decide(&answers) {
                 Ok(admission) => return admission,
                 Err(missing) => missing,

@@ -14,6 +14,8 @@ use serde::de::DeserializeOwned;
 /// fails that read. A panic in another method [stops the replica](crate::Replicated::stopped), and
 /// in `apply` it does so again at each start, until the program is corrected.
 ///
+/// A snapshot that CBOR cannot carry, such as one nested over 256 deep, stops the replica too.
+///
 /// All five types travel as CBOR, and commands and snapshots are saved that way. A later version of
 /// your program must still decode them. Upgrade all replicas before you write a new kind of
 /// command.

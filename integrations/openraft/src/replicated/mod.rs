@@ -19,11 +19,10 @@ mod settings;
 mod wire;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chinwag::{Cbor, Guest, Node, NodeId, Status};
-use futures_lite::future::or;
 
 pub use self::error::ReplicaError;
 use self::life::{Life, Signals};
@@ -43,7 +42,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 ///
 /// It works on any node and in any task, and finds the leader by itself. Writes and reads are
 /// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
-pub struct Replicated<S> {
+pub struct Replicated<S: StateMachine> {
     router: Arc<Router<S>>,
     /// `None` if this handle came with no replica.
     signals: Option<Arc<Signals>>,
@@ -55,16 +54,17 @@ impl<S: StateMachine> Replicated<S> {
     /// other nodes. The replica runs until [`stop`](Self::stop), a [failure](Self::stopped), or the
     /// end of the node.
     ///
-    /// Every node makes this call, at every start. `voters` are the ids of the nodes that form the
-    /// group. They do so when all have started, or a majority after 2 s. From then on the log knows
-    /// the voters, and the argument only says whom to ask first. A node that is no voter can write
-    /// and read, and holds no copy until [`set_voters`](Self::set_voters) names it.
+    /// Every node makes this call, at every start, with the ids of the present voters. A replica
+    /// with an empty log founds the group with them when all have started, or a majority after 2 s:
+    /// see [`Settings::may_found`] for the risk. Otherwise the log knows the voters. A node that is
+    /// no voter can write and read, and holds no copy until [`set_voters`](Self::set_voters) names
+    /// it.
     ///
     /// A voter with an empty log may have lost its disk. It takes part in an existing group only
     /// after half of the voters, not counting itself, have answered it, and then catches up.
     ///
     /// # Errors
-    /// See [`ReplicaError`]. Nothing is left running.
+    /// See [`ReplicaError`]. Nothing is left running, also if you drop the future.
     pub async fn start(
         node: &Node,
         voters: impl IntoIterator<Item: Into<NodeId>>,
@@ -89,34 +89,39 @@ impl<S: StateMachine> Replicated<S> {
         if voters.is_empty() {
             return Err(ReplicaError::Invalid("a group needs at least one voter".into()));
         }
-        let replica = Arc::new(Replica::<S>::new(node.runtime().seed(), voters.clone()));
+        let (run, may_found) = (node.runtime().seed(), settings.may_found);
+        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), may_found));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
         let signals = Arc::<Signals>::default();
         let handle =
-            Self::new(Origin::Node(node.downgrade()), voters.clone(), Some(signals.clone()));
-        let life = Life { node: node.downgrade(), replica, voters, log, signals: signals.clone() };
-        node.spawn(life.run(state, config));
-        let started = async {
-            signals.started.wait().await;
-            Ok(handle)
+            Self::new(Origin::Node(node.downgrade()), voters.clone(), Arc::downgrade(&replica));
+        let life = Life {
+            node: node.downgrade(),
+            replica,
+            voters,
+            may_found,
+            log,
+            signals: signals.clone(),
         };
-        or(started, async { Err(signals.ended.wait().await.clone()) }).await
+        node.spawn(life.run(state, config));
+        signals.until_started().await?;
+        Ok(Self { signals: Some(signals), ..handle })
     }
 
     /// Returns a handle for a node that runs no replica. It asks `voters` first, and then other
     /// members.
     pub fn client(node: &Node, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
-        Self::new(Origin::Node(node.downgrade()), ids(voters), None)
+        Self::new(Origin::Node(node.downgrade()), ids(voters), Weak::new())
     }
 
     /// [`Replicated::client`] for a guest, which the handle keeps alive.
     pub fn guest(guest: &Guest, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
-        Self::new(Origin::Guest(guest.clone()), ids(voters), None)
+        Self::new(Origin::Guest(guest.clone()), ids(voters), Weak::new())
     }
 
-    fn new(origin: Origin, voters: Ids, signals: Option<Arc<Signals>>) -> Self {
-        let router = Arc::new(Router::new(Peers::new(origin), voters));
-        Self { router, signals, timeout: TIMEOUT_DEFAULT }
+    fn new(origin: Origin, voters: Ids, local: Weak<Replica<S>>) -> Self {
+        let router = Arc::new(Router::new(Peers::new(origin), voters, local));
+        Self { router, signals: None, timeout: TIMEOUT_DEFAULT }
     }
 
     /// Returns a handle whose operations give up after `timeout`. The default is 10 s.
@@ -161,7 +166,7 @@ impl<S: StateMachine> Replicated<S> {
     /// Asks the leader for the state of the group.
     ///
     /// # Errors
-    /// No leader has answered in time.
+    /// No leader with a majority has answered in time.
     pub async fn report(&self) -> Result<Report, Status> {
         self.router.ask::<Describe<S>, _>(&Cbor::new(()), self.timeout).await
     }
@@ -186,7 +191,7 @@ impl<S: StateMachine> Replicated<S> {
     }
 }
 
-impl<S> Clone for Replicated<S> {
+impl<S: StateMachine> Clone for Replicated<S> {
     fn clone(&self) -> Self {
         Self { router: self.router.clone(), signals: self.signals.clone(), timeout: self.timeout }
     }

@@ -1,7 +1,7 @@
 //! [`Router`]: finds the leader, and tries a request again where that is safe.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -20,7 +20,9 @@ use crate::service::owned;
 /// A leader that has not answered for so long is looked for again. A write that is sent to a lost
 /// host ends with an unknown result, but a probe costs only a round trip.
 const TRUST_TIME: Duration = Duration::from_secs(1);
-/// A search asks other nodes too after so long.
+/// A search that has only hearsay of the voters asks other nodes too after so long.
+const FIRST_ROUND_TIME: Duration = Duration::from_millis(250);
+/// Any search does so after this time, and asks others in each further round.
 const ROUND_TIME: Duration = Duration::from_secs(2);
 /// A replaced leader has so long to answer the requests that it has taken.
 const GRACE_TIME: Duration = Duration::from_millis(250);
@@ -29,10 +31,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// The way to the leader of the group `S`.
-pub(super) struct Router<S> {
+pub(super) struct Router<S: StateMachine> {
     peers: Peers<S>,
     /// The voters that the program has named.
     named: Ids,
+    /// The replica on this node, while it runs.
+    local: Weak<Replica<S>>,
     known: Mutex<Known>,
 }
 
@@ -54,8 +58,8 @@ enum Finding {
 }
 
 impl<S: StateMachine> Router<S> {
-    pub(super) fn new(peers: Peers<S>, named: Ids) -> Self {
-        Self { peers, named, known: Mutex::default() }
+    pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
+        Self { peers, named, local, known: Mutex::default() }
     }
 
     /// Has the leader answer `request`. One that is not idempotent runs at most once.
@@ -94,12 +98,12 @@ impl<S: StateMachine> Router<S> {
                 }
                 Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
                 Ok(Outcome::NotNow(why)) => why,
-                Err(status) if !is_passing(status.code) => break status,
+                Err(status) if !is_passing(status.code) => break explained(status, leader),
                 Err(status) => {
                     may_have_run |= status.may_have_run();
                     if may_have_run && !K::IDEMPOTENT {
                         self.forget(leader);
-                        break status;
+                        break explained(status, leader);
                     }
                     status.to_string()
                 }
@@ -128,7 +132,12 @@ impl<S: StateMachine> Router<S> {
         if let Some(leader) = self.trusted() {
             return Some(leader);
         }
-        let (began, mut voters) = (self.now(), &self.named | &lock(&self.known).voters);
+        let logged = self.local.upgrade().map(|it| it.voters()).unwrap_or_default();
+        let (mut voters, mut round_time) = match logged.contains(&self.peers.runtime.id().get()) {
+            true => (logged, ROUND_TIME),
+            false => (&(&logged | &self.named) | &lock(&self.known).voters, FIRST_ROUND_TIME),
+        };
+        let began = self.now();
         let mut looks_further = !self.peers.sees_any(&voters);
         while !self.peers.runtime.has_ended() {
             let sample = if looks_further { self.peers.sample(&voters) } else { Ids::new() };
@@ -140,11 +149,11 @@ impl<S: StateMachine> Router<S> {
                 continue;
             }
             let first = async { select_all(asked).await.0 };
-            let finding = self.peers.runtime.timeout(ROUND_TIME, first).await;
+            let finding = self.peers.runtime.timeout(round_time, first).await;
             match finding {
                 Ok(Finding::Leader(leader)) => return Some(leader),
                 Ok(Finding::Voters(more)) => voters.extend(more),
-                Err(_) => looks_further = true,
+                Err(_) => (looks_further, round_time) = (true, ROUND_TIME),
             }
         }
         None
@@ -178,7 +187,7 @@ impl<S: StateMachine> Router<S> {
                     }
                 }
                 Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
-                Err(status) => status.to_string(),
+                Err(status) => format!("it cannot be reached ({})", status.code),
             };
             if voters.contains(&id) {
                 lock(reasons).insert(id, reason);
@@ -221,6 +230,21 @@ fn is_passing(code: Code) -> bool {
             | UnknownService
             | UnknownMethod
     )
+}
+
+/// Says what a failure of the call to the leader means for a group.
+fn explained(mut status: Status, leader: u64) -> Status {
+    match status.code {
+        Code::DeadlineExceeded => {
+            status.message =
+                format!("the leader, node {leader}, is slow, gone or without a majority");
+        }
+        Code::TooLarge => {
+            status.message = "the request or its answer exceeds `message_len_max`".into();
+        }
+        _ => {}
+    }
+    status
 }
 
 fn gave_up<S: StateMachine>(timeout: Duration, reasons: &Reasons) -> Status {

@@ -28,14 +28,22 @@ pub(super) struct Replica<S: StateMachine> {
 }
 
 impl<S: StateMachine> Replica<S> {
-    pub(super) fn new(run: u64, voters: Ids) -> Self {
+    pub(super) fn new(run: u64, voters: Ids, may_found: bool) -> Self {
         let waits_for = "its log to be read".into();
-        let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
+        let standing =
+            Standing { run, voters: vec![voters], may_found, waits_for, ..Standing::default() };
         Self { member: OnceLock::new(), standing: Mutex::new(standing), change: Arc::default() }
     }
 
     pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
         access(&mut self.standing.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the voters that this replica's log names.
+    pub(super) fn voters(&self) -> Ids {
+        let metrics = self.member.get().map(|member| member.raft.server_metrics());
+        metrics
+            .map_or_else(Ids::new, |it| it.borrow_watched().membership_config.voter_ids().collect())
     }
 
     fn member(&self) -> Result<&MemberOf<S>, Status> {
@@ -116,7 +124,7 @@ macro_rules! of_leader {
 of_leader! {
     Write => |leader, command| leader.write(owned(command));
     Read => |leader, query| leader.read(owned(query));
-    Describe => |leader, _| async move { Ok(Outcome::Done(leader.report())) };
+    Describe => |leader, _| leader.report();
 }
 
 /// Handlers that pass Raft's own calls on to the member.

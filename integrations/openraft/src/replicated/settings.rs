@@ -15,11 +15,12 @@ const KEPT_ENTRIES_MAX: u64 = 1_000;
 pub struct Settings {
     election_timeout: Duration,
     snapshot_every: u64,
+    pub(super) may_found: bool,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { election_timeout: Duration::from_secs(1), snapshot_every: 5_000 }
+        Self { election_timeout: Duration::from_secs(1), snapshot_every: 5_000, may_found: true }
     }
 }
 
@@ -38,6 +39,16 @@ impl Settings {
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
         Self { snapshot_every, ..self }
+    }
+
+    /// Sets whether a replica with an empty log may found the group. Default `true`.
+    ///
+    /// Turn it off once the group exists. Otherwise a majority of the named voters that have lost
+    /// their logs, and reach no replica that has one, found a second group of the same name. Its
+    /// writes are lost, and it can damage the first.
+    #[must_use]
+    pub fn may_found(self, may_found: bool) -> Self {
+        Self { may_found, ..self }
     }
 
     pub(super) fn config(self, name: &str) -> Result<Config, ReplicaError> {

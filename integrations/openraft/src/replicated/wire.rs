@@ -53,7 +53,11 @@ pub struct Report {
     pub term: u64,
     /// The ids of the voters. During a change they include the old and the new ones.
     pub voters: BTreeSet<u64>,
-    /// For each replica, the number of the leader's entries that it has not confirmed.
+    /// The voters that have just answered that they run and can vote in full. One that has lost its
+    /// log is among them when it has caught up.
+    pub ready: BTreeSet<u64>,
+    /// For each replica, the number of the leader's entries that it has not confirmed. In an idle
+    /// group it is 0 for a dead replica too.
     pub behind: BTreeMap<u64, u64>,
 }
 
@@ -64,6 +68,8 @@ pub(super) struct Standing {
     pub(super) run: u64,
     /// The runs that had an empty log when this run founded the group.
     pub(super) founded_with: Vec<u64>,
+    /// Whether it counts among the founders of a new group.
+    pub(super) may_found: bool,
     /// Whether it takes writes.
     pub(super) leads: bool,
     /// The sets of voters of which a decision needs a majority each: one, or two during a change.

@@ -105,6 +105,27 @@ fn a_group_outlives_a_leader_that_is_killed_at_its_first_write() {
 }
 
 #[test]
+fn replicas_that_may_not_found_a_group_wait_for_the_existing_one() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, |_: &Node| Ok::<(), String>(())).await;
+        let start = |host: usize, settings| {
+            Replicated::start_with(
+                &nodes[host],
+                VOTERS,
+                RedbLog::in_memory(),
+                Map::default(),
+                settings,
+            )
+        };
+        start(0, Settings::default().may_found(false)).await.expect("starts");
+        let handle = start(1, Settings::default()).await.expect("starts");
+        let refused = handle.timeout(secs(4)).report().await.expect_err("no group");
+        assert!(refused.message.contains("`may_found` is off"), "{refused}");
+        assert!(refused.message.contains("to start; 1 did"), "{refused}");
+    });
+}
+
+#[test]
 fn voters_that_name_different_groups_found_none_and_say_so() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), String>(())).await;

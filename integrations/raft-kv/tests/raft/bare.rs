@@ -98,12 +98,14 @@ fn a_leader_that_leaves_reads_by_its_lease_no_more() {
         while !(1..3).any(|host| members.get(host).expect("it runs").0.is_leader()) {
             world.run_for(millis(1)).await;
         }
-        old.ensure_linearizable(ReadPolicy::LeaseRead).await.expect_err("another one leads");
+        let read = old.ensure_linearizable(ReadPolicy::LeaseRead).await;
+        let refused = read.expect_err("another one leads");
+        assert!(refused.forward_to_leader().is_some(), "it runs, and knows: {refused}");
     });
 }
 
-/// The entries arrive from a leader that is then replaced. Some are committed, but the process dies
-/// before the next transaction saves that.
+/// The entries come from a leader that is then replaced. The seeds differ in whether a commit index
+/// is saved, and whether the voters change.
 #[test]
 fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
     check(0..4, |world| async move {
@@ -116,11 +118,12 @@ fn a_snapshot_installs_over_conflicting_entries_after_a_restart() {
         if world.seed() % 2 == 1 {
             entries.push(EntryOf::<Types>::new_membership(at(6), voters(VOTERS)));
         }
-        let (vote, leader_commit) = (Vote::new_committed(1, 2), Some(at(1)));
+        let knows_commit = world.seed() / 2 % 2 == 1;
+        let (vote, leader_commit) = (Vote::new_committed(1, 2), knows_commit.then(|| at(1)));
         let raft = members.get(0).expect("it runs").0;
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit };
         assert!(raft.append_entries(append).await.expect("it runs").is_success());
-        if world.seed() / 2 % 2 == 1 {
+        if knows_commit {
             chinwag_openraft::stop(&world.node(0).expect("it runs"), &raft).await;
         }
         drop(raft);

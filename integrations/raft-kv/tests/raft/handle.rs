@@ -1,5 +1,7 @@
 //! `Replicated`: where it works, what it refuses, and how its replica ends.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use chinwag::{Code, Guest, Node};
@@ -46,6 +48,12 @@ fn all_voters_are_replaced_while_a_client_writes() {
         let writer = group.writer(3, millis(100));
         group.on(1).set_voters([4, 5]).await.expect("changed");
         writer.assert_undisturbed(&world).await;
+        for host in 0..3 {
+            group.on(host).stop().await;
+        }
+        let client = Replicated::<Map>::client(&world.node(0).expect("it runs"), VOTERS);
+        group.on(4).timeout(millis(100)).report().await.expect("its own log names the voters");
+        client.timeout(secs(1)).report().await.expect("it soon asks other members");
         (0..3).for_each(|host| world.now_goes_wrong().kill(host));
         world.restart(4).await;
         world.run_for(secs(1)).await;
@@ -96,7 +104,11 @@ fn a_replica_whose_disk_is_full_says_so_and_the_others_go_on() {
         let _may_fail = group.on(one).write(put("a", &"x".repeat(100_000))).await;
         let end = group.on(leader).stopped().await.to_string();
         assert!(end.contains(FILE) && end.contains("disk is full"), "{end}");
+        let stopped = world.now();
         group.on(leader).write(put("b", "1")).await.expect("the handle finds the next leader");
+        assert!(world.now() - stopped < millis(200), "{:?}", world.now() - stopped);
+        let report = group.on(one).report().await.expect("a leader");
+        assert!(report.ready.len() == 2 && !report.ready.contains(&(u64::from(leader) + 1)));
     });
 }
 
@@ -124,6 +136,10 @@ fn a_replica_stops_and_starts_again_on_its_node() {
         group.on(leader).stop().await;
         let foreign = refusal(open(leader).expect("closed"), Settings::default()).await;
         assert!(matches!(foreign, ReplicaError::OtherOwner { .. }), "{foreign}");
+
+        let dropped = start(open(host).expect("closed"), Map::default(), Settings::default());
+        assert!(pin!(dropped).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        world.run_for(millis(10)).await;
 
         let map = Map::default();
         let again = start(open(host).expect("closed"), map.clone(), Settings::default()).await;
