@@ -1,5 +1,5 @@
 //! A scheduler: one leader starts each job once a second, on the node that holds the job's slot.
-//! Three nodes run in this process, and one leaves. `cargo run --release --example scheduler`.
+//! Three nodes run in this process, and the leader leaves.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -83,8 +83,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         nodes.push(node);
     }
     nodes[0].sleep(Duration::from_secs(8)).await; // new voters wait for 4 s
-    println!("node 1 leaves");
-    nodes[0].leave().await?;
-    nodes[1].sleep(Duration::from_secs(3)).await;
+    println!("node 2 leaves"); // it ranks first for the name "scheduler"
+    nodes[1].leave().await?;
+    nodes[0].sleep(Duration::from_secs(3)).await;
     Ok(())
 }

@@ -137,6 +137,26 @@ fn a_slot_returns_with_its_state_if_the_next_owner_reaches_no_majority() {
 }
 
 #[test]
+fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
+    check(seeds!(quick: 1, whole: 6), |world| async move {
+        let mut caller = Caller::new(&world, 5).await;
+        world.run_for(millis(world.choose(500).into())).await;
+        let (host, voters, others) = match world.seed() % 3 {
+            0 => (4, vec![0, 1], [0, 1, 2, 3]),
+            1 => (4, vec![0, 1, 2], [0, 1, 2, 3]),
+            _ => (0, vec![1, 2], [1, 2, 3, 4]),
+        };
+        world.now_goes_wrong().partition([host], voters);
+        world.run_for(secs(6)).await;
+        caller.assert_holders(&others);
+        caller.round(3).await;
+        world.calm().lasts(secs(12)).await;
+        caller.assert_holders(&[0, 1, 2, 3, 4]);
+        caller.round(3).await;
+    });
+}
+
+#[test]
 fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
     check(0..1, |world| async move {
         let caller = Caller::new(&world, 3).await;
@@ -151,7 +171,7 @@ fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
         world.run_for(secs(4)).await;
         let status = add(&slots, "key").await.expect_err("no majority runs");
         assert_eq!((status.code, status.may_have_run()), (Code::Unavailable, false));
-        assert!(status.message.contains("no holder of slot"), "{status}");
+        assert!(status.message.contains("a majority of the voters"), "{status}");
     });
 }
 

@@ -27,7 +27,7 @@ fn values_beyond_the_limits_are_refused() {
             assert_fails(node.add_extension(Leases::voters([1]).term(term)).await, "100ms..=600s");
         }
         let leases = node.add_extension(Leases::voters([1, 2])).await.expect("nothing was left");
-        assert_fails(node.add_extension(Leases::voters([1, 2])).await, "chinwag.leases");
+        assert_fails(node.add_extension(Leases::voters([1, 2])).await, "has leases already");
         assert_fails(leases.spread("jobs", 0), "1 to 4096 slots, not 0");
         assert_fails(leases.spread("jobs", SLOTS_MAX + 1), "not 4097");
         assert_fails(leases.leader(""), "1 to 128 bytes, not 0");
@@ -62,14 +62,16 @@ fn other_voters_and_another_count_are_refused_by_name() {
         let first = spread(0, 8).expect("added");
         world.run_for(secs(6)).await;
         let others = [spread(1, 9), spread(3, 8)].map(|slots| slots.expect("added"));
-        world.run_for(secs(6)).await;
+        world.run_for(secs(16)).await;
         assert!(first.check("a").is_ok() && others.iter().all(|it| it.check("a").is_err()));
-        assert_eq!(warnings.of(2, "with a count of 8 slots").len(), 3, "one for each voter");
-        assert_eq!(warnings.of(4, "has the voters [1, 2, 3] and the term 4s").len(), 3);
+        // One line for each voter, one for the stall, and one for the vacant slots.
+        assert_eq!(warnings.of(2, "with a count of 8 slots").len(), 5);
+        assert_eq!(warnings.of(4, "has the voters [1, 2, 3] and the term 4s").len(), 5);
+        assert_fails(all.get(1).expect("it runs").ready().await, "with a count of 8 slots");
         assert_fails(all.get(3).expect("it runs").ready().await, "lease settings differ");
 
         drop(first);
-        world.run_for(secs(1)).await;
+        world.run_for(secs(2)).await;
         assert!(others[0].check("a").is_ok(), "the count changes once no slot is held");
     });
 }

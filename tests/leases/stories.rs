@@ -7,6 +7,7 @@ use std::time::Duration;
 use chinwag::{Metadata, Node, NodeId};
 use chinwag_leases::limits::SLOTS_MAX;
 use chinwag_leases::{Lease, Leases, Slots};
+use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 
 use crate::log::{self, Warnings};
@@ -92,7 +93,7 @@ fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
         let (warnings, (nodes, all)) = (Warnings::of_this_thread(), cluster(&world, 4).await);
         let (slots, leader, lease) = elect(&world, &all).await;
         world.now_goes_wrong().partition([leader], (0..4).filter(|host| *host != leader));
-        assert_eq!(lease.ending().await, None);
+        lease.ending().await;
         world.run_for(millis(900)).await;
         assert!(lease.is_held());
         succession(&world, &slots, leader).await;
@@ -101,8 +102,26 @@ fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
         assert_eq!(node.stats().extension("chinwag_leases_lost_total"), Some(1));
         assert_eq!(warnings.of(node.id().get(), "no majority of the voters has renewed").len(), 1);
         assert!(lease.hand_over(&1_u64).await.expect_err("late").to_string().contains("was over"));
-        world.run_for(secs(13)).await;
-        assert_eq!(warnings.of(node.id().get(), "no lease is granted: voter 1").len(), 1);
+        assert_eq!(warnings.of(node.id().get(), "no majority of the voters: voter 1").len(), 1);
+    });
+}
+
+#[test]
+fn a_first_owner_that_is_too_far_from_the_voters_steps_back() {
+    check(0..1, |world| async move {
+        let (_, all) = cluster(&world, 5).await;
+        let mut slots = Vec::new();
+        for name in (0..40).map(|name| name.to_string()) {
+            slots = all.iter().map(|it| it.leader(&name).expect("added")).collect();
+            world.run_for(secs(2)).await;
+            if slots[4].check("").is_ok() {
+                break;
+            }
+        }
+        let quality = Quality { delay: millis(700), ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![4], to: vec![0, 1], quality });
+        drop(slots[4].next().await);
+        assert!(succession(&world, &slots, 4).await < secs(8));
     });
 }
 

@@ -68,7 +68,7 @@ impl<S: Service> SlotClient<S> {
         let (runtime, pause_max) = (&set.shared.runtime, set.shared.term.window() / 8);
         let deadline = runtime.now().mono + self.timeout;
         let (mut hint, mut pause, mut has_run) = (None, Duration::from_millis(1), false);
-        let mut why = "no node competes for it with this count and these voters".to_owned();
+        let mut last = String::new();
         let failure = loop {
             let own = set.held(slot).map(|_| runtime.id());
             // Only the first owner's hint is followed, so that stale views cannot form a circle.
@@ -88,12 +88,15 @@ impl<S: Service> SlotClient<S> {
                     None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
                     None => break status,
                 }
-                why = format!("node {peer}: {status}");
+                last = format!("; the last attempt was at node {peer}: {status}");
             }
             // An attempt needs time for its answer, or nobody knows whether it has run.
             if runtime.now().mono + pause + pause_max.min(self.timeout / 4) >= deadline {
-                let message =
-                    format!("no holder of slot {slot} of {:?} was found; {why}", set.name);
+                let message = format!(
+                    "no holder of slot {slot} of {:?} was found: one needs a node that competes \
+                     with this count, and a majority of the voters (see `Leases::ready`){last}",
+                    set.name
+                );
                 break Status::never_ran(Code::Unavailable, message);
             }
             runtime.sleep(pause).await;

@@ -19,7 +19,7 @@ pub enum LeasesError {
     #[error("the term of leases must be within {TERM_RANGE:?}, not {0:?}")]
     Term(Duration),
     /// The node has the extension already.
-    #[error("leases cannot be added: {0}")]
+    #[error("the node has leases already; clone their handle")]
     Service(#[from] AddServiceError),
     /// The node has another metric under a name of the extension.
     #[error("leases cannot be added: {0}")]

@@ -70,7 +70,8 @@ impl Leases {
     /// Competes for the `count` slots of `name`, which are spread over all nodes that do so. They
     /// must agree on `count`: the voters refuse another one while any slot is held.
     ///
-    /// A second call returns the same slots, and competes again after [`Slots::withdraw`].
+    /// A second call returns the same slots, and competes again after [`Slots::withdraw`]. To
+    /// change the count, drop the slots and their leases on all nodes first.
     ///
     /// # Errors
     /// See [`LeasesError`], and the [limits](crate::limits).
@@ -129,16 +130,28 @@ impl Leases {
     /// In a rolling restart, wait for this before you stop the next voter.
     ///
     /// # Errors
-    /// `AppError` at once if a voter has other settings. `Unavailable` after three terms, with the
-    /// state of each voter that is missing.
+    /// `AppError` at once if a voter has other settings, or another count for a name that this node
+    /// competes for. `Unavailable` after three terms, with the state of each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
         let Shared { runtime, voters, term, settings, .. } = &*self.shared;
         let deadline = runtime.now().mono + term.0 * 3;
         let ended = || Status::never_ran(Code::Unavailable, "the node has ended");
         loop {
+            let sets = lock(&self.shared.sets).clone().into_values();
+            let sets = sets.filter(|set| set.state().is_competing);
+            let mut votes: Vec<_> = sets.map(|set| set.vote(Vec::new())).collect();
+            let last = votes.pop().unwrap_or(Vote { settings: *settings, ..Vote::default() });
             let ask = |node: Node| {
-                let empty = || Vote { settings: *settings, ..Vote::default() };
-                let ask = |&id| runtime.spawn(vote(node.client(id), *term, empty()));
+                let ask = |&id| {
+                    let (voter, votes, last, term) =
+                        (node.client(id), votes.clone(), last.clone(), *term);
+                    runtime.spawn(async move {
+                        for each in votes {
+                            vote(voter.clone(), term, each).await?;
+                        }
+                        vote(voter, term, last).await
+                    })
+                };
                 voters.iter().map(ask).collect::<Vec<_>>()
             };
             let calls = self.shared.node.upgrade().map(ask).ok_or_else(ended)?;

@@ -8,7 +8,7 @@ use chinwag::{Code, NodeId};
 use crate::error::HandOverError;
 use crate::machine::Ticket;
 use crate::service::{Cargo, Offer, Voting};
-use crate::set::Set;
+use crate::set::{Set, State};
 
 /// A lease that is no longer held, and whose slot is kept for an heir until this is dropped.
 pub(crate) struct Passing {
@@ -51,10 +51,16 @@ impl Passing {
         let deadline = shared.runtime.now().mono + shared.term.ending_max();
         let offer =
             Offer { name: set.name.clone(), mark: set.mark.clone(), ticket: *ticket, cargo };
-        let (mut declined, mut failed, mut error) = (Vec::new(), Vec::new(), None);
+        // An offer to a voter that is out of reach would use up what is left of the lease.
+        let silent =
+            |state: &State| state.holder.silent_voters().map(|at| shared.voters[at]).collect();
+        let (mut declined, mut failed, mut error): (_, Vec<_>, _) =
+            (Vec::new(), silent(&set.state()), None);
         while shared.runtime.now().mono < deadline {
             let (is_granted, mut owners) = set.read(|state, now| {
-                (state.holder.is_granted(now, *ticket), set.owners(state, ticket.slot, usize::MAX))
+                let mut owners = set.owners(state, ticket.slot, usize::MAX);
+                owners.extend(state.holder.is_stalled().then(|| shared.runtime.id()));
+                (state.holder.is_granted(now, *ticket), owners)
             });
             if !is_granted {
                 break;

@@ -87,6 +87,7 @@ impl Lease {
     ///
     /// If that node fails or is leaving, the following owners are tried, also this node. A leave
     /// waits for the hand-over. New offers stop after 5 s, or 1.25 terms if that is longer.
+    /// Dropping the future releases the slot, and the state may then not arrive.
     ///
     /// # Errors
     /// See [`HandOverError`]. A failure is also counted, and logged if another node competes.
@@ -110,9 +111,14 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        let (set, slot) = (self.slots.set(), self.ticket.slot);
+        if matches!(self.cargo, Cargo::State { .. }) && !set.shared.runtime.has_ended() {
+            let (local, name) = (set.shared.runtime.id(), &set.name);
+            tracing::warn!(target: LOG, %local, name, slot, "inherited state was never taken");
+        }
         if !self.is_handed_over {
             let told = self.signal.next.get().filter(|_| self.is_told.load(Relaxed));
-            Passing::new(self.slots.set().clone(), self.ticket).finish(told.copied().flatten());
+            Passing::new(set.clone(), self.ticket).finish(told.copied().flatten());
         }
     }
 }

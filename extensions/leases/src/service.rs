@@ -7,9 +7,9 @@ use chinwag::{Bytes, Client, Code, Context, Status, View, message, service};
 use crate::machine::{Answer, Ask, Term, Ticket, Voter};
 use crate::shared::{Shared, lock};
 
-/// A holder's asks. Without any, it only finds out whether the voter is ready.
+/// A holder's asks. Without any, it only finds out whether the voter is ready, and agrees.
 #[message(name = "vote", reply = Answer)]
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Vote {
     pub(crate) settings: u64,
     pub(crate) name: String,
@@ -85,5 +85,10 @@ fn refuse_guests(cx: &Context) -> Result<(), Status> {
 
 /// Calls a voter. With a longer round trip than the timeout, a lease would be ending anyway.
 pub(crate) async fn vote(voter: Client<Voting>, term: Term, vote: Vote) -> Result<Answer, Status> {
-    Ok(voter.timeout(term.window() * 3).call(&vote).await?.into_owned()?)
+    let answer = voter.timeout(term.window() * 3).call(&vote).await;
+    let explain = |status: Status| match status.code {
+        Code::UnknownService => Status::new(status.code, "it has not added the extension `Leases`"),
+        _ => status,
+    };
+    Ok(answer.map_err(explain)?.into_owned()?)
 }

@@ -9,8 +9,8 @@ use chinwag::protocol::time::Instant;
 use chinwag::{Code, Member, Node, NodeId, Picks, Rendezvous, Status, Topology};
 use tokio::sync::{Notify, oneshot};
 
-use crate::machine::{Holder, Ticket};
-use crate::service::Cargo;
+use crate::machine::{Ask, Holder, Ticket};
+use crate::service::{Cargo, Vote};
 use crate::shared::{ANNOUNCEMENT, Shared, announce, lock};
 
 pub(crate) struct Set {
@@ -29,7 +29,7 @@ pub(crate) struct Set {
 pub(crate) struct State {
     pub(crate) holder: Holder,
     /// The nodes that compete, without suspects: a slot need not wait until its owner is dead.
-    candidates: Topology,
+    pub(crate) candidates: Topology,
     pub(crate) is_competing: bool,
     /// Whether more leases can come. It follows `is_competing` once the holder has advanced.
     pub(crate) is_open: bool,
@@ -59,6 +59,11 @@ impl Signal {
 }
 
 impl State {
+    /// Returns whether this node is among those that own slots.
+    pub(crate) fn is_candidate(&self) -> bool {
+        self.is_competing && !self.holder.is_stalled()
+    }
+
     pub(crate) fn compete(&mut self) {
         (self.is_competing, self.is_open) = (true, true);
     }
@@ -100,6 +105,10 @@ impl Set {
         result
     }
 
+    pub(crate) fn vote(&self, asks: Vec<(Ask, Ticket)>) -> Vote {
+        Vote { settings: self.shared.settings, name: self.name.clone(), count: self.count, asks }
+    }
+
     pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
         let held = self.read(|state, now| state.holder.held(now, slot));
         held.filter(|_| !self.shared.runtime.has_ended())
@@ -130,26 +139,31 @@ impl Set {
             let view = node.view();
             let others: Vec<_> = view.members().iter().filter(competes).map(|it| it.id).collect();
             let known = &state.candidates;
-            if known.has_local() == state.is_competing && known.iter().eq(others.iter().copied()) {
-                return;
-            }
-            state.candidates = topology(node.id(), state.is_competing, &others);
-            if state.is_competing {
-                let is_own = |slot| self.next_owner(state, slot).is_none();
-                let own: Vec<_> = (0..self.count).map(is_own).collect();
-                state.holder.compete(|slot| own[slot as usize]);
-            } else {
-                state.holder.withdraw();
+            if known.has_local() != state.is_candidate() || !known.iter().eq(others.iter().copied())
+            {
+                self.rank(state, &others);
             }
         });
+    }
+
+    /// Makes `others` the other candidates, and tells the holder which slots are this node's.
+    pub(crate) fn rank(&self, state: &mut State, others: &[NodeId]) {
+        state.candidates = topology(self.shared.runtime.id(), state.is_candidate(), others);
+        if state.is_competing {
+            let is_own = |slot| self.next_owner(state, slot).is_none();
+            let own: Vec<_> = (0..self.count).map(is_own).collect();
+            state.holder.compete(|slot| own[slot as usize]);
+        }
     }
 
     /// Stops competing, if `is_due`. The condition is checked while nobody can open the name.
     pub(crate) fn withdraw_if(&self, is_due: impl FnOnce(&mut State) -> bool) {
         let node = self.shared.node.upgrade();
         let sets = lock(&self.shared.sets);
-        let has_stopped =
-            self.update(|state, _| is_due(state) && std::mem::take(&mut state.is_competing));
+        let has_stopped = self.update(|state, _| {
+            let stops = is_due(state) && std::mem::take(&mut state.is_competing);
+            stops.then(|| state.holder.withdraw()).is_some()
+        });
         if let Some(node) = node.as_ref().filter(|_| has_stopped) {
             _ = announce(node, &sets, None); // a shorter entry fails only on a node that has left
             self.follow(node);

@@ -58,10 +58,14 @@ impl Shared {
     }
 }
 
-/// Publishes the marks of the sets that compete, and that of `joining`.
+/// Publishes the marks of the sets that compete, and that of `joining`. A stalled set keeps its
+/// room in the metadata, with a mark that matches no name.
 pub(crate) fn announce(node: &Node, sets: &Sets, joining: Option<&Set>) -> Result<(), LeasesError> {
-    let competing = sets.values().map(|set| &**set).filter(|set| set.state().is_competing);
-    let marks: Vec<&str> = competing.chain(joining).map(|set| &*set.mark).collect();
+    let marks = sets.values().filter_map(|set| {
+        let state = set.state();
+        state.is_competing.then_some(if state.is_candidate() { &*set.mark } else { "stalled." })
+    });
+    let marks: Vec<&str> = marks.chain(joining.map(|set| &*set.mark)).collect();
     match marks.len() {
         0 => Ok(node.remove_metadata_entry(ANNOUNCEMENT)?),
         1..=NAMES_MAX => Ok(node.pin_metadata_entry(ANNOUNCEMENT, &marks.concat())?),

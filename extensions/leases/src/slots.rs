@@ -41,8 +41,9 @@ impl Slots {
         &self.user.0
     }
 
-    /// Waits for this node's next lease. Returns `None` once the node does not compete: it leaves,
-    /// has withdrawn or ended, or only observes. Dropping the future loses nothing.
+    /// Waits for this node's next lease. Returns `None` once none is waiting and the node does not
+    /// compete: it leaves, has withdrawn or ended, or only observes. Take leases until then,
+    /// because they may carry state. Dropping the future loses nothing.
     ///
     /// Leases are won and renewed whether or not anybody waits here. A slot comes again only after
     /// its last lease was given up, or has been [ending](Lease::ending) for too long.

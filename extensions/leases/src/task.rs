@@ -12,7 +12,7 @@ use crate::hand_over::Passing;
 use crate::machine::{Answer, Event, Ticket, Verdict};
 use crate::service::{Cargo, Vote, Voting, vote};
 use crate::set::{Set, Signal, State};
-use crate::shared::{LOG, lock};
+use crate::shared::{LOG, announce, lock};
 
 struct Task {
     set: Arc<Set>,
@@ -88,19 +88,27 @@ impl Task {
         let (set, mut effects) = (self.set.clone(), Effects::default());
         let mut state = set.state();
         let now = set.shared.runtime.now();
+        let was_candidate = state.is_candidate();
         state.holder.handle_timeout(now);
+        let is_candidate = state.is_candidate();
+        if is_candidate != was_candidate {
+            let others: Vec<_> = state.candidates.iter().collect();
+            set.rank(&mut state, &others);
+        }
         state.is_open = state.is_competing;
         while let Some(event) = state.holder.poll_event() {
             self.apply(&mut state, event, &mut effects);
         }
         for voter in 0..self.voters.len() {
-            let Some(asks) = state.holder.poll_asks(now.mono, voter) else { continue };
-            let (settings, name) = (set.shared.settings, set.name.clone());
-            effects.votes.push((voter, Vote { settings, name, count: set.count, asks }));
+            let asks = state.holder.poll_asks(now.mono, voter);
+            effects.votes.extend(asks.map(|asks| (voter, set.vote(asks))));
         }
         let (deadline, (held, asking)) =
             (state.holder.poll_timeout(), state.holder.counts(now.mono));
         drop(state);
+        if is_candidate != was_candidate {
+            self.announce(is_candidate);
+        }
         self.set_held(held);
         self.warn_of_vacancies(now.mono, asking);
         self.perform(effects);
@@ -179,11 +187,26 @@ impl Task {
         self.asking_since = self.asking_since.or(Some(now)).filter(|_| count > 0);
         if self.asking_since.is_some_and(|since| now.since(since) >= shared.term.0 * 3) {
             self.asking_since = Some(now + shared.term.0 * 12);
-            let (local, news) = (shared.runtime.id(), lock(&self.news).clone());
-            let voters = shared.voters.iter().zip(news).map(|(id, it)| format!("voter {id} {it}"));
-            let why = voters.collect::<Vec<_>>().join("; ");
-            warn!(target: LOG, %local, name, count, "no lease is granted: {why}");
+            let local = shared.runtime.id();
+            warn!(target: LOG, %local, name, count, "no lease is granted: {}", self.news());
         }
+    }
+
+    /// Tells the other nodes that this one has stalled, or is back.
+    fn announce(&self, is_back: bool) {
+        let Set { shared, name, bell, .. } = &*self.set;
+        let Some(node) = shared.node.upgrade() else { return };
+        _ = announce(&node, &lock(&shared.sets), None); // the entry keeps its length
+        bell.notify_one(); // the holder has other slots to ask for
+        if !is_back {
+            let (local, why) = (node.id(), self.news());
+            warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
+        }
+    }
+
+    fn news(&self) -> String {
+        let news = self.set.shared.voters.iter().zip(lock(&self.news).clone());
+        news.map(|(id, said)| format!("voter {id} {said}")).collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Book {
     /// Whether hosts are suspended, which the promise does not cover.
     pub(super) clocks_stop: bool,
     pub(super) is_idle: bool,
-    /// The writes that a register has refused.
+    /// The reads and writes that a register has refused.
     pub(super) fenced: u64,
     /// Whether a voter has restarted on a clock that was set back, so that tokens may fall.
     is_set_back: bool,
@@ -89,6 +89,7 @@ impl Ledger {
         let (slot, token, ending) = (lease.slot(), lease.token(), lease.ending());
         let entry = self.enter(lease, runtime.id().get());
         or(self.write(slot, token), async { _ = ending.await }).await;
+        self.access(slot, token, None); // a read that was under way
         match runtime.rng().below(4) {
             0 => {}
             1 => runtime.sleep(millis(runtime.rng().below_u64(7_000))).await,
@@ -127,9 +128,7 @@ impl Ledger {
                 return write.fail();
             }
             write.ok(known.replace(value));
-            // A host that wakes must write before it learns of its successor.
-            let pause_max = if self.book().clocks_stop { 400 } else { 2_000 };
-            runtime.sleep(millis(runtime.rng().below_u64(pause_max))).await;
+            runtime.sleep(millis(runtime.rng().below_u64(2_000))).await;
             if self.book().is_idle {
                 std::future::pending::<()>().await;
             }

@@ -156,7 +156,7 @@ fn tokens_protect_a_register_from_suspended_hosts() {
             world.run_for(secs(10 + u64::from(world.choose(4)))).await;
         }
         settles(&world, &ledger).await;
-        assert!(ledger.book().fenced > 0, "no late write was tried");
+        assert!(ledger.book().fenced > 0, "no late access was tried");
     });
 }
 

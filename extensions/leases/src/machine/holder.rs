@@ -8,7 +8,7 @@ use chinwag::protocol::time::{Instant, Now};
 use super::line::Line;
 use super::slot::{Common, Slot};
 use super::tenure::{Phase, Reply, Tenure};
-use super::{Answer, Ask, Event, Term, Ticket, majority};
+use super::{Answer, Ask, Event, Term, Ticket, majority, shortened};
 
 /// One node's leases of one name.
 ///
@@ -21,6 +21,7 @@ pub struct Holder {
     common: Common,
     /// The time of the last [`Holder::handle_timeout`].
     advanced: Instant,
+    is_stalled: bool,
 }
 
 impl Holder {
@@ -35,7 +36,7 @@ impl Holder {
             pause_until: Instant::ZERO,
         };
         let slots = (0..count).map(|_| Slot::default()).collect();
-        Self { slots, common, advanced: Instant::ZERO }
+        Self { slots, common, advanced: Instant::ZERO, is_stalled: false }
     }
 
     /// Competes from now on, and asks for the slots whose first owner this node is.
@@ -47,7 +48,7 @@ impl Holder {
     /// Asks for nothing more, and ends all leases.
     pub fn withdraw(&mut self) {
         self.compete(|_| false);
-        self.common.is_competing = false;
+        (self.common.is_competing, self.is_stalled) = (false, false);
     }
 
     /// Tries for 2 `W` to take the place of the lease `before` (rule 8). Returns `false` if the
@@ -85,7 +86,9 @@ impl Holder {
         let Common { term, lines, events, .. } = &mut self.common;
         let Some((sent, asks)) = lines[voter].sent.take() else { return };
         let answer = answer.filter(|answer| answer.verdicts.len() == asks.len());
-        lines[voter].is_ready = answer.is_some_and(|answer| answer.is_ready);
+        let prompt = answer.filter(|_| now < sent + shortened(term.window()));
+        lines[voter].is_ready = prompt.is_some_and(|answer| answer.is_ready);
+        lines[voter].silent_since.take_if(|_| prompt.is_some());
         for (at, (ask, ticket)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[ticket.slot as usize];
             let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
@@ -114,6 +117,11 @@ impl Holder {
         for (number, slot) in (0..).zip(&mut self.slots) {
             slot.advance(now, number, can_move, &mut self.common);
         }
+        let voters = self.common.lines.len();
+        let mut leases = self.slots.iter().flat_map(|slot| &slot.leases);
+        self.is_stalled = self.common.is_competing
+            && voters - self.silent_voters().count() < majority(voters)
+            && leases.all(|lease| lease.phase != Phase::Held);
     }
 
     /// Returns the next message for `voter`. Another follows only after [`Holder::handle_answer`].
@@ -122,14 +130,19 @@ impl Holder {
         if line.sent.is_some() {
             return None;
         }
+        let mut is_due = false;
         if now >= line.renew_at {
+            is_due = self.is_stalled; // an empty message finds out whether the voter is back
             let leases = self.slots.iter().flat_map(|slot| &slot.leases);
             for lease in leases.filter(|lease| now < lease.until) {
                 line.queued.entry(lease.ticket).or_insert(Ask::Renew);
-                line.renew_at = now + self.common.term.window(); // rule 3
+                is_due = true;
             }
         }
-        line.send(now)
+        if is_due {
+            line.renew_at = now + self.common.term.window(); // rule 3
+        }
+        (is_due || !line.queued.is_empty()).then(|| line.send(now))
     }
 
     /// Returns the next event.
@@ -139,9 +152,24 @@ impl Holder {
 
     /// Returns when [`Holder::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let renewals = self.common.lines.iter().map(|line| line.renew_at);
-        let slots = self.slots.iter().flat_map(|slot| slot.deadlines(self.common.term));
-        renewals.chain(slots).filter(|at| *at > self.advanced).min()
+        let Common { lines, term, .. } = &self.common;
+        let lines = lines.iter().flat_map(|line| [Some(line.renew_at), line.silent_at(*term)]);
+        let slots = self.slots.iter().flat_map(|slot| slot.deadlines(*term));
+        lines.flatten().chain(slots).filter(|at| *at > self.advanced).min()
+    }
+
+    /// Returns whether other nodes should ask in place of this one (rule 9).
+    pub fn is_stalled(&self) -> bool {
+        self.is_stalled
+    }
+
+    /// Returns the voters that have given no prompt answer for half a term.
+    pub fn silent_voters(&self) -> impl Iterator<Item = usize> {
+        let silences = self.common.lines.iter().map(|line| line.silent_at(self.common.term));
+        (0..)
+            .zip(silences)
+            .filter(|(_, at)| at.is_some_and(|at| at <= self.advanced))
+            .map(|it| it.0)
     }
 
     /// Returns the lease that this node holds on `slot`.

@@ -18,6 +18,8 @@
 //!    majority knows a higher token.
 //! 8. To hand over, a holder stops holding and goes on renewing. The heir's attempt is granted only
 //!    in place of that grant, so no other lease can come between the two.
+//! 9. A node is stalled if no majority has answered within `W` for `T`/2, and all of its leases
+//!    are ending. It then leaves its slots to the next owners, until a majority answers again.
 
 mod holder;
 mod line;

@@ -65,7 +65,7 @@ impl Voter {
         Self { term, started: now.mono, floor, wall_max, names: BTreeMap::new() }
     }
 
-    /// Decides `asks` for the `count` slots of `name`, in their order.
+    /// Decides `asks` for the `count` slots of `name`, in their order. The empty name has none.
     ///
     /// # Errors
     /// See [`VoterError`].
@@ -77,10 +77,12 @@ impl Voter {
     ) -> Result<Answer, VoterError> {
         let age = now.mono.since(self.started);
         let (can_renew, is_ready) = (age >= self.term.window(), age >= self.term.0); // rule 5
-        if asks.is_empty() {
+        if !name.is_empty() {
+            self.make_room(now.mono, name, count)?;
+        }
+        if name.is_empty() || asks.is_empty() {
             return Ok(Answer { is_ready, verdicts: Vec::new() });
         }
-        self.make_room(now.mono, name, count)?;
         self.wall_max = self.wall_max.max(now.wall);
         let tokens = (self.floor, (self.wall_max + self.term.0 / 2).as_micros());
         let new = || Grants { count, slots: BTreeMap::new() };
