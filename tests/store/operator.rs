@@ -247,7 +247,8 @@ impl Operator {
         // These are drawn first, so that they are replicas with data.
         let few = self.some(self.draw(&[1, 2, 3]).min(self.count() / 2));
         let most = if has_empty_disks { 1 } else { self.draw(&[1, 2, REPLICAS_MAX]) };
-        let mut unpowered = self.some(most);
+        // New replicas must find one with data on their side.
+        let mut unpowered = self.some(if has_empty_disks && self.count() < 3 { 0 } else { most });
         self.pause(&[0, 20, 1_000, 1_030, 1_100, 1_300, 3_010, 3_050, 3_200, 5_000]).await;
         let time = secs(self.draw(&[2, 6, 20]));
         match fault {

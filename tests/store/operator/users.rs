@@ -25,7 +25,8 @@ struct Record {
     splits: u32,
     /// The number of keys that a read had to find in their acknowledged state.
     judged: u64,
-    violation: Option<String>,
+    /// The first finding of each oracle.
+    violations: BTreeMap<&'static str, String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,8 +62,8 @@ impl Record {
             }
             _ => "a read misses a write",
         };
-        let what = format!("{oracle}: host {host} finds {found:?} for key {key} after {due:?}");
-        self.violation.get_or_insert(what);
+        let what = format!("host {host} finds {found:?} for key {key} after {due:?}");
+        self.violations.entry(oracle).or_insert(what);
     }
 
     /// Judges a write that began during the partition `number`.
@@ -70,7 +71,7 @@ impl Record {
         let Some(split) = self.split.as_mut().filter(|it| it.number == number) else { return };
         let first = *split.writer.get_or_insert(host);
         if split.apart.contains(&first) != split.apart.contains(&host) {
-            self.violation.get_or_insert(format!("two sides write: hosts {first} and {host}"));
+            self.violations.entry("two sides write").or_insert(format!("hosts {first} and {host}"));
         }
     }
 }
@@ -164,6 +165,8 @@ impl Users {
     /// Returns how many results were judged, or what an oracle has found.
     pub(super) fn verdict(&self) -> Result<u64, String> {
         let record = self.record();
-        record.violation.clone().map_or(Ok(record.judged), Err)
+        let found = record.violations.iter().map(|(oracle, what)| format!("{oracle}: {what}"));
+        let found = found.collect::<Vec<_>>().join("; ");
+        if found.is_empty() { Ok(record.judged) } else { Err(found) }
     }
 }

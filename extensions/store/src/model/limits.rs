@@ -85,24 +85,10 @@ pub const CLOCK_APART_MAX: Duration = Duration::from_secs(12 * 3_600);
 /// last timestamp. A clock past it is wrong.
 pub const CLOCK_LAST: WallTime = WallTime::from_nanos(4_102_444_800 * 1_000_000_000);
 
-/// The greatest generation of an absence. A purge a minute takes 8,000 years to count so far.
+/// The greatest generation of an absence, number of a roster, and ballot. A purge a minute takes
+/// 8,000 years to count so far.
 pub const GENERATION_MAX: u64 = 1 << 32;
 
-/// How far a generation that a janitor proposes may be past the one that the receiver knows. It
-/// proposes one for each keyspace and round, also while others refuse, because they have not seen a
-/// node away for long enough: 2.6 million in a week.
+/// How far a generation that a janitor of 0.1.2 proposes may be past the one that the receiver
+/// knows. It has no effect in this release.
 pub const GENERATION_STEP_MAX: u64 = 1 << 24;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// docs/protocol.md §6.5.5: whoever refuses purges until `forget_after` has passed follows
-    /// then.
-    #[test]
-    fn a_janitor_that_was_refused_for_a_week_is_not_too_far_ahead() {
-        let config = crate::model::config::Config::default();
-        let rounds = config.forget_after.as_secs() / config.purge_interval.as_secs();
-        assert!(rounds * KEYSPACES_MAX as u64 <= GENERATION_STEP_MAX);
-    }
-}

@@ -26,7 +26,7 @@ pub struct Stats {
     pub fetched: u64,
     /// Documents that exchanges brought to others.
     pub pushed: u64,
-    /// Whether the replica began with an empty storage and has yet to catch up with the others.
+    /// Whether the replica is new, emptied or was removed, and does not vote yet.
     pub is_joining: bool,
     /// Documents and tombstones that it has copied while it was joining.
     pub copied: u64,
@@ -38,8 +38,8 @@ pub struct Stats {
     pub purged: u64,
     /// Purges that did not come about, because somebody is away or did not confirm.
     pub purges_failed: u64,
-    /// Documents dropped because they were purged, or may have been, while this replica was
-    /// forgotten.
+    /// Documents dropped because they were purged, or may have been, while this replica was no
+    /// voter.
     pub dropped: u64,
     /// Messages refused because something in them is not allowed.
     pub refused: u64,
@@ -47,7 +47,7 @@ pub struct Stats {
     pub strangers: u64,
     /// Messages refused because they were read before their sender confirmed a purge.
     pub stale: u64,
-    /// Messages refused because their sender was forgotten.
+    /// Messages of which old documents were refused, because their sender was no voter.
     pub forgotten: u64,
     /// Failures of the storage.
     pub storage_errors: u64,

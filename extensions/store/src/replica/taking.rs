@@ -75,7 +75,10 @@ impl Replica {
         let newer = documents.iter().filter(|(key, it)| held(key) > Some(it.version)).count();
         let count = documents.len();
         if let Some(floor) = self.state().floor_for(from.id, &from.badge, from.origin.cleansed) {
-            documents.retain(|(key, it)| it.version.stamp > floor || held(key) >= Some(it.version));
+            // A tombstone brings nothing back.
+            documents.retain(|(key, it)| {
+                it.version.stamp > floor || it.is_tombstone() || held(key) >= Some(it.version)
+            });
         }
         self.store(keyspace, &documents).await?;
         if documents.len() < count {

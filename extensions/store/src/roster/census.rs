@@ -12,6 +12,7 @@ use super::ledger::{Absence, Statement};
 use super::state::State;
 use super::{Roster, Voter};
 use crate::model::config::Config;
+use crate::model::limits::GENERATION_MAX;
 
 /// What a replica knows at one moment. Its methods change nothing.
 ///
@@ -229,6 +230,12 @@ impl<'a> Census<'a> {
     pub(crate) fn informed(&self, peer: NodeId, statement: &Statement) -> State {
         let mut state = self.state.clone();
         let Some(peer) = self.peer(peer) else { return state };
+        if self.votes(peer) {
+            // Its next absence must be one that it is not cleansed of. Whatever it says, half of
+            // all generations are left.
+            let generation = &mut state.ledger.entry(peer.id).absence.generation;
+            *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
+        }
         let is_upgrading = !self.roster().exists() && (peer.is_old || peer.has_store());
         for &id in statement.members.keys().filter(|id| !self.is_live(**id)) {
             if is_upgrading && statement.removed.contains(&id) {
