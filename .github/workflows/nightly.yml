@@ -69,6 +69,8 @@ jobs:
         run: cargo test --locked -p chinwag-tests --test leases oracle::no_slot_is_held_twice
       - name: The tests of leases detect planted defects
         run: fuzz/planted/broken-leases
+      - name: Each oracle of the store notices a planted defect
+        run: fuzz/planted/broken-store
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6

@@ -365,3 +365,39 @@ fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {
         }
     });
 }
+
+/// The other live voters have no mark, and must catch up under each new roster all the same.
+#[test]
+fn forgetting_a_majority_on_one_replica_brings_quorum_back() {
+    for (count, live) in [(5, 2), (7, 3), (4, 2), (3, 1)] {
+        check(0..1, |world| async move {
+            let deployment = Deployment::start(&world, Shape::new(count, count)).await;
+            deployment.keyspace(0).put(1, "kept", All).await.expect("all are there");
+            deployment.down(live..count, End::Crash).await;
+            let store = deployment.store(0);
+            let are_dead = || store.missing().len() == (count - live) as usize;
+            deployment.until(secs(120), "the deaths are seen", are_dead).await;
+            world.run_for(secs(10)).await;
+            for missing in store.missing() {
+                store.forget(missing).await.expect("it is dead");
+            }
+            assert_eq!(store.missing(), []);
+            assert!(deployment.keyspace(0).get(1, Quorum).await.expect("all are live").is_some());
+        });
+    }
+}
+
+#[test]
+fn leavers_wait_for_replicas_that_are_joining() {
+    check(0..4, |world| async move {
+        let deployment = Deployment::start(&world, Shape::new(3, 6)).await;
+        write(&deployment, 0, 0..100).await;
+        deployment.up(3..6).await;
+        let are_seen = || (0..3).all(|host| deployment.store(host).replicas().len() == 5);
+        deployment.until(secs(10), "the new replicas are seen", are_seen).await;
+        deployment.down(0..3, End::Leave).await;
+        deployment.ready(3..6).await;
+        let found = deployment.keyspace(5).get_many(0..100, Quorum).await;
+        assert_eq!(found.expect("three of three").iter().flatten().count(), 100);
+    });
+}

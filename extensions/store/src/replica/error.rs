@@ -192,7 +192,7 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f,
         "not enough replicas: {required} needed besides this node, {live} there; start those that \
          `Store::missing` names, or remove one that is gone for good with `Store::forget` or \
-         `chinwag store forget`"
+         `chinwag store forget`; if none is missing, add replicas or lower `replicas_at_least`"
     )
 }
 
@@ -201,7 +201,9 @@ fn too_few(error: &SelectError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 #[non_exhaustive]
 pub enum ForgetError {
     /// The replica with this id is live, or it is the local one. Nothing has changed.
-    #[error("replica {0} is live: stop it before it is forgotten")]
+    #[error(
+        "replica {0} is live: stop it before it is forgotten, or try again once its death is seen"
+    )]
     Live(NodeId),
     /// No replica with this id is known. Nothing has changed.
     #[error("no replica with the id {0} is known here")]

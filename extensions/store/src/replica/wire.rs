@@ -1,5 +1,7 @@
 //! What replicas say to each other, and the check of what they receive (docs/protocol.md §6.6.1).
 
+use std::collections::BTreeSet;
+
 use chinwag::{Bytes, Epoch, NodeId, message};
 use rkyv::Archived;
 
@@ -209,7 +211,7 @@ pub(crate) struct Agree {
 pub(crate) enum MotionClaim {
     Greet,
     Prepare { ballot: GenerationClaim, removes: Option<u64> },
-    Accept { ballot: GenerationClaim, next: RosterClaim },
+    Accept { ballot: GenerationClaim, next: RosterClaim, gone: Vec<u64> },
 }
 
 /// What a replica asks of another one about the roster.
@@ -218,14 +220,9 @@ pub(crate) enum Motion {
     /// Both adopt the newer roster, and nothing else happens.
     Greet,
     /// Promise this ballot to a proposer that wants to remove the voter `removes`, if any.
-    Prepare {
-        ballot: u64,
-        removes: Option<NodeId>,
-    },
-    Accept {
-        ballot: u64,
-        next: Roster,
-    },
+    Prepare { ballot: u64, removes: Option<NodeId> },
+    /// Accept this roster from a proposer that takes the voters `gone` for gone.
+    Accept { ballot: u64, next: Roster, gone: BTreeSet<NodeId> },
 }
 
 #[message]
@@ -253,8 +250,9 @@ impl From<&Motion> for MotionClaim {
             Motion::Prepare { ballot, removes } => {
                 Self::Prepare { ballot: (*ballot).into(), removes: removes.map(NodeId::get) }
             }
-            Motion::Accept { ballot, next } => {
-                Self::Accept { ballot: (*ballot).into(), next: next.to_claim() }
+            Motion::Accept { ballot, next, gone } => {
+                let gone = gone.iter().copied().map(NodeId::get).collect();
+                Self::Accept { ballot: (*ballot).into(), next: next.to_claim(), gone }
             }
         }
     }
@@ -268,8 +266,12 @@ impl ArchivedMotionClaim {
                 let removes = removes.as_ref().map(|id| NodeId::new(id.to_native()));
                 Motion::Prepare { ballot: ballot.check("a ballot")?, removes }
             }
-            Self::Accept { ballot, next } => {
-                Motion::Accept { ballot: ballot.check("a ballot")?, next: next.check()? }
+            Self::Accept { gone, .. } if gone.len() > ROSTER_MAX => {
+                return Err(Invalid("the number of gone voters"));
+            }
+            Self::Accept { ballot, next, gone } => {
+                let gone = gone.iter().map(|id| NodeId::new(id.to_native())).collect();
+                Motion::Accept { ballot: ballot.check("a ballot")?, next: next.check()?, gone }
             }
         })
     }

@@ -191,7 +191,7 @@ impl<'a> Census<'a> {
             Some(_) => ReplicaState::Joining,
             None if roster.exists() && !roster.voters().contains_key(&id) => ReplicaState::Removed,
             None if !roster.exists() && ledger.standing(id).is_removed() => ReplicaState::Removed,
-            None if self.has_left(id) => ReplicaState::Left,
+            None if self.has_left(id) && !self.is_gone(id) => ReplicaState::Left,
             None => ReplicaState::Away,
         };
         let known = ledger.members.keys().chain(roster.voters().keys()).copied();

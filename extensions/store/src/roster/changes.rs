@@ -65,8 +65,14 @@ impl Census<'_> {
     }
 
     /// Returns whether a voter that has compared itself with these peers may accept a proposal.
-    pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>) -> bool {
-        self.suffice(&self.with_me(compared), |_| false)
+    /// Only the proposer may know that the voters `gone` are forgotten.
+    pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>, gone: &BTreeSet<NodeId>) -> bool {
+        self.suffice(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
+    }
+
+    /// Returns the voters that are forgotten, or whose ids run with other storages.
+    pub(crate) fn gone(&self) -> BTreeSet<NodeId> {
+        self.roster().voters().keys().copied().filter(|id| self.is_gone(*id)).collect()
     }
 
     /// Returns whether a voter that has compared itself with these peers has every `Quorum` write
@@ -100,7 +106,7 @@ impl Census<'_> {
     /// the voters are gone, because those could still form a majority of their own.
     pub(crate) fn proposal(&self, change: Change, drawn: Lineage) -> Roster {
         let roster = self.roster();
-        let gone = roster.voters().keys().filter(|id| self.is_gone(**id)).count();
+        let gone = self.gone().len();
         roster
             .next(change, if 2 * gone > roster.voters().len() { drawn } else { roster.id().origin })
     }

@@ -226,7 +226,11 @@ fn a_change_by_a_minority_draws_an_origin() {
     assert_eq!(origin(&[1, 2], &[Forgotten(2)]), ORIGIN);
     assert_eq!(origin(&[1, 2, 3], &[Forgotten(2), Forgotten(3)]), DRAWN);
     with(&holding(&[1, 2, 3, 4]), &[Votes(2), Emptied(3)], 1, |census| {
-        assert!(!census.decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2])));
+        assert!(!census.decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2]), &ids(&[])));
+        assert!(
+            census.may_accept(&ids(&[2]), &ids(&[4]))
+                && !census.may_accept(&ids(&[]), &ids(&[2, 4]))
+        );
         assert!(census.objects(id(4), id(2)) && !census.objects(id(2), id(2)));
         assert!(!census.objects(id(2), id(3)) && !census.objects(id(2), id(4)));
     });

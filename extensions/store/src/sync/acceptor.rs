@@ -1,5 +1,7 @@
 //! How a replica votes on the next roster (docs/protocol.md §6.8.3).
 
+use std::collections::BTreeSet;
+
 use chinwag::NodeId;
 
 use super::shared::Shared;
@@ -28,7 +30,7 @@ pub(crate) async fn vote(
             shared.readiness.note_asked(under);
             replica.amend(|state| vote(state.handle_prepare(under, ballot), state)).await
         }
-        Motion::Accept { ballot, next } if catch_up(shared, under).await? => {
+        Motion::Accept { ballot, next, gone } if catch_up(shared, under, &gone).await? => {
             replica.amend(|state| vote(state.handle_accept(under, ballot, next), state)).await
         }
         Motion::Accept { .. } | Motion::Greet => Ok(Vote::default()),
@@ -37,11 +39,15 @@ pub(crate) async fn vote(
 
 /// Waits until the replica has compared itself with enough voters that hold the roster `under`,
 /// and returns whether it has. It then has every `Quorum` write of earlier rosters.
-async fn catch_up(shared: &Shared, under: RosterId) -> Result<bool, Failure> {
+async fn catch_up(
+    shared: &Shared,
+    under: RosterId,
+    gone: &BTreeSet<NodeId>,
+) -> Result<bool, Failure> {
     let until = shared.replica.node()?.now().mono + shared.config.timeout;
     shared.readiness.note_asked(under);
     let outcome = shared.wait_for(until, |census| {
-        let has_caught_up = || census.may_accept(&shared.readiness.compared(census.state));
+        let has_caught_up = || census.may_accept(&shared.readiness.compared(census.state), gone);
         if census.state.votes_under(under) { has_caught_up().then_some(true) } else { Some(false) }
     });
     Ok(outcome.await?.unwrap_or(false))

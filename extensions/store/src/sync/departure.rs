@@ -30,6 +30,12 @@ pub(crate) async fn on_leave(shared: &Shared, guard: LeaveGuard) -> Result<(), F
     shared.set_intent(Intent::HandOver);
     let time_up = replica.node()?.sleep(STEP_MAX);
     or(async { _ = hand_over(shared).await }, time_up).await;
+    // A replica that is joining may need this voter's copy and its vote.
+    let is_unneeded = |census: &Census<'_>| {
+        let has_joiner = census.peers.iter().any(Peer::is_joining);
+        (!has_joiner || !census.state.is_voting() || !census.may_change()).then_some(())
+    };
+    shared.wait_for(begun + STEP_MAX, is_unneeded).await?;
     shared.set_intent(Intent::Leave);
     let is_done = |census: &Census<'_>| {
         let stays = census.state.is_seated() && !census.may_yet_leave();
@@ -127,10 +133,8 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
         Ok::<(), ForgetError>(())
     });
     marked.await??;
-    let is_done = |census: &Census<'_>| {
-        let has_gone = census.roster().voters().keys().any(|id| census.is_gone(*id));
-        (!has_gone || !census.may_change()).then_some(())
-    };
+    let is_done =
+        |census: &Census<'_>| (census.gone().is_empty() || !census.may_change()).then_some(());
     shared.wait_for(until, is_done).await?;
     shared.readiness.check();
     Ok(())

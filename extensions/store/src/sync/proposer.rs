@@ -135,7 +135,8 @@ impl Proposer {
         };
         let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
         let next = accepted.max_by_key(|(ballot, _)| *ballot).map_or(next, |(_, next)| next);
-        let votes = self.poll(Motion::Accept { ballot, next: next.clone() }).await?;
+        let gone = self.shared.replica.census(|census| census.gone())?;
+        let votes = self.poll(Motion::Accept { ballot, next: next.clone(), gone }).await?;
         Ok(votes.map(|_| next))
     }
 

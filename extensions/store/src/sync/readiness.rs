@@ -78,7 +78,8 @@ impl Readiness {
             }
             let is_asked = lock(&self.progress).asked == Some(state.roster().id());
             let lacks = if state.is_voting() {
-                !self.replica.is_ready() || is_asked && !census.may_accept(&compared)
+                !self.replica.is_ready()
+                    || is_asked && !census.may_accept(&compared, &BTreeSet::new())
             } else {
                 state.is_seated() || compared.is_empty()
             };

@@ -517,11 +517,11 @@ fn a_motion_beyond_the_limits_changes_nothing() {
         for (field, roster, motion) in [
             ("the number of the roster", last(), MotionClaim::Greet),
             ("a ballot", fair(), MotionClaim::Prepare { ballot, removes: None }),
-            ("a ballot", fair(), MotionClaim::Accept { ballot, next: fair() }),
+            ("a ballot", fair(), MotionClaim::Accept { ballot, next: fair(), gone: Vec::new() }),
             (
                 "the number of the roster",
                 fair(),
-                MotionClaim::Accept { ballot: 1.into(), next: last() },
+                MotionClaim::Accept { ballot: 1.into(), next: last(), gone: Vec::new() },
             ),
         ] {
             let refused = stranger.call(&Agree { roster, motion }).await.expect_err(field);
