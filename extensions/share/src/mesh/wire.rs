@@ -22,9 +22,6 @@ impl<P: Protocol> Method for Attach<P> {
 impl<P: Protocol> Streaming for Attach<P> {
     type In = P::Request;
     type Out = P::Update;
-    /// Twice the largest chunk that is sent. This is also the first window, and credit returns by
-    /// half windows, so a chunk never waits for credit that smaller ones have used.
-    const CHUNK_LEN_MAX: u32 = 128 * 1024;
 }
 
 /// The runs at both ends of a stream.

@@ -69,7 +69,7 @@ impl Backlog {
             len += record.len();
             len <= CHUNK_LEN_MAX
         };
-        let count = self.records.iter().take_while(fits).count().max(1).min(self.records.len());
+        let count = self.records.iter().take_while(fits).count();
         let records: Vec<_> = self.records.drain(..count).collect();
         self.len -= records.iter().map(Record::len).sum::<usize>();
         (count > 0).then_some(Update { records })
