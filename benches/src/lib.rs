@@ -11,6 +11,7 @@
 //!   --bench sim           how fast virtual clusters run
 //!   --bench store         writes to three replicas, beside datacake's      `store`
 //!   --bench leases        how soon slots have new holders
+//!   --bench share         entries and topics, beside chitchat
 //!   --bench instructions  instructions of single cases, by callgrind
 //!
 //!   args                  the options of every bench

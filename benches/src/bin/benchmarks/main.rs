@@ -40,7 +40,7 @@ struct Args {
 }
 
 /// Benches in the order of the page, and what is said of them.
-const BENCHES: [(&str, &str); 10] = [
+const BENCHES: [(&str, &str); 11] = [
     ("clock", "Clocks"),
     ("membership", "Membership"),
     ("detection", "Failure detection"),
@@ -49,6 +49,7 @@ const BENCHES: [(&str, &str); 10] = [
     ("sim", "The simulator"),
     ("store", "The store"),
     ("leases", "Leases"),
+    ("share", "The registry and topics"),
     ("core", "Operations of the core"),
     ("instructions", "Instructions"),
 ];
