@@ -132,7 +132,7 @@ fn limits_are_checked_at_both_ends() {
         let one = nodes[0].add_extension(small).await.expect("added");
         let two = nodes[1].add_extension(RegistryExtension::new()).await.expect("added");
         let again = nodes[1].add_extension(RegistryExtension::new()).await;
-        assert!(matches!(again, Err(InitError::Service(_))));
+        assert!(matches!(again, Err(InitError::AlreadyAdded)));
         let value = vec![0; ENTRY_LEN_MAX - 3];
         assert_eq!(two.set("four", &value), Err(SetError::TooLarge { len: ENTRY_LEN_MAX + 1 }));
         (0..128).for_each(|key| two.set(format!("{key:03}"), &value).expect("it fits"));
@@ -166,7 +166,7 @@ fn it_works_within_a_leave_guard_and_ends_with_its_node() {
         assert!(world.now() - began < millis(500), "its streams do not delay the leave");
         assert_eq!(seen.next().await, Some(Change::Removed { key: "k".into(), member: node.id() }));
         assert_eq!((own.next().await, leaver.set("k", "")), (None, Err(SetError::Closed)));
-        assert_eq!(leaver.flush().await, Err(SyncError::Closed));
+        assert_eq!((leaver.flush().await, leaver.remove("k")), (Err(SyncError::Closed), false));
         world.shut_down(0).await;
         assert_eq!((seen.next().await, reader.list("")), (None, vec![]));
     });

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use chinwag::{Node, Raw};
 use chinwag_share::limits::MESSAGE_LEN_MAX;
 use chinwag_share::{GapReason, Item, PublishError, SubscribeError, Subscription, TopicsExtension};
+use chinwag_sim::fault::Quality;
 use chinwag_sim::{check, millis, secs};
 use futures_lite::future::{or, zip};
 
@@ -41,6 +42,41 @@ fn the_first_message_after_subscribing_arrives_here_and_there() {
         }
         assert_eq!(nodes[1].stats().extension("chinwag_topics_subscribed"), Some(0));
         assert_eq!(nodes[0].stats().extension("chinwag_topics_published_total"), Some(6));
+    });
+}
+
+#[test]
+fn a_job_that_adds_the_topics_publishes_and_leaves_is_heard() {
+    check(0..3, |world| async move {
+        let nodes = world.cluster(3, |_: &Node| Ok::<(), String>(())).await;
+        let topics = nodes[0].add_extension(TopicsExtension::new()).await.expect("added");
+        let mut numbers = topics.subscribe("t").await.expect("subscribed");
+        for (node, pause) in nodes[1..].iter().zip([0, 10]) {
+            world.run_for(secs(pause)).await;
+            let job = node.add_extension(TopicsExtension::new()).await.expect("added");
+            job.publish("t", &pause).await.expect("published");
+            node.leave().await.expect("it leaves");
+            world.run_for(secs(1)).await;
+            assert_eq!(due(&mut numbers), [Ok(pause)]);
+        }
+    });
+}
+
+#[test]
+fn a_thin_link_slows_the_publisher_down_with_a_longer_stall_timeout() {
+    check(0..1, |world| async move {
+        let patient = TopicsExtension::new().stall_timeout(secs(10));
+        let boot = move |node: Node| async move { node.add_extension(patient).await };
+        let (_, handles) = world.cluster_of(2, boot).await;
+        let [publisher, subscriber] = [0, 1].map(|host| handles.get(host).expect("it runs"));
+        let mut blobs = subscriber.subscribe::<Raw>("t").await.expect("subscribed");
+        world.now_goes_wrong().links(Quality { bandwidth: Some(50_000), ..Quality::default() });
+        for _ in 0..30 {
+            publisher.publish("t", &large()).await.expect("published");
+        }
+        for _ in 0..30 {
+            assert!(matches!(blobs.next().await, Some(Item::Message { .. })));
+        }
     });
 }
 

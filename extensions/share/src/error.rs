@@ -15,7 +15,10 @@ const CLOSED: &str = "this node has left the cluster or has ended";
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum InitError {
-    /// The node has the extension already, or has ended.
+    /// The node has the extension already.
+    #[error("the node has this extension already: clone the handle that adding it has returned")]
+    AlreadyAdded,
+    /// The node has ended.
     #[error("the extension cannot add its service: {0}")]
     Service(#[from] AddServiceError),
     /// The node's metadata is full, or the node has left.
@@ -58,8 +61,8 @@ pub enum SetError {
 pub enum SyncError {
     /// Some members have not answered in time.
     #[error(
-        "after {timeout:?} this node still waits for the members {}: they are stalled or cannot be \
-         reached, or their log has the reason",
+        "after {timeout:?} this node still waits for the members {}: they are stalled, cannot be \
+         reached, or have another limit such as `member_len_max`; the logs of both ends say more",
         .missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
     TimedOut {

@@ -26,8 +26,8 @@ pub const QUEUE_LEN_DEFAULT: usize = 8 * 1024 * 1024;
 /// Bytes of messages for one member at which `publish` begins to wait.
 pub const BACKLOG_LEN_MAX: usize = 1024 * 1024;
 
-/// The time for which `publish` waits for a member that takes nothing, and `subscribe` for one that
-/// does not confirm.
+/// The time for which `subscribe` and the first `publish` wait for a member, and the default of
+/// [`stall_timeout`](crate::TopicsExtension::stall_timeout).
 pub const MEMBER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The time for which `ready` and `flush` wait, unless an extension's `timeout` says otherwise. On

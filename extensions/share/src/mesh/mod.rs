@@ -20,6 +20,7 @@ use std::task::Poll;
 
 use chinwag::Node;
 use chinwag::cluster::{NodeRuntime, WeakNode};
+use chinwag::error::AddServiceError;
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
 use tokio::sync::Notify;
@@ -68,7 +69,10 @@ impl<P: Protocol> Mesh<P> {
         });
         // Taken first: if the announcement succeeds, the end of a leave is still to come.
         let watch = node.watch();
-        node.add_service(Server(mesh.clone()))?;
+        node.add_service(Server(mesh.clone())).map_err(|error| match error {
+            AddServiceError::DuplicateService(_) => InitError::AlreadyAdded,
+            error => error.into(),
+        })?;
         if let Err(error) = node.pin_metadata_entry(P::NAME, VERSION) {
             node.remove_service::<Server<P>>();
             return Err(error.into());

@@ -14,7 +14,8 @@ pub struct Entry {
     pub member: NodeId,
     /// The value.
     pub value: Bytes,
-    /// Whether the stream from the member is broken, so that the value may be outdated.
+    /// Whether the stream from the member is known to be broken. A copy also lags while this is
+    /// `false`: by the network's delay, under load, and until a silent link is noticed.
     pub is_stale: bool,
 }
 

@@ -103,11 +103,13 @@ impl Registry {
         })
     }
 
-    /// Removes this node's value of `key`, and returns whether it had one.
+    /// Removes this node's value of `key`, and returns whether it had one. After a leave it has
+    /// none.
     pub fn remove(&self, key: impl AsRef<str>) -> bool {
         let key = key.as_ref();
         self.mesh.with(|state, effects| {
-            let Some(key) = state.sessions.source.remove(key, effects) else { return false };
+            let removed = (!state.is_closed).then(|| state.sessions.source.remove(key, effects));
+            let Some(key) = removed.flatten() else { return false };
             state.feeds.sink.table.put(key, self.mesh.runtime.id(), None, effects);
             true
         })

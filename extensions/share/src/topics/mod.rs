@@ -34,19 +34,31 @@ use crate::mesh::{Mesh, Probing, State, Unmet};
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct TopicsExtension {
     queue_len_max: usize,
+    stall_timeout: Duration,
     timeout: Duration,
 }
 
 impl TopicsExtension {
     /// Returns the default settings.
     pub const fn new() -> Self {
-        Self { queue_len_max: QUEUE_LEN_DEFAULT, timeout: TIMEOUT_DEFAULT }
+        Self {
+            queue_len_max: QUEUE_LEN_DEFAULT,
+            stall_timeout: MEMBER_WAIT_MAX,
+            timeout: TIMEOUT_DEFAULT,
+        }
     }
 
-    /// Sets the bytes of messages that may wait for each subscription. Beyond them, new messages
-    /// become a gap. The default is [`QUEUE_LEN_DEFAULT`].
+    /// Sets the bytes of messages that may wait for each subscription. Once more than that wait,
+    /// new messages become a gap. The default is [`QUEUE_LEN_DEFAULT`].
     pub const fn queue_len_max(self, queue_len_max: usize) -> Self {
         Self { queue_len_max, ..self }
+    }
+
+    /// Sets the time for which `publish` waits for a stream that makes no room, before it breaks
+    /// that stream. The default is [`MEMBER_WAIT_MAX`]. Room comes in steps of about 128 KiB, so a
+    /// link must carry that much in this time.
+    pub const fn stall_timeout(self, stall_timeout: Duration) -> Self {
+        Self { stall_timeout, ..self }
     }
 
     /// Sets the time for which `ready` waits. The default is [`TIMEOUT_DEFAULT`].
@@ -73,7 +85,7 @@ impl ClusterExtension for TopicsExtension {
         let count = node.gauge("chinwag_topics_subscribed", "Topics with a subscription here.")?;
         let sink = Subscribers::new(Terms { len_max: self.queue_len_max, gaps }, count);
         let mesh = Mesh::start(node, Publisher::default(), sink, broken)?;
-        let outlet = Arc::new(Outlet::new(mesh.clone(), published));
+        let outlet = Arc::new(Outlet::new(mesh.clone(), published, self.stall_timeout));
         Ok(Topics { mesh, outlet, timeout: self.timeout })
     }
 }
@@ -93,9 +105,9 @@ impl Topics {
     /// Subscribes to the messages of `topic`, which have the type `T`.
     ///
     /// Each message that is published after this has returned arrives, or a
-    /// [gap](crate::Item::Gap) follows. That holds for every publisher that this node's view has,
-    /// now or later. The call waits up to [`MEMBER_WAIT_MAX`] until the members know of the
-    /// subscription, but not for members that have been late before.
+    /// [gap](crate::Item::Gap) follows. That holds for every publisher whose announcement this
+    /// node's view has, now or later. The call waits up to [`MEMBER_WAIT_MAX`] until the members
+    /// know of the subscription, but not for members that have been late before.
     ///
     /// # Errors
     /// See [`SubscribeError`].
@@ -131,9 +143,10 @@ impl Topics {
 
     /// Queues `message` for every subscription to `topic`, also for those of this node.
     ///
-    /// It waits while a member's stream is behind, and breaks a stream that takes nothing for
-    /// [`MEMBER_WAIT_MAX`]. It never waits for a subscription to be read. If it fails or its future
-    /// is dropped, nobody gets the message. [`Node::leave`] still sends what is queued.
+    /// The first message among other members waits up to [`MEMBER_WAIT_MAX`] for their
+    /// subscriptions. Later ones wait while a member's stream is behind; see
+    /// [`TopicsExtension::stall_timeout`]. None waits for a subscription to be read. If the call
+    /// fails or is dropped, nobody gets the message. [`Node::leave`] still sends what is queued.
     ///
     /// # Errors
     /// See [`PublishError`].

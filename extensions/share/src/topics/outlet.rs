@@ -1,7 +1,8 @@
 //! [`Outlet`]: makes publishers wait for room, each in its turn.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
@@ -14,7 +15,7 @@ use super::wire::OVERHEAD_LEN;
 use crate::error::PublishError;
 use crate::limits::MEMBER_WAIT_MAX;
 use crate::mesh::protocol::{Bell, Effects};
-use crate::mesh::{Mesh, State};
+use crate::mesh::{Mesh, Probing, State};
 
 /// Bytes after which a publisher lets the other tasks of its thread run. Otherwise a loop could
 /// fill the queue of a local subscription that had no chance to read.
@@ -27,16 +28,28 @@ pub(super) struct Outlet {
     /// Bytes published since the last yield.
     turn_len: AtomicUsize,
     published: Counter,
+    stall_timeout: Duration,
+    /// The end of the first wait for the members, and whether that wait is over.
+    introduces_until: OnceLock<Instant>,
+    is_introduced: AtomicBool,
 }
 
 impl Outlet {
-    pub(super) fn new(mesh: Arc<Mesh<Messages>>, published: Counter) -> Self {
+    pub(super) fn new(
+        mesh: Arc<Mesh<Messages>>,
+        published: Counter,
+        stall_timeout: Duration,
+    ) -> Self {
         let room = Mutex::new(mesh.with(|state, _| state.sessions.source.room.clone()));
-        Self { mesh, room, turn_len: AtomicUsize::new(0), published }
+        let (turn_len, introduces_until, is_introduced) = Default::default();
+        Self { mesh, room, turn_len, published, stall_timeout, introduces_until, is_introduced }
     }
 
     /// Queues `message` in the poll in which it returns `Ok`, and in no other.
     pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
+        if !self.is_introduced.load(Ordering::Relaxed) {
+            Box::pin(self.introduce()).await;
+        }
         let len = OVERHEAD_LEN + message.bytes.len();
         if self.turn_len.fetch_add(len, Ordering::Relaxed) > TURN_LEN {
             self.turn_len.store(len, Ordering::Relaxed);
@@ -46,6 +59,19 @@ impl Outlet {
             Some(result) => result,
             None => self.publish_with_room(message).await,
         }
+    }
+
+    /// Waits until the members have attached. Otherwise a node could publish and end before they
+    /// hear that it runs the topics, and they would not even report a gap.
+    async fn introduce(&self) {
+        if self.mesh.node.upgrade().is_none_or(|node| node.view().members().is_empty()) {
+            return;
+        }
+        let now = self.mesh.runtime.now().mono;
+        let left = self.introduces_until.get_or_init(|| now + MEMBER_WAIT_MAX).since(now);
+        let has_attached = |state: &State<Messages>, run| state.sessions.source.knows(run);
+        _ = self.mesh.wait(Probing::WhileStarting, left, has_attached).await;
+        self.is_introduced.store(true, Ordering::Relaxed);
     }
 
     /// Returns `None` if a reader has no room.
@@ -71,8 +97,7 @@ impl Outlet {
         loop {
             let mut due_at = wake_at;
             let attempt = self.mesh.until(&room, |state, effects| {
-                let due = break_stalled(state, message.topic, runtime.now().mono, effects);
-                due_at = due.unwrap_or(due_at);
+                due_at = self.break_stalled(state, message.topic, effects).unwrap_or(due_at);
                 self.push(state, message, effects)
             });
             if let Ok(result) = runtime.timeout_at(wake_at, attempt).await {
@@ -81,25 +106,27 @@ impl Outlet {
             wake_at = due_at;
         }
     }
-}
 
-/// Ends the streams of `topic` that have taken nothing for too long. Returns when the next one is
-/// due.
-fn break_stalled(
-    state: &mut State<Messages>,
-    topic: &str,
-    now: Instant,
-    effects: &mut Effects,
-) -> Option<Instant> {
-    let stalled = state.sessions.source.stalled(topic, now).into_iter();
-    let (overdue, others): (Vec<_>, Vec<_>) =
-        stalled.map(|(run, since)| (run, since + MEMBER_WAIT_MAX)).partition(|(_, at)| *at <= now);
-    for (run, _) in overdue {
-        state.sessions.end(run, effects);
-        effects.warn(format!(
-            "member {} has taken no messages for {MEMBER_WAIT_MAX:?}, so its subscriptions get a gap",
-            run.id
-        ));
+    /// Ends the streams of `topic` that have made no room for too long. Returns when the next one
+    /// is due.
+    fn break_stalled(
+        &self,
+        state: &mut State<Messages>,
+        topic: &str,
+        effects: &mut Effects,
+    ) -> Option<Instant> {
+        let (now, timeout) = (self.mesh.runtime.now().mono, self.stall_timeout);
+        let stalled = state.sessions.source.stalled(topic, now).into_iter();
+        let (overdue, others): (Vec<_>, Vec<_>) =
+            stalled.map(|(run, since)| (run, since + timeout)).partition(|(_, at)| *at <= now);
+        for (run, _) in overdue {
+            state.sessions.end(run, effects);
+            effects.warn(format!(
+                "member {} has taken no messages for {timeout:?}, so its subscriptions get a gap: \
+                 it has stalled, or its link needs a longer `stall_timeout`",
+                run.id
+            ));
+        }
+        others.into_iter().map(|(_, at)| at).min()
     }
-    others.into_iter().map(|(_, at)| at).min()
 }
