@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use chinwag::NodeId;
 use chinwag::cluster::{Epoch, NodeRuntime};
-use chinwag_share::{Change, Entry};
+use chinwag_share::{Change, Entry, SetError};
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::seeds;
 use futures_lite::future::or;
@@ -59,7 +59,9 @@ impl Oracle {
             (format!("k{}", choice[0]), record.states[record.states.len() - 1].clone());
         let registry = &record.process.registry;
         if choice[1] < 10 {
-            assert_eq!(registry.remove(&key), state.remove(key.as_str()).is_some());
+            if registry.remove(&key) != state.remove(key.as_str()).is_some() {
+                return assert_eq!(registry.set(&key, ""), Err(SetError::Closed), "it has left");
+            }
         } else {
             let numbers = [me, record.states.len()].map(|it| u16::try_from(it).expect("few"));
             let mut value = numbers.map(u16::to_le_bytes).concat();
