@@ -35,7 +35,7 @@ pub mod groups;
 #[cfg(feature = "lab")]
 pub mod machine;
 pub mod mutant;
-pub(crate) mod oracles;
+pub mod oracles;
 #[cfg(feature = "lab")]
 pub mod suspicions;
 pub mod tally;
