@@ -1,4 +1,4 @@
-//! What `cargo bench --bench share` measures in a process of its own, with a counting allocator.
+//! The child process of `cargo bench --bench share`, which has a counting allocator.
 //!
 //! `share-child entries|topics COUNT` prints the microseconds of CPU and the heap bytes for each
 //! one, of two simulated nodes together.

@@ -26,7 +26,7 @@ pub(crate) struct Offer {
     pub(crate) cargo: Cargo,
 }
 
-/// What comes with a slot.
+/// The state, if any, that is handed over with a slot.
 #[message]
 pub(crate) enum Cargo {
     Nothing,

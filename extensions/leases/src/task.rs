@@ -17,7 +17,7 @@ use crate::shared::{LOG, announce, lock};
 struct Task {
     set: Arc<Set>,
     voters: Vec<Client<Voting>>,
-    /// What each voter said last, for the log.
+    /// The latest answer of each voter, for the log.
     news: Arc<Mutex<Vec<String>>>,
     /// This set's part of the gauge.
     held: usize,
@@ -25,7 +25,7 @@ struct Task {
     asking_since: Option<Instant>,
 }
 
-/// What is done after the state is unlocked.
+/// Actions that are deferred until the state is unlocked.
 #[derive(Default)]
 struct Effects {
     signals: Vec<(Arc<Signal>, Option<NodeId>)>,

@@ -1,4 +1,4 @@
-//! [`Tasks`]: the tasks in which the handlers of one connection's calls wait, one handler at a time.
+//! [`Tasks`]: the tasks in which a connection's handlers wait, one handler at a time.
 //!
 //! A task whose handler has ended stays for the next one, because a spawn costs a quarter of a
 //! call. A handler's first poll, in the task of the connection, gets the waker of an idle task. So
@@ -208,7 +208,7 @@ impl Seat {
 }
 
 impl Home {
-    /// Adds a task to the idle ones. Returns `false` if there are enough, or the connection is over.
+    /// Keeps an idle task. Returns `false` if there are enough, or the connection is over.
     fn keep(&self, task: Idle) -> bool {
         let mut idle = lock(&self.idle);
         let Some(tasks) = idle.as_mut().filter(|tasks| tasks.len() < IDLE_TASKS_MAX) else {

@@ -116,7 +116,7 @@ pub struct Answer {
     pub verdicts: Vec<Verdict>,
 }
 
-/// What a [`Holder`] reports.
+/// An output of a [`Holder`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A lease has begun on a vacant slot.

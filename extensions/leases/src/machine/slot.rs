@@ -10,7 +10,7 @@ use super::line::Line;
 use super::tenure::{Phase, Reply, Tenure};
 use super::{Ask, Event, Term, Ticket, Verdict};
 
-/// What the slots of one holder have in common.
+/// The state that all slots of one holder share.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) term: Term,

@@ -30,7 +30,7 @@ pub(super) enum Queued {
     Gap(NodeId, GapReason),
 }
 
-/// What the inboxes of a node have in common.
+/// The settings and state that all inboxes of a node share.
 #[derive(Default)]
 pub(super) struct Terms {
     /// Bytes at which a queue takes no further batch.

@@ -1,4 +1,4 @@
-//! What other replicas say of themselves, and the [`Census`] that follows from it.
+//! The statements of other replicas, and the [`Census`] that follows from them.
 
 use std::sync::Arc;
 

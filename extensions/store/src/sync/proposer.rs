@@ -180,7 +180,7 @@ impl Proposer {
         }
     }
 
-    /// Pauses at random, so that one of several proposers gets through. A new roster ends the pause.
+    /// Pauses at random, so that one of several proposers gets through. A new roster ends it.
     async fn back_off(&mut self, begun: Instant) -> Result<(), Failure> {
         let now = self.shared.replica.node()?.now().mono;
         let longest = PAUSE_FIRST * (1 << self.failures.min(8)) + 2 * now.since(begun);

@@ -32,7 +32,7 @@ struct Reading<'a> {
     is_remote: bool,
 }
 
-/// What one replica has that is newer.
+/// The newer documents of one replica.
 #[derive(Default)]
 struct Answer {
     is_newer: bool,
@@ -103,7 +103,7 @@ impl Keyspace {
         Ok(if gathered.lacking == 0 && !is_void() { Ok(held) } else { Err(plan.too_few(gathered)) })
     }
 
-    /// What came from one replica may be missing on the others that were asked.
+    /// Repairs the asked replicas, which may lack documents that came from another one.
     fn repair(
         &self,
         answered: impl Iterator<Item = NodeId>,
