@@ -154,7 +154,8 @@ pub fn message(input: &mut Input<'_>) -> Message {
         5 => Message::Payload { target: run(input), payload: input.slice().to_vec() },
         6 => {
             let (exchange, is_joining, fill) = (number(input), input.bit(), input.u64());
-            Message::SyncRequest { exchange, is_joining, digest: vec![fill; 64], own: claim(input) }
+            let digest = vec![fill; if fill & 1 == 1 { 1 } else { 64 }];
+            Message::SyncRequest { exchange, is_joining, digest, own: claim(input) }
         }
         7 => {
             let (exchange, flags) = (number(input), input.u8());

@@ -179,7 +179,7 @@ fn put_message(out: &mut Vec<u8>, message: &Message, tail: &[u8]) {
             body.push(u8::from(*is_joining));
             digest.iter().for_each(|bucket| body.extend_from_slice(&bucket.to_le_bytes()));
             put_claim(&mut body, own);
-            8
+            if digest.len() == 1 { 17 } else { 8 }
         }
         Message::SyncChunk { exchange, is_reply, is_last, mask } => {
             body.extend_from_slice(&exchange.to_le_bytes());

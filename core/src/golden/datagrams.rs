@@ -123,10 +123,10 @@ fn messages_of_exchanges() {
     let mut buckets = [0; BUCKETS];
     buckets[1] = mask;
     let bytes: Vec<u8> = buckets.into_iter().flat_map(u64::to_le_bytes).collect();
-    let (digest, own) = (Digest::new(&bytes), alive());
+    let (digest, own) = (Digest::of_bytes(&bytes).unwrap(), alive());
     let request = Message::SyncRequest { exchange, is_joining: true, digest, own };
     assert_message("sync request", request, |out| {
-        encode::sync_request(out, exchange, true, &buckets, &alive());
+        encode::sync_request(out, exchange, true, digest, &alive());
     });
     for (name, is_reply, is_last) in [("sync reply", true, false), ("sync last", false, true)] {
         assert_message(name, Message::SyncChunk { exchange, is_reply, is_last, mask }, |out| {

@@ -155,37 +155,37 @@ impl Vote {
     }
 }
 
-/// A table digest as it stands in a message: [`BUCKETS`] integers.
+/// A table digest as it stands in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digest<'a>(&'a [u8]);
-
-impl<'a> Digest<'a> {
-    /// The digest in these bytes: [`BUCKETS`] integers.
-    #[cfg(test)]
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        assert_eq!(bytes.len(), BUCKETS * 8);
-        Self(bytes)
-    }
-
-    /// The buckets in which this digest and `own` differ, one bit each.
-    pub(crate) fn differing(self, own: &[u64; BUCKETS]) -> u64 {
-        let theirs = self.0.chunks_exact(8);
-        let pairs = theirs.zip(own).enumerate();
-        pairs.fold(0, |mask, (at, (theirs, own))| {
-            mask | (u64::from(*theirs != own.to_le_bytes()) << at)
-        })
-    }
+pub(crate) enum Digest<'a> {
+    /// One integer for each bucket.
+    Buckets(&'a [[u8; 8]; BUCKETS]),
+    /// The XOR of those integers (§4.7.3).
+    Short(u64),
 }
 
-#[cfg(feature = "fuzzing")]
-impl Digest<'_> {
-    /// All of it.
-    pub(crate) fn buckets(self) -> [u64; BUCKETS] {
-        let mut buckets = [0; BUCKETS];
-        for (bucket, bytes) in buckets.iter_mut().zip(self.0.as_chunks::<8>().0) {
-            *bucket = u64::from_le_bytes(*bytes);
+impl<'a> Digest<'a> {
+    /// The digest in these bytes, if they are [`BUCKETS`] integers.
+    pub(crate) fn of_bytes(bytes: &'a [u8]) -> Option<Self> {
+        bytes.as_chunks().0.try_into().ok().map(Self::Buckets)
+    }
+
+    /// Returns the short digest of a table with these buckets.
+    pub(crate) fn short(buckets: &[u64; BUCKETS]) -> Self {
+        Self::Short(buckets.iter().fold(0, |all, bucket| all ^ bucket))
+    }
+
+    /// The buckets in which this digest and `own` may differ, one bit each.
+    pub(crate) fn differing(self, own: &[u64; BUCKETS]) -> u64 {
+        match self {
+            Self::Short(_) if self == Self::short(own) => 0,
+            Self::Short(_) => u64::MAX,
+            Self::Buckets(theirs) => {
+                theirs.iter().zip(own).enumerate().fold(0, |mask, (at, (theirs, own))| {
+                    mask | (u64::from(*theirs != own.to_le_bytes()) << at)
+                })
+            }
         }
-        buckets
     }
 }
 
@@ -207,6 +207,7 @@ mod kind {
     pub(super) const UNREACHED: u8 = 14;
     pub(super) const FINER: u8 = 15;
     pub(super) const ACK_FOR: u8 = 16;
+    pub(super) const SHORT_SYNC_REQUEST: u8 = 17;
 }
 
 const IS_REPLY: u8 = 1;
@@ -233,7 +234,7 @@ pub(crate) fn next<'a>(reader: &mut Reader<'a>) -> Next<'a> {
         return Next::End;
     }
     let Some((kind, body)) = split(reader) else { return Next::Malformed };
-    if !(kind::PING..=kind::ACK_FOR).contains(&kind) {
+    if !(kind::PING..=kind::SHORT_SYNC_REQUEST).contains(&kind) {
         return Next::UnknownKind;
     }
     decode(kind, &mut Reader::new(body)).map_or(Next::Malformed, Next::Message)
@@ -296,10 +297,13 @@ fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
             payload: body.slice()?,
         },
         kind::PAYLOAD => Message::Payload { target: run(body)?, payload: body.slice()? },
-        kind::SYNC_REQUEST => Message::SyncRequest {
+        kind::SYNC_REQUEST | kind::SHORT_SYNC_REQUEST => Message::SyncRequest {
             exchange: body.u32()?,
             is_joining: body.u8()? & IS_JOINING != 0,
-            digest: Digest(body.take(BUCKETS * 8)?),
+            digest: match kind {
+                kind::SYNC_REQUEST => Digest::of_bytes(body.take(BUCKETS * 8)?)?,
+                _ => Digest::Short(body.u64()?),
+            },
             own: rare_update(body)?,
         },
         kind::SYNC_CHUNK => {
@@ -351,7 +355,7 @@ fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
 /// Encoders, one a message kind.
 pub(crate) mod encode {
     use super::{
-        BUCKETS, IS_AWAITED, IS_JOINING, IS_LAST, IS_REPLY, Mark, Run, Timestamp, Update, Vote,
+        Digest, IS_AWAITED, IS_JOINING, IS_LAST, IS_REPLY, Mark, Run, Timestamp, Update, Vote,
         kind, put, put_message, put_run,
     };
     use alloc::vec::Vec;
@@ -437,14 +441,19 @@ pub(crate) mod encode {
         out: &mut Vec<u8>,
         exchange: u32,
         is_joining: bool,
-        digest: &[u64; BUCKETS],
+        digest: Digest<'_>,
         own: &Update<'_>,
     ) {
-        put_message(out, kind::SYNC_REQUEST, |out| {
+        let kind = match digest {
+            Digest::Buckets(_) => kind::SYNC_REQUEST,
+            Digest::Short(_) => kind::SHORT_SYNC_REQUEST,
+        };
+        put_message(out, kind, |out| {
             put::u32(out, exchange);
             out.push(if is_joining { IS_JOINING } else { 0 });
-            for bucket in digest {
-                put::u64(out, *bucket);
+            match digest {
+                Digest::Buckets(buckets) => out.extend_from_slice(buckets.as_flattened()),
+                Digest::Short(all) => put::u64(out, all),
             }
             own.encode(out);
         });

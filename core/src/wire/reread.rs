@@ -55,7 +55,7 @@ fn write(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::Payload { target, payload } => encode::payload(out, target, payload),
         Message::SyncRequest { exchange, is_joining, digest, ref own } => {
-            encode::sync_request(out, exchange, is_joining, &digest.buckets(), own);
+            encode::sync_request(out, exchange, is_joining, digest, own);
         }
         Message::SyncChunk { exchange, is_reply, is_last, mask } => {
             encode::sync_chunk(out, exchange, is_reply, is_last, mask);

@@ -35,7 +35,7 @@ fn read(bytes: &[u8], is_checked: bool) -> Option<Packet> {
             packet.is_cut = true;
             break;
         };
-        match (1..=16).contains(&kind).then(|| message(kind, &mut Bytes { rest: body, is_checked }))
+        match (1..=17).contains(&kind).then(|| message(kind, &mut Bytes { rest: body, is_checked }))
         {
             None => packet.unknown += 1,
             Some(Some(message)) => packet.messages.push(message),
@@ -62,9 +62,10 @@ fn message(kind: u8, body: &mut Bytes<'_>) -> Option<Message> {
             payload: body.slice()?.to_vec(),
         },
         7 => Message::Payload { target: body.run()?, payload: body.slice()?.to_vec() },
-        8 => {
+        8 | 17 => {
             let (exchange, flags) = (body.u32()?, body.int(1)?);
-            let digest = (0..64).map(|_| body.int(8)).collect::<Option<_>>()?;
+            let len = if kind == 17 { 1 } else { 64 };
+            let digest = (0..len).map(|_| body.int(8)).collect::<Option<_>>()?;
             Message::SyncRequest { exchange, is_joining: flags & 1 == 1, digest, own: claim(body)? }
         }
         9 => {

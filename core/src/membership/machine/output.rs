@@ -18,7 +18,7 @@ use crate::membership::types::due::First;
 use crate::membership::{Config, Event, Membership, STREAM_LEN_MAX, State, TimeoutReason};
 use crate::rng::Rng;
 use crate::time::{Instant, Now};
-use crate::wire::datagram::{Header, encode};
+use crate::wire::datagram::{Digest, Header, encode};
 
 /// Members named to an asker that is sent on.
 const ALTERNATIVES: usize = 8;
@@ -80,6 +80,7 @@ impl Membership {
     /// Writes the next message into `buf`, whose earlier contents are discarded, and says where it
     /// goes. A datagram is never longer than the configured maximum; a stream payload never
     /// longer than [`STREAM_LEN_MAX`].
+    #[inline]
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
         self.poll_routed(now, buf).map(|(transmit, _)| transmit)
     }
@@ -88,6 +89,15 @@ impl Membership {
     /// (§4.3.7).
     #[inline]
     pub(crate) fn poll_routed(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
+        // Most calls find nothing, and need no encoder.
+        if self.out.lens().0 == 0 && self.sync.transfers_len() == 0 {
+            buf.clear();
+            return None;
+        }
+        self.write_next(now, buf)
+    }
+
+    fn write_next(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
         let Self { config, fence, clock, rng, claims, sync, .. } = self;
         let mut encoder = Encoder { now, config, fence: *fence, clock, rng, claims, sync };
         while let Some(intent) = self.out.next() {
@@ -111,6 +121,7 @@ impl Membership {
     /// dial it, drop the connection if there is one, and say so to
     /// [`handle_dialed`](Self::handle_dialed). One that has come to nothing after 1.5 s, in which
     /// a first packet that is lost is sent again, has failed.
+    #[inline]
     pub fn poll_dial(&mut self) -> Option<SocketAddr> {
         self.crashes.dials.pop()
     }
@@ -259,16 +270,13 @@ impl Encoder<'_> {
                 {
                     encode::finer(buf, &finer);
                 }
-                let own = self.claims.update_of(LOCAL, self.now.mono, true);
-                if let Some(own) = own {
-                    encode::sync_request(
-                        buf,
-                        *exchange,
-                        *is_joining,
-                        &self.sync.digest(self.claims.table(), *is_joining),
-                        &own,
-                    );
-                }
+                let buckets = self.sync.digest(self.claims.table(), *is_joining);
+                let digest = Digest::Buckets(&buckets.map(u64::to_le_bytes));
+                self.write_sync_request(*exchange, *is_joining, digest, buf);
+            }
+            Body::ShortSyncRequest { exchange } => {
+                let digest = Digest::short(self.claims.table().digest());
+                self.write_sync_request(*exchange, false, digest, buf);
             }
             Body::SyncBusy { exchange } => {
                 encode::sync_busy(buf, *exchange);
@@ -284,6 +292,18 @@ impl Encoder<'_> {
                 encode::conflict(buf, *rival, *addr, *is_awaited);
             }
             Body::Unreached { addr } => encode::unreached(buf, *addr),
+        }
+    }
+
+    fn write_sync_request(
+        &self,
+        exchange: u32,
+        is_joining: bool,
+        digest: Digest<'_>,
+        buf: &mut Vec<u8>,
+    ) {
+        if let Some(own) = self.claims.update_of(LOCAL, self.now.mono, true) {
+            encode::sync_request(buf, exchange, is_joining, digest, &own);
         }
     }
 }

@@ -153,6 +153,9 @@ pub(crate) enum Body {
         exchange: u32,
         is_joining: bool,
     },
+    ShortSyncRequest {
+        exchange: u32,
+    },
     SyncBusy {
         exchange: u32,
     },

@@ -7,10 +7,11 @@
 //!   SyncChunk { same mask } + records the asker had before, …, last ──>      (not from a joiner)
 //! ```
 //!
-//! While a large cluster forms, digest and masks go along in a finer form, too (§4.7.1). Equal
-//! digests end it after one answer. A chunk stands alone: nothing is reassembled, so a node keeps
-//! nothing for a peer but a cursor. An answerer that has sent its share says so and names a few
-//! members to ask instead, so a thousand joiners do not all take the table from their one seed.
+//! While a large cluster forms, digest and masks go along in a finer form, too (§4.7.1). A small
+//! cluster at rest sends a short digest (§4.7.3). Equal digests end the exchange after one answer.
+//! A chunk stands alone: nothing is reassembled, so a node keeps nothing for a peer but a cursor.
+//! An answerer that has sent its share says so and names a few members to ask instead, so a
+//! thousand joiners do not all take the table from their one seed.
 
 pub(super) mod parts;
 #[cfg(test)]
@@ -126,6 +127,11 @@ impl AntiEntropy {
     /// seed has not answered.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) -> bool {
         let (now, table) = (cx.now, cx.table);
+        // Older releases skip a short request, so its silence is no failure yet.
+        for unanswered in self.exchanges.iter_mut().filter(|it| it.is_short && it.ends <= now) {
+            unanswered.is_short = false;
+            unanswered.ask(cx);
+        }
         let has_seed_failed = self.fail(cx, |exchange| exchange.ends <= now);
         if self.due.is_none_or(|due| due > now) {
             return has_seed_failed;
@@ -135,29 +141,43 @@ impl AntiEntropy {
         let hinted = hinted.filter(|&slot| table.get(slot).state.is_live());
         if let Some(slot) = hinted.or_else(|| table.random_live(cx.rng)) {
             self.schedule(cx, self.interval);
-            self.begin(cx, table.destination(slot));
+            let is_short = hinted.is_none() && self.is_at_rest(cx);
+            self.begin_as(cx, table.destination(slot), is_short);
         }
         has_seed_failed
     }
 
+    /// Whether the table is small, and the last exchanges have neither failed nor taught anything.
+    fn is_at_rest(&self, cx: &Context<'_>) -> bool {
+        self.interval == interval_max(cx)
+            && self.retry == cx.config.sync_interval_min
+            && self.completed == WHOLE_EXCHANGES
+            && !is_large(cx.table)
+    }
+
     /// Asks `to` for what differs; a node that has no members yet, for everything.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, to: Destination) {
+        self.begin_as(cx, to, false);
+    }
+
+    fn begin_as(&mut self, cx: &mut Context<'_>, to: Destination, is_short: bool) {
         let is_asked = self.exchanges.iter().any(|exchange| exchange.to.addr == to.addr);
         if is_asked || self.exchanges.len() >= EXCHANGES_MAX || cx.table.has_left() {
             return;
         }
         self.last_number = self.last_number.wrapping_add(1);
-        let (number, is_joining) = (self.last_number, cx.table.live_count() == 0);
-        self.exchanges.push(Exchange {
-            number,
+        let mut exchange = Exchange {
+            number: self.last_number,
             to,
-            ends: cx.now + cx.config.sync_timeout,
+            ends: cx.now,
             version: cx.table.version(),
             applied: cx.out.stats.updates_applied,
-            is_joining,
-        });
+            is_joining: cx.table.live_count() == 0,
+            is_short,
+        };
+        exchange.ask(cx);
+        self.exchanges.push(exchange);
         cx.out.stats.syncs += 1;
-        cx.out.answer(to, Plane::Stream, Body::SyncRequest { exchange: number, is_joining });
     }
 
     /// A dead member has answered a ping (§4.8.2). It may not have been able to say more: to one
@@ -240,7 +260,7 @@ impl AntiEntropy {
             // More chunks come: they are awaited afresh, from the peer that is now known.
             let to = Destination { id: Some(speaker.run.id), ..ours.to };
             let ends = cx.now + cx.config.sync_timeout;
-            return self.exchanges.push(Exchange { to, ends, ..ours });
+            return self.exchanges.push(Exchange { to, ends, is_short: false, ..ours });
         }
         self.ending = Some(ours.applied);
         // The asker's side goes out once, when the answer is whole.
@@ -379,6 +399,21 @@ pub(crate) struct Exchange {
     /// Claims taken before it began, to find out whether it has taught anything.
     pub(crate) applied: u64,
     pub(crate) is_joining: bool,
+    /// Whether it waits for the first answer to a short digest (§4.7.3).
+    is_short: bool,
+}
+
+impl Exchange {
+    /// Sends the request, and starts the wait for its answer.
+    fn ask(&mut self, cx: &mut Context<'_>) {
+        let Self { number: exchange, is_joining, .. } = *self;
+        let body = match self.is_short {
+            true => Body::ShortSyncRequest { exchange },
+            false => Body::SyncRequest { exchange, is_joining },
+        };
+        self.ends = cx.now + cx.config.sync_timeout;
+        cx.out.answer(self.to, Plane::Stream, body);
+    }
 }
 
 /// Who asks for the table, and in which exchange of its own.

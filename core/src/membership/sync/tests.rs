@@ -215,3 +215,45 @@ fn exchanges_move_only_what_differs() {
         })
     }));
 }
+
+/// §4.7.3: with whole digests, it would be 105 bytes.
+#[test]
+fn a_node_at_rest_among_32_sends_less_than_95_bytes_a_second() {
+    let mut net = Net::converged(5, Config::lan(), 32);
+    let sent = |net: &Net| net.hosts.iter().map(|host| host.bytes_sent).sum::<u64>();
+    net.run_for(secs(120));
+    let before = sent(&net);
+    net.run_for(secs(300));
+    let rate = (sent(&net) - before) / (32 * 300);
+    assert!(rate < 95, "{rate} bytes a second");
+    assert!(net.hosts.iter().all(|host| host.machine.stats().syncs_equal >= 10));
+}
+
+/// §4.7.3: a node at rest that has missed a rumour learns it at its next exchange, also if no peer
+/// knows short requests. No exchange counts as failed.
+#[test]
+fn a_short_request_finds_a_missed_change() {
+    let mut missed = 0;
+    for (seed, is_old) in (0..20).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut net = Net::converged(seed, Config::lan(), 4);
+        net.old.extend((0..4).filter(|_| is_old));
+        net.run_for(secs(200));
+        net.hosts.iter_mut().take(3).for_each(|host| host.machine.sync.due = None);
+        let metadata = Metadata::new().with("dc", "b").unwrap();
+        net.swallowed.insert(addr(3));
+        net.with(1, |machine, now| machine.set_metadata(now, metadata.clone())).unwrap();
+        net.run_for(millis(900));
+        net.swallowed.clear();
+        let knows = |net: &Net| net.hosts[3].machine.get(id(1)).unwrap().metadata == metadata;
+        net.run_for(secs(1));
+        missed += u32::from(!knows(&net));
+
+        let config = Config::lan();
+        let bound = config.sync_interval * 5 / 4 + config.sync_timeout * u32::from(is_old);
+        assert!(net.run_until(bound, knows), "seed {seed}, old peers: {is_old}");
+        let stats: Vec<_> = net.hosts.iter().map(|host| host.machine.stats()).collect();
+        assert!(stats.iter().all(|it| it.syncs_failed == 0), "seed {seed}");
+        assert_eq!(stats.iter().any(|it| it.unknown_kind > 0), is_old, "seed {seed}");
+    }
+    assert!(missed >= 10, "only {missed} runs needed an exchange");
+}

@@ -87,6 +87,8 @@ pub(crate) struct Net {
     pub(crate) centers: BTreeMap<usize, &'static str>,
     /// Addresses of which no dial ever hears anything.
     pub(crate) swallowed: BTreeSet<SocketAddr>,
+    /// Hosts that do not know the short request of §4.7.3, as older releases.
+    pub(crate) old: BTreeSet<usize>,
     /// Hosts that send their datagrams from another address than they listen at, and are reached at
     /// both.
     pub(crate) sources: BTreeMap<usize, SocketAddr>,
@@ -146,6 +148,7 @@ impl Net {
             exhausted: BTreeSet::new(),
             centers: BTreeMap::new(),
             swallowed: BTreeSet::new(),
+            old: BTreeSet::new(),
             sources: BTreeMap::new(),
             behind: BTreeMap::new(),
             config,
@@ -416,7 +419,7 @@ impl Net {
         }
     }
 
-    fn deliver(&mut self, payload: Payload) {
+    fn deliver(&mut self, mut payload: Payload) {
         if self.swallowed.contains(&payload.to) {
             return;
         }
@@ -441,6 +444,11 @@ impl Net {
         if self.hosts[host].stalled_until > self.now {
             self.hosts[host].waiting.push_back(payload);
             return;
+        }
+        if self.old.contains(&host)
+            && let Some(kind @ 17) = payload.bytes.get_mut(crate::wire::datagram::HEADER_LEN)
+        {
+            *kind = u8::MAX;
         }
         let from = &self.hosts[payload.from];
         let (from_addr, speaker) = (from.addr, from.machine.local());

@@ -68,11 +68,7 @@ fn put(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::Payload { target, payload } => encode::payload(out, *target, payload),
         Message::SyncRequest { exchange, is_joining, digest, own } => {
-            let mut buckets = [0; BUCKETS];
-            for (bucket, bytes) in buckets.iter_mut().zip(digest.0.chunks_exact(8)) {
-                *bucket = u64::from_le_bytes(bytes.try_into().unwrap());
-            }
-            encode::sync_request(out, *exchange, *is_joining, &buckets, own);
+            encode::sync_request(out, *exchange, *is_joining, *digest, own);
         }
         Message::SyncChunk { exchange, is_reply, is_last, mask } => {
             encode::sync_chunk(out, *exchange, *is_reply, *is_last, *mask);
@@ -109,7 +105,11 @@ fn random_message<'a>(rng: &mut Rng, store: &'a [u8]) -> Message<'a> {
         }
         6 => Message::Payload { target: random_run(rng), payload },
         7 => {
-            let (is_joining, digest) = (rng.below(2) == 0, Digest(&store[..BUCKETS * 8]));
+            let digest = match rng.below(2) {
+                0 => Digest::of_bytes(&store[..BUCKETS * 8]).unwrap(),
+                _ => Digest::Short(rng.next_u64()),
+            };
+            let is_joining = rng.below(2) == 0;
             Message::SyncRequest {
                 exchange: seq,
                 is_joining,
@@ -231,11 +231,11 @@ fn messages_have_these_bytes() {
     let sync_request = |is_joining| Message::SyncRequest {
         exchange: SEQ,
         is_joining,
-        digest: Digest(&digest),
+        digest: Digest::of_bytes(&digest).unwrap(),
         own: death.clone(),
     };
     let chunk = |is_reply, is_last| Message::SyncChunk { exchange: SEQ, is_reply, is_last, mask };
-    let table: [(Message<'_>, Vec<u8>); 20] = [
+    let table: [(Message<'_>, Vec<u8>); 21] = [
         (Message::Ping { seq: SEQ, target: RUN.into() }, concat(&[&[1, 10], seq, &MARK_BYTES])),
         (
             Message::PingReq { seq: SEQ, target: RUN, budget_ms: 300 },
@@ -258,6 +258,15 @@ fn messages_have_these_bytes() {
         ),
         (sync_request(false), concat(&[&[8, 0x99, 4], seq, &[0], &digest, &death_bytes])),
         (sync_request(true), concat(&[&[8, 0x99, 4], seq, &[1], &digest, &death_bytes])),
+        (
+            Message::SyncRequest {
+                exchange: SEQ,
+                is_joining: false,
+                digest: Digest::Short(mask),
+                own: death.clone(),
+            },
+            concat(&[&[17, 33], seq, &[0], mask_bytes, &death_bytes]),
+        ),
         (chunk(false, false), concat(&[&[9, 13], seq, &[0], mask_bytes])),
         (chunk(true, false), concat(&[&[9, 13], seq, &[1], mask_bytes])),
         (chunk(false, true), concat(&[&[9, 13], seq, &[2], mask_bytes])),
@@ -341,7 +350,7 @@ fn trailing_fields_of_later_versions_are_skipped() {
 
 #[test]
 fn unknown_kinds_are_skipped() {
-    for kind in (0..=u8::MAX).filter(|kind| !(1..=16).contains(kind)) {
+    for kind in (0..=u8::MAX).filter(|kind| !(1..=17).contains(kind)) {
         for len in [0u8, 1, 200] {
             let mut bytes = raw(kind, usize::from(len), &vec![0xff; usize::from(len)]);
             encode::leave(&mut bytes, 7);
@@ -441,14 +450,16 @@ fn a_digest_names_the_buckets_that_differ() {
     let bytes = |buckets: &[u64; BUCKETS]| {
         buckets.iter().flat_map(|b| b.to_le_bytes()).collect::<Vec<u8>>()
     };
-    assert_eq!(Digest(&bytes(&own)).differing(&own), 0);
+    assert_eq!(Digest::of_bytes(&bytes(&own)).unwrap().differing(&own), 0);
+    assert_eq!(Digest::short(&own).differing(&own), 0);
     for bit in [0, 7, 8, 31, 63] {
         for at in 0..BUCKETS {
             let mut other = own;
             other[at] ^= 1 << bit;
-            assert_eq!(Digest(&bytes(&other)).differing(&own), 1 << at);
+            assert_eq!(Digest::short(&other).differing(&own), u64::MAX);
+            assert_eq!(Digest::of_bytes(&bytes(&other)).unwrap().differing(&own), 1 << at);
         }
     }
     let others = own.map(|bucket| !bucket);
-    assert_eq!(Digest(&bytes(&others)).differing(&own), u64::MAX);
+    assert_eq!(Digest::of_bytes(&bytes(&others)).unwrap().differing(&own), u64::MAX);
 }

@@ -5,7 +5,7 @@ use crate::membership::tests::forge::Forge;
 use crate::membership::tests::net::{Net, addr, id, millis, secs};
 use crate::membership::{Config, State, StreamPeer};
 use crate::time::Instant;
-use crate::wire::datagram::{BUCKETS, encode};
+use crate::wire::datagram::{BUCKETS, Digest, encode};
 use crate::wire::update::{Accusers, Details, Update};
 
 /// Starts host `host` as node 2, at another address than node 2's own.
@@ -366,8 +366,9 @@ fn a_rival_that_asks_for_the_table_is_reported() {
             age: None,
             details: Some(details),
         };
-        let ask =
-            forge.payload(|bytes| encode::sync_request(bytes, 1, true, &[0; BUCKETS], &claim));
+        let ask = forge.payload(|bytes| {
+            encode::sync_request(bytes, 1, true, Digest::Buckets(&[[0; 8]; BUCKETS]), &claim);
+        });
         let peer = StreamPeer { id: own.id, epoch, addr: at };
         net.with(2, |machine, now| machine.handle_stream(now, peer, &ask));
         assert_eq!(conflicts(&net, 2), reported, "from {at}");

@@ -7,7 +7,7 @@ use crate::membership::claims::Effect;
 use crate::membership::tests::forge::{Forge, messages};
 use crate::membership::tests::net::{Net, addr, id, secs};
 use crate::membership::{Config, Member, RELAYED_RUMORS_MAX, State, StreamPeer};
-use crate::wire::datagram::{BUCKETS, Message, encode};
+use crate::wire::datagram::{BUCKETS, Digest, Message, encode};
 use crate::wire::update::{Accusers, Details, Update};
 
 /// The number of the exchanges that are forged here.
@@ -27,8 +27,9 @@ fn ask(net: &mut Net, asker: &Member, metadata: &[u8]) {
         details: Some(Details { incarnation, versions: 0x11, addr, metadata }),
     };
     let forge = Forge { header: Forge::of_member(asker, &net.config.cluster) };
-    let request =
-        forge.payload(|out| encode::sync_request(out, EXCHANGE, false, &[0; BUCKETS], &own));
+    let request = forge.payload(|out| {
+        encode::sync_request(out, EXCHANGE, false, Digest::Buckets(&[[0; 8]; BUCKETS]), &own);
+    });
     net.with(0, |machine, now| {
         machine.handle_stream(now, StreamPeer { id, epoch, addr }, &request);
     });

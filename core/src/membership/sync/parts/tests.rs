@@ -49,7 +49,7 @@ fn named(parts: &Parts) -> Vec<u64> {
 fn s4_7_1_a_finer_digest_finds_what_differs_and_little_else() {
     let (one, other) = (table(1..1_000, &[5, 77, 800]), table(1..1_010, &[]));
     let buckets = buckets(&one);
-    let digest = Digest::new(&buckets);
+    let digest = Digest::of_bytes(&buckets).unwrap();
     let finer = finer_digest(&one).expect("the table is large");
     assert_eq!(finer.len(), 4 * 1_024);
     let found = Parts::differing(Theirs { digest, finer: &finer }, &other);
@@ -72,7 +72,7 @@ fn s4_7_1_a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
     let finer = finer_digest(&table).expect("the table is large");
     let mut buckets = buckets(&table);
     buckets[7 * 8] ^= 1;
-    let digest = Digest::new(&buckets);
+    let digest = Digest::of_bytes(&buckets).unwrap();
     let ids = named(&Parts::differing(Theirs { digest, finer: &finer }, &table));
     let in_bucket = |&id: &u64| bucket_of(NodeId::new(id)) == 7;
     assert_eq!(ids, (0..1_200).filter(in_bucket).collect::<Vec<u64>>());
@@ -82,7 +82,7 @@ fn s4_7_1_a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
 fn s4_7_1_digests_and_masks_of_other_lengths_are_as_none() {
     let (one, other) = (table(1..300, &[]), table(1..301, &[]));
     let buckets = buckets(&one);
-    let digest = Digest::new(&buckets);
+    let digest = Digest::of_bytes(&buckets).unwrap();
     let coarse = named(&Parts::differing(Theirs { digest, finer: &[] }, &other));
     for len in [1, 4, 64 * 4, 127 * 4, 128 * 4 + 1, 8_192 * 4] {
         let finer = std::vec![0; len];
