@@ -3,7 +3,7 @@
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Event, Membership, Plane, Stats, StreamPeer};
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now, WallTime};
 use chinwag_core::wire::datagram::STAMP_AT;
 
 use super::{DeclaredDeath, SNAPSHOT_EVERY_UP_TO, StreamFailed, World, WorldEvent};
@@ -18,6 +18,14 @@ use crate::checker::views::{Word, id};
 use crate::checker::{Check, Violation};
 use crate::network::{Fate, StreamFate};
 use crate::protocol::host::Payload;
+
+/// The state of a machine that has been drained.
+pub(super) struct Settled {
+    /// The payloads that went out.
+    sent: u32,
+    /// Its next deadline.
+    due: Option<Instant>,
+}
 
 impl World {
     /// The machine of `node` takes a payload in.
@@ -67,11 +75,7 @@ impl World {
         let Some(machine) = &mut host.machine else { return Ok(()) };
         let before = (machine.poll_timeout(), machine.version());
         let is_early = before.0.is_none_or(|due| due > now.mono);
-        self.hash.add(
-            self.now,
-            6 << 32 | u64::from(node),
-            machine.timeout_reason().map_or(0, |why| why as u64),
-        );
+        self.hash.add(self.now, 6 << 32 | u64::from(node), before.0.map_or(0, Instant::as_nanos));
         self.tally.events += 1;
         let has = |defect| self.oracles.mutation.has(node, self.now, defect);
         if is_early && has(Defect::FiresEarly) {
@@ -79,9 +83,9 @@ impl World {
         } else if !has(Defect::Oversleeps) {
             machine.handle_timeout(now);
         }
-        let sent = self.settle(node)?;
+        let Settled { sent, due } = self.settle(node)?;
         let Some(machine) = &self.hosts[node as usize].machine else { return Ok(()) };
-        let after = (machine.poll_timeout(), machine.version());
+        let after = (due, machine.version());
         if is_early {
             self.machines.fired_early(node, before, after, sent)
         } else {
@@ -89,15 +93,13 @@ impl World {
         }
     }
 
-    /// Does what a driver does after every input; answers how many payloads went out.
-    pub(super) fn settle(&mut self, node: u32) -> Result<u32, Violation> {
+    /// Does what a driver does after every input.
+    pub(super) fn settle(&mut self, node: u32) -> Result<Settled, Violation> {
         let mut sent = 0;
         let mut polls = 0;
         let mut payload = self.spares.take();
-        loop {
-            let host = &mut self.hosts[node as usize];
-            let now = host.now(self.now);
-            let Some(machine) = &mut host.machine else { break };
+        let now = self.hosts[node as usize].now(self.now);
+        while let Some(machine) = &mut self.hosts[node as usize].machine {
             if let Some(transmit) = machine.poll_transmit(now, &mut payload.bytes) {
                 payload.transmit = transmit;
                 self.transmit(node, payload)?;
@@ -119,9 +121,10 @@ impl World {
         self.dial_wanted(node);
         self.machines.drained(node, polls)?;
         self.look(node)?;
-        self.persist(node);
-        self.rearm(node);
-        Ok(sent)
+        self.persist(node, now.wall);
+        let due = self.due(node);
+        self.arm(node, due);
+        Ok(Settled { sent, due })
     }
 
     /// Shows the oracles the whole view where it changed.
@@ -188,8 +191,8 @@ impl World {
         *count += 1;
         *sum += len as u64;
         let host = &mut self.hosts[node as usize];
-        let now = host.now(self.now);
         if self.setup.checks {
+            let now = host.now(self.now);
             self.machines.sent(node, now.mono, plane, len)?;
             if let Some(stamp) = stamp {
                 self.clocks.sent(node, now.wall, stamp)?;
@@ -327,9 +330,8 @@ impl World {
     }
 
     /// Writes the clock's bound down where the node does so.
-    fn persist(&mut self, node: u32) {
+    fn persist(&mut self, node: u32, wall: WallTime) {
         let host = &mut self.hosts[node as usize];
-        let wall = host.now(self.now).wall;
         self.clocks.shows(node, wall);
         if let Some(bound) = host.hlc.persist_bound(wall) {
             host.persisted = bound;
@@ -346,8 +348,15 @@ impl World {
 
     /// Moves the node's timer to where the machine wants it.
     pub(super) fn rearm(&mut self, node: u32) {
+        self.arm(node, self.due(node));
+    }
+
+    fn due(&self, node: u32) -> Option<Instant> {
+        self.hosts[node as usize].machine.as_ref().and_then(Membership::poll_timeout)
+    }
+
+    fn arm(&mut self, node: u32, due: Option<Instant>) {
         let host = &mut self.hosts[node as usize];
-        let due = host.machine.as_ref().and_then(Membership::poll_timeout);
         let Some(due) = due.filter(|_| !host.conditions.is_paused()) else {
             return self.timers.clear(node);
         };

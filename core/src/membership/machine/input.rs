@@ -13,7 +13,7 @@ use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
 use crate::membership::shared::pings::Purpose;
 use crate::membership::table::LOCAL;
 use crate::membership::{Dialed, Membership, StreamPeer, TimeoutReason};
-use crate::time::Now;
+use crate::time::{Instant, Now};
 use crate::wire::Reader;
 use crate::wire::datagram::{self, HEADER_LEN, Header, Message, Next, Run};
 
@@ -142,11 +142,15 @@ impl Membership {
 
     /// Does everything that is due. An early call does nothing; a late one does each thing once.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.guard_against_pause(now);
+        let mut next = self.next_timeout();
+        if let Some(late) = next.and_then(|(due, _)| self.lateness_of(due, now)) {
+            self.excuse_pause(now, late);
+            next = self.next_timeout();
+        }
         // Every handler moves its own deadline past `now`, or ends what it was for; one pass a
         // reason is all there is to do, but for suspicions and tombstones, of which many
         // may be due.
-        while let Some((_, reason)) = self.next_timeout().filter(|&(at, _)| at <= now.mono) {
+        while let Some((_, reason)) = next.filter(|&(at, _)| at <= now.mono) {
             let mut cx = context!(self, now);
             match reason {
                 TimeoutReason::Probe => self.on_probe_due(now),
@@ -172,13 +176,13 @@ impl Membership {
                 TimeoutReason::Leave => self.leave.pass(&mut cx),
                 TimeoutReason::Tombstone => self.on_tombstone_due(now),
             }
+            next = self.next_timeout();
         }
     }
 
     /// §4.4: a node whose own timers are this late was asleep. What it waited for may lie unread in
     /// its sockets, so it passes no verdict for the time it slept.
-    fn guard_against_pause(&mut self, now: Now) {
-        let Some(late) = self.lateness(now) else { return };
+    fn excuse_pause(&mut self, now: Now, late: Duration) {
         self.out.stats.pauses += 1;
         self.prober.awareness.worse();
         self.claims.extend_suspicions(late);
@@ -197,7 +201,11 @@ impl Membership {
 
     /// How late the node's own timers are, if it was asleep.
     pub(super) fn lateness(&self, now: Now) -> Option<Duration> {
-        let late = now.mono.since(self.poll_timeout()?);
+        self.lateness_of(self.poll_timeout()?, now)
+    }
+
+    fn lateness_of(&self, due: Instant, now: Now) -> Option<Duration> {
+        let late = now.mono.since(due);
         (self.config.pause_guard && late > self.config.probe_timeout_max).then_some(late)
     }
 
