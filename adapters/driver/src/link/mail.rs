@@ -34,7 +34,9 @@ impl Outboxes {
         mailbox: MailboxId,
         work: impl FnOnce(&Outbox) -> Option<R>,
     ) -> Option<R> {
-        work(self.by_address.load().range(all_runs(peer, mailbox)).next_back()?.1)
+        // One bound is found in half the time of two.
+        let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
+        work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
 
     /// Returns the outboxes for all runs of `peer`.

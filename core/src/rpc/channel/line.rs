@@ -67,6 +67,8 @@ pub(super) struct Line {
     called: u64,
     /// The room that is held for them.
     held: Load,
+    /// Waiters that have not been called.
+    uncalled: usize,
     /// Bytes of the messages of all waiters.
     len: u64,
 }
@@ -74,6 +76,10 @@ pub(super) struct Line {
 impl Line {
     pub(super) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
+    }
+
+    pub(super) const fn has_uncalled(&self) -> bool {
+        self.uncalled > 0
     }
 
     pub(super) const fn len(&self) -> u64 {
@@ -87,12 +93,13 @@ impl Line {
     /// Returns the room that is held for others, if a sender of `group` may pass all in the line.
     #[inline]
     pub(super) fn held_if_passable(&self, group: Group) -> Option<Load> {
-        let is_all_called = || self.waiters.range(self.called..).next().is_none();
-        (self.is_empty() || is_all_called() && self.first_of(group).is_none()).then_some(self.held)
+        let may_pass = self.is_empty() || !self.has_uncalled() && self.first_of(group).is_none();
+        may_pass.then_some(self.held)
     }
 
     fn first_of(&self, group: Group) -> Option<u64> {
-        self.by_group.range((group, 0)..=(group, u64::MAX)).next().map(|&(_, ticket)| ticket)
+        let &(found, ticket) = self.by_group.range((group, 0)..).next()?;
+        (found == group).then_some(ticket)
     }
 
     /// Whether the sender is in the line, behind another of its group.
@@ -122,6 +129,7 @@ impl Line {
         self.waiters.insert(self.next, waiter);
         self.by_group.insert((group, self.next));
         self.len += load.held_len();
+        self.uncalled += 1;
         self.next += 1;
         Ticket(self.next - 1)
     }
@@ -131,6 +139,8 @@ impl Line {
         self.len -= waiter.load.held_len();
         if ticket.0 < self.called {
             self.held -= waiter.load;
+        } else {
+            self.uncalled -= 1;
         }
         self.by_group.remove(&(waiter.group, ticket.0));
         self.promoted.extend(waiter.is_parked.then_some(ticket));
@@ -163,6 +173,7 @@ impl Line {
             waiter.called_at = now;
             self.held += waiter.load;
             self.called = ticket + 1;
+            self.uncalled -= 1;
         }
     }
 

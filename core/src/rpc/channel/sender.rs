@@ -276,7 +276,7 @@ impl Channel {
             has_room = has_room && self.transmit(now, connection);
             connection.set_backlog(self.mailbox, self.kept.len() > 0);
         }
-        if has_room && !self.line.is_empty() {
+        if has_room && self.line.has_uncalled() {
             let Self { line, kept, mailbox, .. } = self;
             line.call(now.mono, |held, load, mark| {
                 (kept.load_before(mark) + held).has_room_for(load)
