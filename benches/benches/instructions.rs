@@ -190,7 +190,7 @@ fn cases() -> Vec<Case> {
 }
 
 fn remote() -> impl Iterator<Item = Case> {
-    let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient];
+    let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient, Kind::OneWay];
     kinds.into_iter().flat_map(|kind| {
         [("64 callers", 64), ("one caller", 1_u8)].map(|(group, callers)| Case {
             group: group.into(),

@@ -35,6 +35,12 @@ impl Instant {
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// Adds microseconds, without the divisions that a `Duration` needs.
+    #[inline]
+    pub(crate) const fn after_micros(self, micros: u64) -> Self {
+        Self(self.0.saturating_add(micros.saturating_mul(1_000)))
+    }
 }
 
 impl Add<Duration> for Instant {

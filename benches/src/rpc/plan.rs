@@ -128,7 +128,7 @@ impl Plan {
                 self.round(round, &contenders, &mut report);
             }
         }
-        for kind in kinds.into_iter().filter(|kind| kind.is_multiplexed() && kind.has_answers()) {
+        for kind in kinds.into_iter().filter(|kind| kind.has_answers()) {
             self.in_children(kind, &mut report);
         }
         if self.only.has(Part::Memory) {
@@ -224,7 +224,7 @@ impl Plan {
                 report.add(kind, Metric::Allocated, size, numbers[1]);
             }
         }
-        if self.only.has(Part::Memory) {
+        if self.only.has(Part::Memory) && kind.is_multiplexed() {
             self.say(&format!("memory of {}", kind.name()));
             let numbers =
                 self.child(&["memory", kind.name(), &(self.time * 3).as_millis().to_string()]);

@@ -54,6 +54,11 @@ pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 /// in it gives up. It is as long as open calls are waited for at a leave.
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
+/// The time between two receipts while a mailbox works off short handlers. A whole window of them
+/// takes less, so the mailbox empties, and further messages begin where they arrive. Each earlier
+/// receipt would refill it.
+pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.
 /// It is one call's default timeout, and counts towards `drain_timeout`.
 pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -61,8 +66,8 @@ pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Mailboxes of which a node remembers that one-way messages to them were lost.
 pub const LOSSES_MAX: usize = 8_192;
 
-/// Bytes of answers that the handlers of one batch make before the connection is given them, and
-/// so finds out whether too many wait.
+/// Has no effect.
+#[deprecated(note = "a connection is given each answer as soon as it is made")]
 pub const BATCH_ANSWERS_LEN_MAX: usize = 1024 * 1024;
 
 /// Has no effect.

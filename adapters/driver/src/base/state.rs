@@ -47,6 +47,7 @@ pub(crate) struct NodeState {
     pub(crate) budget: Arc<rpc::Budget>,
     /// Handlers of peers' calls that wait, over all connections.
     handlers: AtomicUsize,
+    handlers_max: usize,
     /// The random number by which peers find this node's record (docs/protocol.md §5.6.4).
     pub(crate) nonce: u64,
     pub(crate) one_ways: Arc<Unfinished>,
@@ -122,6 +123,7 @@ impl NodeState {
             losses: Losses::default(),
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
+            handlers_max: (held_max / HANDLER_HELD).max(HANDLERS_MIN),
             clock,
             coarse_wall,
             seeds: Mutex::new(seeds),
@@ -142,7 +144,7 @@ impl NodeState {
     /// Whether no further call of a peer may begin that has so many calls around it, because as
     /// many handlers wait as may (docs/protocol.md §5.12.9).
     pub(crate) fn are_handlers_full(&self, depth: u8) -> bool {
-        let max = self.handlers_max();
+        let max = self.handlers_max;
         self.handlers.load(Ordering::SeqCst) >= if depth == 0 { max - max / 4 } else { max }
     }
 
@@ -156,11 +158,7 @@ impl NodeState {
 
     /// Handlers of one-way messages that may wait at once, beside those of calls.
     pub(crate) fn one_way_handlers_max(&self) -> usize {
-        self.handlers_max() / 2
-    }
-
-    fn handlers_max(&self) -> usize {
-        (self.budget.max() / HANDLER_HELD).max(HANDLERS_MIN)
+        self.handlers_max / 2
     }
 
     /// Whether the member `id` is this node. A guest may have the id of one, and is none.

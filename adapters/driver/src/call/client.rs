@@ -58,7 +58,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let mut outbound = self.outbound::<M>(message)?;
+        let mut outbound = self.packed::<M>(message)?;
         let arrived = self.target.send(Source::own(&mut outbound, message)).await?;
         receive::<M>(arrived.body)
     }
@@ -74,7 +74,7 @@ impl<S: Service> Client<S> {
     where
         S: Handler<M>,
     {
-        let mut outbound = self.outbound::<M>(request)?;
+        let mut outbound = self.packed::<M>(request)?;
         let arrived = self.target.send(Source::own(&mut outbound, request)).await?;
         receive::<M>(arrived.body)
     }
@@ -265,6 +265,11 @@ impl<S: Service> Client<S> {
     pub(crate) fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
         outbound::<S, M>(body, self.target.options.headers.clone())
     }
+
+    #[inline(always)]
+    fn packed<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
+        packed::<S, M>(body, self.target.options.headers.clone())
+    }
 }
 
 /// A call that is being put together; see [`Client::request`].
@@ -337,8 +342,20 @@ impl<M: Method> fmt::Debug for Reply<M> {
     }
 }
 
+/// Returns a request that can be kept.
 #[inline(always)]
 pub(crate) fn outbound<S: Service, M: Method>(
+    body: &M::Request,
+    headers: Headers,
+) -> Result<OutboundRequest, Status> {
+    let mut request = packed::<S, M>(body, headers)?;
+    request.body.share();
+    Ok(request)
+}
+
+/// Returns a request for a [`Source`] that is polled at once.
+#[inline(always)]
+fn packed<S: Service, M: Method>(
     body: &M::Request,
     headers: Headers,
 ) -> Result<OutboundRequest, Status> {

@@ -169,7 +169,8 @@ impl Target {
             shaped(self.shared.registry.find(name)?, Shape::UNARY)?;
         }
         let OutboundRequest { headers, body, attachments, .. } = request;
-        Ok(Post::new(Message { name, headers, body, attachments: attachments.into(), deadline }))
+        let (body, attachments) = (body.into(), attachments.into());
+        Ok(Post::new(Message { name, headers, body, attachments, deadline }))
     }
 
     /// Returns the outbox for the run of the peer that membership holds, and begins to connect.
@@ -234,5 +235,6 @@ fn counted(meter: &Meter, len: usize, result: Result<(), Status>) -> Result<(), 
 
 fn request_of(Message { name, headers, body, attachments, .. }: Message) -> OutboundRequest {
     let MethodName { service, method, fingerprint } = name;
-    OutboundRequest { service, method, fingerprint, headers, body, attachments: attachments.into() }
+    let (body, attachments) = (body.into(), attachments.into());
+    OutboundRequest { service, method, fingerprint, headers, body, attachments }
 }

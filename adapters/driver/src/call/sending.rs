@@ -61,7 +61,7 @@ impl<'a> Sending<'a> {
             return self.go_on(cx, async move { finish(target, measured, transfer.await).await });
         }
         if node.is_at(target.peer) {
-            return self.go_on_locally(cx, measured, now, request, deadline);
+            return self.go_on_locally(cx, measured, now, source.keep(), deadline);
         }
         let remote = RemoteCall::new(target, now, source, deadline, waiting);
         // The old stage is empty. Without its drop in between, the new one is written in place.

@@ -1,35 +1,34 @@
 //! [`Source`]: where a call finds its request, for the first connection and for a further one.
 
-use bytes::Bytes;
-use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{Code, Status};
 
 use crate::call::target::OutboundRequest;
+use crate::message::archive::Packed;
 use crate::message::method::{Body, Method, encode_checked};
 
 pub(crate) enum Source<'a> {
     /// The request stays whole until the call ends.
     Kept(&'a OutboundRequest),
-    /// A long body is left to the connection, so that its memory is free as soon as it is written.
+    /// The body is left to the connection, so that its memory is free as soon as it is written.
     /// If the call has to move to another connection, `message` is encoded again.
     Own { request: &'a mut OutboundRequest, message: &'a dyn Encode, is_released: bool },
 }
 
 /// The body of a request, its type forgotten.
 pub(crate) trait Encode: Sync {
-    fn encode_request(&self) -> Result<Bytes, Status>;
+    fn encode_request(&self) -> Result<Packed, Status>;
 }
 
 impl<B: Body> Encode for B {
     #[inline(always)]
-    fn encode_request(&self) -> Result<Bytes, Status> {
-        self.encode().map_err(not_encoded)
+    fn encode_request(&self) -> Result<Packed, Status> {
+        self.__pack().map_err(not_encoded)
     }
 }
 
 /// Returns the bytes of a request of the method `M`.
 #[inline(always)]
-pub(super) fn encode<M: Method>(request: &M::Request) -> Result<Bytes, Status> {
+pub(super) fn encode<M: Method>(request: &M::Request) -> Result<Packed, Status> {
     encode_checked(M::__check_request(), request).map_err(not_encoded)
 }
 
@@ -57,17 +56,19 @@ impl<'a> Source<'a> {
     pub(super) fn keep(self) -> &'a OutboundRequest {
         match self {
             Self::Kept(request) => request,
-            Self::Own { request, .. } => request,
+            Self::Own { request, .. } => {
+                request.body.share();
+                request
+            }
         }
     }
 
-    /// Gives up a long body, which a connection has taken.
+    /// Gives up the body, which a connection has taken.
     #[inline]
     pub(super) fn release(&mut self) {
-        if let Self::Own { request, is_released, .. } = self
-            && request.body.len() > COPY_LEN_MAX
-        {
-            (request.body, *is_released) = (Bytes::new(), true);
+        if let Self::Own { request, is_released, .. } = self {
+            request.body = Packed::EMPTY;
+            *is_released = true;
         }
     }
 

@@ -6,13 +6,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
 use chinwag_core::endpoint::NoConnection;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
-use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{
-    Body, Code, Fingerprint, Headers, MethodName, Request, RequestError, Shape, Status,
+    Code, Fingerprint, Headers, MethodName, Request, RequestError, Shape, Status,
 };
 use chinwag_core::time::{Instant, Now};
 use tracing::Instrument;
@@ -29,6 +27,7 @@ use crate::link::state::Ended;
 use crate::link::state::ports::Port;
 use crate::link::stream_halves::End;
 use crate::message::answer::{HandlerFuture, depth_here};
+use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
@@ -61,7 +60,7 @@ pub(crate) struct OutboundRequest {
     pub(crate) method: &'static str,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) headers: Headers,
-    pub(crate) body: Bytes,
+    pub(crate) body: Packed,
     pub(crate) attachments: Attachments,
 }
 
@@ -299,11 +298,7 @@ impl Target {
             fingerprint: request.fingerprint,
             headers: request.headers.clone(),
             deadline: deadline.map(|deadline| deadline.since(now.mono)),
-            // A short one is copied anyway.
-            body: match request.body.len() {
-                0..=COPY_LEN_MAX => Body::Borrowed(&request.body),
-                _ => Body::Owned(request.body.clone()),
-            },
+            body: request.body.to_body(),
             attachments: &request.attachments,
             shape,
             chunk_len_max,
@@ -439,6 +434,6 @@ impl Target {
             depth,
             trace: None,
         };
-        Ok((endpoint, Parcel { caller, request: inbound, body: request.body.clone() }))
+        Ok((endpoint, Parcel { caller, request: inbound, body: request.body.to_bytes() }))
     }
 }

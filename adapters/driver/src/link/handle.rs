@@ -24,7 +24,7 @@ use crate::base::limits::{IDLE_MAX, IDLE_RETIRED_MAX};
 use crate::base::runtime::Runtime;
 use crate::base::state::NodeState;
 use crate::base::sync::{Bell, WaitList, lock};
-use crate::message::answer::Response;
+use crate::message::answer::Answer;
 
 /// Links that have stopped taking calls since the table was last used. A link adds itself, also
 /// under its own lock, where it could not take the table's.
@@ -150,19 +150,22 @@ impl Link {
         port: Option<&Arc<Port>>,
         waker: Option<&Waker>,
     ) -> Result<Begun, RequestError> {
-        let waker = waker.cloned();
-        let (id, entry, may_wait) = {
-            let mut state = self.state.lock();
-            state.admit_call()?;
-            let call = state.machine.request(now, request())?;
-            state.used_at = now.mono;
-            if let Some(port) = port {
-                state.ports.open(StreamRef::Call(call), port.clone());
-            }
-            (call, state.calls.begin(call, waker), state.machine.has_waiting_calls())
-        };
+        let mut waker = waker.cloned();
+        let begun = self.state.with(
+            #[inline(always)]
+            |state| {
+                state.admit_call()?;
+                let id = state.machine.request(now, request())?;
+                state.used_at = now.mono;
+                if let Some(port) = port {
+                    state.ports.open(StreamRef::Call(id), port.clone());
+                }
+                let entry = state.calls.begin(id, waker.take());
+                Ok(Begun { id, entry, may_wait: state.machine.has_waiting_calls() })
+            },
+        )?;
         self.bell.ring_after_unlock();
-        Ok(Begun { id, entry, may_wait })
+        Ok(begun)
     }
 
     /// Whether calls wait for room on it, or for the peer's hello.
@@ -261,40 +264,23 @@ impl Link {
         state.machine.awaits_go_away().then(|| state.machine.last_received())
     }
 
-    /// Answers a call of the peer. The caller may be gone by now: that changes nothing.
+    /// Answers a call of the peer. The caller may be gone by now: that changes nothing. Unless this
+    /// is the link's task, which writes next, ring the bell afterwards.
     #[inline]
-    pub(crate) fn respond(&self, now: Now, id: InboundId, answered: &Response) {
+    pub(crate) fn respond(&self, now: Now, id: InboundId, answer: &Answer) {
         let mut wakers = Vec::new();
-        let refused = {
-            let mut state = self.state.lock();
+        let refused = self.state.with(|state| {
             state.used_at = now.mono;
-            let refused = state.respond(now, id, answered, &mut wakers);
+            let refused = state.respond(now, id, answer, &mut wakers);
             self.gate.set(state.machine.are_answers_behind());
             refused
-        };
-        wakers.into_iter().for_each(Waker::wake);
-        refused.into_iter().for_each(log_unsent);
-        self.bell.ring_after_unlock();
-    }
-
-    /// Answers the calls of one batch, whose task writes next.
-    pub(crate) fn respond_all<'a>(
-        &self,
-        now: Now,
-        answers: impl Iterator<Item = (InboundId, &'a Response)>,
-    ) {
-        let (mut wakers, mut refused) = (Vec::new(), Vec::new());
-        {
-            let mut state = self.state.lock();
-            for (id, answered) in answers {
-                if let Some(error) = state.respond(now, id, answered, &mut wakers) {
-                    refused.push(error);
-                }
-            }
-            self.gate.set(state.machine.are_answers_behind());
+        });
+        if !wakers.is_empty() {
+            wakers.into_iter().for_each(Waker::wake);
         }
-        wakers.into_iter().for_each(Waker::wake);
-        refused.into_iter().for_each(log_unsent);
+        if let Some(error) = refused {
+            log_unsent(error);
+        }
     }
 
     /// The method that the peer has given this number.
@@ -354,6 +340,7 @@ impl Link {
     }
 }
 
+#[cold]
 fn log_unsent(error: RespondError) {
     tracing::debug!(target: "chinwag::call", %error, "an answer was not sent");
 }

@@ -220,7 +220,7 @@ impl<B: Body> Outgoing<B> {
     pub async fn send_with(&mut self, chunk: &B, attachments: &[Bytes]) -> Result<(), Status> {
         let not_encoded =
             |error| Status::new(Code::Internal, format!("chunk not encoded: {error}"));
-        let body = encode_checked(self.check, chunk).map_err(not_encoded)?;
+        let body = Bytes::from(encode_checked(self.check, chunk).map_err(not_encoded)?);
         let sent = poll_fn(|cx| self.end.poll_send(cx, &body, attachments)).await;
         sent.map_err(|status| self.deadline.explain(status))?;
         self.meter.sent(body.len() + attachments.iter().map(Bytes::len).sum::<usize>());

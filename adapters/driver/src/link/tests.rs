@@ -65,7 +65,7 @@ impl Answers {
         if shape.is_streaming() {
             lock(&self.answerer.ends).extend(RemoteEnd::of_inbound(&self.link, id));
         } else if text.starts_with("echo") {
-            let result = Ok(body.clone());
+            let result = Ok(body.clone().into());
             let response =
                 Response { headers: Headers::new(), attachments: Vec::new().into(), result };
             self.link.respond(now, id, &response);

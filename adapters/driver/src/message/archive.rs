@@ -1,13 +1,17 @@
 //! How a typed message becomes bytes, and where the memory for that comes from.
 //!
 //! ```text
-//!   short: a thread's scratch buffer --copied--> a thread's chunk, many messages to an allocation
+//!   short: a thread's scratch buffer --copied--> the connection's buffer
+//!                        if it is kept --copied--> a thread's chunk, many messages to an allocation
 //!   long:  the scratch buffer itself, given away; the next one is one that came back
 //! ```
 
 use std::cell::Cell;
+use std::ops::Deref;
+use std::sync::{Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
+use chinwag_core::rpc::Body;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 use rkyv::api::high::to_bytes_in_with_alloc;
 use rkyv::rancor::Error;
@@ -27,8 +31,9 @@ const HINT_MAX: usize = 2 * 1024 * 1024;
 #[derive(Default)]
 struct Scratch {
     archive: Buffer,
-    /// rkyv's own scratch space, which it would otherwise look for in another thread-local.
-    arena: Arena,
+    /// rkyv's own scratch space, which it would otherwise look for in another thread-local. The
+    /// mutex is never locked: it makes a [`Packed`] `Sync`.
+    arena: Mutex<Arena>,
     /// The rest of the chunk.
     chunk: BytesMut,
     /// The length that the next long message is expected to have. It falls by half at most, so that
@@ -41,40 +46,137 @@ thread_local! {
     static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
 }
 
-/// `payload` as bytes.
+/// The bytes of a message on their way to a connection.
+pub struct Packed(Place);
+
+enum Place {
+    /// A short archive that still lies in its thread's scratch buffer.
+    Scratch(ScratchGuard),
+    Shared(Bytes),
+}
+
+/// A thread's [`Scratch`] while it is in use. Its drop gives that to the thread which runs it.
+struct ScratchGuard(Option<Box<Scratch>>);
+
+/// Encodes `payload`. Drop or [share](Packed::share) the result before any wait: until then, other
+/// messages of this thread need a new scratch buffer.
 #[inline(always)]
-pub(crate) fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
-    let mut scratch = SCRATCH.take().unwrap_or_default();
-    let encoded = scratch.encode(payload);
-    SCRATCH.set(Some(scratch));
-    encoded
+pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
+    let mut guard = ScratchGuard(SCRATCH.take());
+    let scratch = guard.0.get_or_insert_default();
+    scratch.encode(payload)?;
+    if scratch.archive.len() > COPY_LEN_MAX {
+        return Ok(scratch.share().into());
+    }
+    Ok(Packed(Place::Scratch(guard)))
+}
+
+impl Packed {
+    pub(crate) const EMPTY: Self = Self(Place::Shared(Bytes::new()));
+
+    /// Copies the bytes out of the scratch buffer, if they are there.
+    #[inline]
+    pub(crate) fn share(&mut self) {
+        if let Place::Scratch(guard) = &mut self.0 {
+            self.0 = Place::Shared(guard.copy());
+        }
+    }
+
+    /// Returns bytes that can be kept.
+    pub(crate) fn to_bytes(&self) -> Bytes {
+        match &self.0 {
+            Place::Scratch(_) => Bytes::copy_from_slice(self),
+            Place::Shared(bytes) => bytes.clone(),
+        }
+    }
+
+    /// Returns the body for a connection, which copies a short one anyway.
+    #[inline]
+    pub(crate) fn to_body(&self) -> Body<'_> {
+        match &self.0 {
+            Place::Shared(bytes) if bytes.len() > COPY_LEN_MAX => Body::Owned(bytes.clone()),
+            _ => Body::Borrowed(self),
+        }
+    }
+}
+
+impl Deref for Packed {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match &self.0 {
+            Place::Scratch(guard) => guard.0.as_ref().map_or(&[], |scratch| &scratch.archive),
+            Place::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Clone for Packed {
+    fn clone(&self) -> Self {
+        self.to_bytes().into()
+    }
+}
+
+impl From<Bytes> for Packed {
+    #[inline]
+    fn from(bytes: Bytes) -> Self {
+        Self(Place::Shared(bytes))
+    }
+}
+
+impl From<Packed> for Bytes {
+    #[inline]
+    fn from(packed: Packed) -> Self {
+        match packed.0 {
+            Place::Scratch(mut guard) => guard.copy(),
+            Place::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl ScratchGuard {
+    #[inline]
+    fn copy(&mut self) -> Bytes {
+        self.0.as_mut().map(|scratch| scratch.copy()).unwrap_or_default()
+    }
+}
+
+impl Drop for ScratchGuard {
+    #[inline]
+    fn drop(&mut self) {
+        // A thread that is ending has no place for it.
+        _ = SCRATCH.try_with(|place| self.0 = place.replace(self.0.take()));
+    }
 }
 
 /// Returns why `payload` was not encoded.
 #[cold]
 pub fn explain_payload<T: Payload>(payload: &T, error: &Error) -> String {
-    cause::explain(error, &|| drop(encode(payload)))
+    cause::explain(error, &|| drop(pack(payload)))
 }
 
 impl Scratch {
     #[inline(always)]
-    fn encode<T: Payload>(&mut self, payload: &T) -> Result<Bytes, Error> {
+    fn encode<T: Payload>(&mut self, payload: &T) -> Result<(), Error> {
         if self.archive.capacity() < self.hint {
             self.archive = buffers::take(self.hint);
         }
         let mut buffer = std::mem::take(&mut self.archive);
         buffer.clear();
-        let buffer = to_bytes_in_with_alloc::<_, _, Error>(payload, buffer, self.arena.acquire())?;
-        if buffer.len() > COPY_LEN_MAX {
-            return Ok(self.share(buffer));
-        }
-        self.archive = buffer;
-        Ok(self.copy())
+        self.archive = to_bytes_in_with_alloc(payload, buffer, self.arena().acquire())?;
+        Ok(())
+    }
+
+    #[inline]
+    fn arena(&mut self) -> &mut Arena {
+        self.arena.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Gives the buffer of a long message away.
-    fn share(&mut self, mut buffer: Buffer) -> Bytes {
-        self.arena.shrink();
+    fn share(&mut self) -> Bytes {
+        let mut buffer = std::mem::take(&mut self.archive);
+        self.arena().shrink();
         self.hint = buffer.len().max(self.hint / 2).min(HINT_MAX);
         // A message that waits must not hold many times its length.
         if buffer.len() < buffer.capacity() / 4 {
@@ -100,6 +202,24 @@ impl Scratch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn encode<T: Payload>(payload: &T) -> Result<Bytes, Error> {
+        pack(payload).map(Bytes::from)
+    }
+
+    #[test]
+    fn a_message_in_the_scratch_buffer_outlasts_others_and_its_thread() {
+        let first = std::thread::scope(|scope| {
+            let packing = scope.spawn(|| {
+                let first = pack(&vec![1_u8; 100]).expect("bytes");
+                drop(pack(&vec![2_u8; 100]));
+                first
+            });
+            packing.join().expect("it packs")
+        });
+        assert_eq!(first[..], encode(&vec![1_u8; 100]).expect("bytes")[..]);
+        assert_eq!(first.clone()[..], first[..]);
+    }
 
     #[test]
     fn messages_of_any_length_are_what_rkyv_makes_of_them() {

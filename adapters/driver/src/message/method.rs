@@ -14,6 +14,7 @@ use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Archived, Serialize};
 
+use crate::message::archive::Packed;
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
 use crate::message::view::{ALIGN, View};
@@ -54,6 +55,13 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     #[doc(hidden)]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
+    /// The same for a sender that hands them to a connection at once.
+    #[doc(hidden)]
+    #[inline]
+    fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
+        self.encode().map(Packed::from)
+    }
+
     /// What the bytes are, once they are known to be that.
     #[doc(hidden)]
     fn receive(bytes: Bytes) -> Result<Self::Received, Malformed>;
@@ -64,9 +72,9 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
 pub(crate) fn encode_checked<B: Body>(
     check: Check<B>,
     body: &B,
-) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
     width::check(check, body)?;
-    body.encode()
+    body.__pack()
 }
 
 /// What the receiver of a `B` gets: a [`View`] of a typed body, [`Bytes`] of a raw one.
@@ -79,8 +87,13 @@ impl<T: Payload> Body for T {
 
     #[inline]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+        self.__pack().map(Bytes::from)
+    }
+
+    #[inline(always)]
+    fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
         width::check_exact(self)?;
-        archive::encode(self).map_err(|error| archive::explain_payload(self, &error).into())
+        archive::pack(self).map_err(|error| archive::explain_payload(self, &error).into())
     }
 
     #[inline]

@@ -167,7 +167,7 @@ impl Guest {
             method,
             fingerprint: raw_fingerprint(method),
             headers: Headers::new(),
-            body: body.into(),
+            body: Into::<Bytes>::into(body).into(),
             attachments: Vec::new().into(),
         };
         target.send_with(&request, None).await.map(|reply| reply.body)

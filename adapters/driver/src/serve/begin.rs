@@ -10,7 +10,7 @@ use tracing::Instrument;
 
 use crate::base::runtime::{Alarm, BoxFuture};
 use crate::link::stream_halves::End;
-use crate::message::answer::{HandlerFuture, Response};
+use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::SharedRef;
@@ -47,15 +47,15 @@ pub(crate) fn begin(
 fn until(
     shared: SharedRef,
     deadline: Instant,
-    mut handling: BoxFuture<Response>,
-) -> impl Future<Output = Response> {
+    mut handling: BoxFuture<Answer>,
+) -> impl Future<Output = Answer> {
     let mut alarm = None;
     poll_fn(move |cx| {
         if let Poll::Ready(response) = handling.as_mut().poll(cx) {
             return Poll::Ready(response);
         }
         let alarm = alarm.get_or_insert_with(|| Alarm::new(&*shared.node.runtime));
-        alarm.poll(cx, Some(deadline)).map(|()| Response::late())
+        alarm.poll(cx, Some(deadline)).map(|()| Answer::late())
     })
 }
 
@@ -68,7 +68,7 @@ fn boxed_watched(
     request: InboundRequest,
     body: Bytes,
     end: Option<End>,
-) -> BoxFuture<Response> {
+) -> BoxFuture<Answer> {
     Box::pin(begin_watched(shared.clone(), endpoint, *caller, request, body, end))
 }
 
@@ -80,7 +80,7 @@ async fn begin_watched(
     mut request: InboundRequest,
     body: Bytes,
     end: Option<End>,
-) -> Response {
+) -> Answer {
     let call = CallInfo {
         role: Role::Inbound,
         service: endpoint.about().service,

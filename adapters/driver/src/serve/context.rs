@@ -12,7 +12,8 @@ use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::sync::lock;
-use crate::message::answer::Response;
+use crate::message::answer::Answer;
+use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::shared::SharedRef;
 use crate::stats::trace::TraceContext;
@@ -76,23 +77,23 @@ impl Context {
 
     /// The answer, with what goes back beside it. What a clone adds after this is lost.
     #[inline]
-    pub(crate) fn answer(&self, result: Result<Bytes, Status>) -> Response {
+    pub(crate) fn answer(&self, result: Result<Packed, Status>) -> Answer {
         match result {
             Ok(_) if self.beside.get().is_none() => {
-                Response { headers: Headers::new(), attachments: Attachments::NONE, result }
+                Answer { headers: Headers::new(), attachments: Attachments::NONE, result }
             }
             _ => self.answer_with_headers(result),
         }
     }
 
-    fn answer_with_headers(&self, result: Result<Bytes, Status>) -> Response {
+    fn answer_with_headers(&self, result: Result<Packed, Status>) -> Answer {
         let beside = self.beside.get().map(|beside| std::mem::take(&mut *lock(beside)));
         let Beside { mut headers, attachments } = beside.unwrap_or_default();
         let result = result.map_err(|status| match status.add_errors_to(&mut headers) {
             Ok(()) => status,
             Err(why) => Status::new(Code::TooLarge, format!("the handler's error: {why}")),
         });
-        Response { headers, attachments: attachments.into(), result }
+        Answer { headers, attachments: attachments.into(), result }
     }
 
     /// Who calls. Without security this is the caller's own word.

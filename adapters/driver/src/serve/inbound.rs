@@ -21,13 +21,12 @@ use chinwag_core::time::Now;
 use super::arrivals::{Arrivals, Delivery};
 use super::one_way::Parcel;
 use super::tasks::{Begun, Tasks};
-use crate::base::limits::{BATCH_ANSWERS_LEN_MAX, LONG_BATCH, UNTIMED_MAX};
+use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
 use crate::link::streams::RemoteEnd;
-use crate::message::answer::Response;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::{About, Endpoint, MethodCache, shaped};
@@ -43,12 +42,8 @@ struct InboundCalls {
     tasks: Tasks,
     /// Methods of this node that the peer has named.
     known: MethodCache,
-    replies: Vec<Reply>,
-    /// Bytes of them.
-    replies_len: usize,
-    /// Methods whose handlers ran in place in this batch, by the peer's numbers. Few are in it
-    /// twice.
-    in_place: Vec<u16>,
+    /// Methods whose handlers ran in place in this batch. Few are in it twice.
+    in_place: Vec<InPlace>,
     /// Handlers that ran in place in this batch.
     ran_in_place: u32,
     /// Of the batch, and not yet among the node's.
@@ -57,12 +52,13 @@ struct InboundCalls {
     arrivals: Arrivals,
 }
 
-/// The answer of a handler that did not wait.
-struct Reply {
-    id: InboundId,
-    /// The method, if there was one to call.
-    method_id: Option<u16>,
-    response: Response,
+/// Handlers of one method that ran in place, one after the other.
+struct InPlace {
+    /// The peer's number for the method.
+    method_id: u16,
+    /// The calls that they have answered there, and the bytes of the answers.
+    answered: u64,
+    answered_len: usize,
 }
 
 impl Serve for Shared {
@@ -126,16 +122,13 @@ impl Inbound for InboundCalls {
 
 impl InboundCalls {
     fn new(shared: SharedRef, link: Arc<Link>) -> Self {
-        let (known, replies) = (MethodCache::default(), Vec::new());
         Self {
             tasks: Tasks::new(shared.clone(), link.clone()),
             arrivals: Arrivals::new(shared.clone(), link.clone()),
             shared,
             link,
             caller: None,
-            known,
-            replies,
-            replies_len: 0,
+            known: MethodCache::default(),
             in_place: Vec::new(),
             ran_in_place: 0,
             calls_in: 0,
@@ -163,13 +156,15 @@ impl InboundCalls {
         self.tasks.trim(now.mono);
         self.arrivals.end_batch(now);
         if self.in_place.is_empty() {
-            self.respond(now, Duration::ZERO);
             return;
         }
         let took = self.time_batch(now);
-        self.in_place.clear();
         self.ran_in_place = 0;
-        self.respond(now, took);
+        for InPlace { method_id, answered, answered_len } in self.in_place.drain(..) {
+            if let Some(meter) = self.known.meter(method_id).filter(|_| answered > 0) {
+                meter.answered(answered, answered_len, took);
+            }
+        }
     }
 
     /// Returns how long the batch has taken so far. If that is long, the methods that ran in place
@@ -177,26 +172,10 @@ impl InboundCalls {
     fn time_batch(&self, now: Now) -> Duration {
         let took = self.shared.node.runtime.now().mono.since(now.mono);
         if took >= LONG_BATCH {
-            let methods = self.in_place.iter().filter_map(|&id| self.known.get(id));
+            let methods = self.in_place.iter().filter_map(|it| self.known.get(it.method_id));
             methods.for_each(|endpoint| endpoint.about().pace.mark_long());
         }
         took
-    }
-
-    fn respond(&mut self, now: Now, took: Duration) {
-        if self.replies.is_empty() {
-            return;
-        }
-        for replies in self.replies.chunk_by(|one, next| one.method_id == next.method_id) {
-            if let Some(meter) = replies[0].method_id.and_then(|id| self.known.meter(id)) {
-                let responses = replies.iter().map(|reply| &reply.response);
-                meter.end_all(responses.map(|response| (response.error(), response.len())), took);
-            }
-        }
-        let replies = self.replies.iter();
-        self.link.respond_all(now, replies.map(|reply| (reply.id, &reply.response)));
-        self.replies.clear();
-        self.replies_len = 0;
     }
 
     /// Why a call is turned away before anybody looks at it.
@@ -213,8 +192,8 @@ impl InboundCalls {
     }
 
     #[cold]
-    fn refuse(&mut self, id: InboundId, status: Status) {
-        self.replies.push(Reply { id, method_id: None, response: status.into() });
+    fn refuse(&self, now: Now, id: InboundId, status: Status) {
+        self.link.respond(now, id, &status.into());
     }
 
     #[inline(always)]
@@ -233,11 +212,12 @@ impl InboundCalls {
     }
 
     #[inline]
-    fn note_in_place(&mut self, method_id: u16) {
+    fn note_in_place(&mut self, method_id: u16) -> &mut InPlace {
         self.ran_in_place += 1;
-        if self.in_place.last() != Some(&method_id) {
-            self.in_place.push(method_id);
+        if self.in_place.last().is_none_or(|last| last.method_id != method_id) {
+            self.in_place.push(InPlace { method_id, answered: 0, answered_len: 0 });
         }
+        self.in_place.last_mut().expect("it is pushed above")
     }
 
     #[inline(always)]
@@ -254,10 +234,10 @@ impl InboundCalls {
         }
         self.calls_in += 1;
         let endpoint = match self.refusal(request.depth) {
-            Some((code, why)) => return self.refuse(id, Status::never_ran(code, why)),
+            Some((code, why)) => return self.refuse(now, id, Status::never_ran(code, why)),
             None => match self.endpoint(method_id, shape) {
                 Ok(endpoint) => endpoint,
-                Err(status) => return self.refuse(id, status),
+                Err(status) => return self.refuse(now, id, status),
             },
         };
         let about = endpoint.about();
@@ -280,22 +260,27 @@ impl InboundCalls {
                 is_polled: false,
             });
         }
-        self.note_in_place(method_id);
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(self.tasks.waker()));
-        let Poll::Ready(response) = polled else {
+        let in_place = self.note_in_place(method_id);
+        let Poll::Ready(answer) = &polled else {
             let endpoint = self.known.get(method_id).expect("the handler keeps its method alive");
             return self.keep_running(Begun { future, id, endpoint, at, entrant, is_polled: true });
         };
-        let len = response.len();
+        let len = answer.len();
+        in_place.answered += 1;
+        in_place.answered_len += len;
+        if let Some(code) = answer.error()
+            && let Some(meter) = self.known.meter(method_id)
+        {
+            meter.failed(code);
+        }
+        self.link.respond(now, id, answer);
         if len > COPY_LEN_MAX
             && let Some(endpoint) = self.known.get(method_id)
         {
             endpoint.about().pace.answered(len);
-        }
-        self.replies_len += len;
-        self.replies.push(Reply { id, method_id: Some(method_id), response });
-        if self.replies_len >= BATCH_ANSWERS_LEN_MAX {
-            self.respond(now, self.time_batch(now));
+            // Long answers take time, so the clock is read after each.
+            self.time_batch(now);
         }
     }
 

@@ -3,11 +3,12 @@
 use std::sync::{Arc, Weak};
 
 use chinwag_core::rpc::Code;
-use chinwag_core::time::Now;
+use chinwag_core::time::{Instant, Now};
 
 use super::mailbox::{Confirm, Mailbox, Queued};
 use super::one_way::{Opener, Pause};
 use super::shared::SharedRef;
+use crate::base::limits::RECEIPT_INTERVAL;
 use crate::base::owned_task::OwnedTask;
 use crate::base::unfinished::Work;
 use crate::link::handle::Link;
@@ -19,6 +20,8 @@ pub(super) struct MailboxTask {
     /// The link of the last message without a number, and the counts that its peer lacks.
     link: Weak<Link>,
     counts: Counts,
+    /// When a streak of short handlers is confirmed next.
+    report_at: Instant,
     has_emptied: bool,
     _work: Work,
 }
@@ -38,6 +41,7 @@ impl MailboxTask {
             mailbox,
             link: Weak::new(),
             counts: Counts::default(),
+            report_at: Instant::ZERO,
             has_emptied: false,
             _work: shared.node.one_ways.begin(),
         };
@@ -50,7 +54,9 @@ impl MailboxTask {
         while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
             let Queued { method, parcel, confirm, .. } = queued;
             if opener.is_tired() {
-                self.report(Pause::Begins);
+                if opener.was_long || self.shared.node.runtime.now().mono >= self.report_at {
+                    self.report(Pause::Begins);
+                }
                 opener.pace().await;
             }
             let refusal = opener.open(method.name(), parcel, |pause| self.report(pause)).await;
@@ -74,6 +80,7 @@ impl MailboxTask {
     /// Tells the sender what has been settled.
     fn report(&mut self, pause: Pause) {
         let now = self.shared.node.runtime.now();
+        self.report_at = now.mono + RECEIPT_INTERVAL;
         let is_moving = pause == Pause::Moving;
         self.mailbox.report(now, None, |it, _| if is_moving { it.moving() } else { it });
         let mut counts = std::mem::take(&mut self.counts);

@@ -22,6 +22,7 @@ use crate::base::owned_task::OwnedTask;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
+use crate::message::archive::Packed;
 use crate::stats::meter::Meter;
 
 /// How often a sender is told that the handlers before its message still make progress.
@@ -54,6 +55,8 @@ pub(crate) struct Opener {
     method: LastMethod,
     /// Handlers since the last yield. A long one counts as a whole streak.
     streak: u32,
+    /// Whether the last handler was long, or of a method that is not known to be short.
+    pub(super) was_long: bool,
     /// The service of the last message, and for how long its messages in a row have waited.
     service: &'static str,
     waited: Duration,
@@ -70,6 +73,7 @@ impl Opener {
             handlers,
             method: LastMethod::default(),
             streak: 0,
+            was_long: false,
             service: "",
             waited: Duration::ZERO,
         }
@@ -141,7 +145,8 @@ impl Opener {
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
-        if is_long || !about.pace.is_short() {
+        self.was_long = is_long || !about.pace.is_short();
+        if self.was_long {
             self.streak = STREAK_MAX;
         }
         refusal
@@ -277,7 +282,7 @@ fn count(meter: &Meter, parcel: &Parcel) -> usize {
 
 /// Counts and logs the failure of a handler. Returns its code, unless the handler has begun.
 #[inline]
-fn ended(meter: &Meter, result: &Result<Bytes, Status>) -> Option<Code> {
+fn ended(meter: &Meter, result: &Result<Packed, Status>) -> Option<Code> {
     let status = result.as_ref().err()?;
     let code = failed(Some(meter), status);
     (!status.may_have_run()).then_some(code)

@@ -20,7 +20,8 @@ use crate::base::scope::Scope;
 use crate::base::streak::yield_now;
 use crate::base::sync::lock;
 use crate::link::stream_halves::{End, Incoming, Outgoing};
-use crate::message::answer::Response;
+use crate::message::answer::Answer;
+use crate::message::archive::Packed;
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
 use crate::message::method::{
@@ -44,7 +45,7 @@ pub(crate) trait Endpoint: Send + Sync {
         request: InboundRequest,
         body: Bytes,
         end: Option<End>,
-    ) -> BoxFuture<Response>;
+    ) -> BoxFuture<Answer>;
     fn about(&self) -> &About;
 }
 
@@ -163,7 +164,7 @@ impl<S: Handler<M>, M: Method> Endpoint for Offered<S, M> {
         request: InboundRequest,
         body: Bytes,
         _: Option<End>,
-    ) -> BoxFuture<Response> {
+    ) -> BoxFuture<Answer> {
         // Unlike `Box::pin`, this does not build the future on the stack and copy all of it.
         let place = Box::new_uninit();
         let cx = Context::new(shared, caller, request);
@@ -204,7 +205,7 @@ impl<S: StreamHandler<M>, M: Streaming> Endpoint for Streamed<S, M> {
         request: InboundRequest,
         body: Bytes,
         end: Option<End>,
-    ) -> BoxFuture<Response> {
+    ) -> BoxFuture<Answer> {
         let cx = Context::new(shared, caller, request);
         Box::pin(async move {
             let Some(end) = end else {
@@ -238,7 +239,7 @@ fn not_received(malformed: &Malformed) -> Status {
 /// from a nested call, of which that is true: the caller would ask again, and the handler would run
 /// twice (`docs/protocol.md` §5.5.3).
 #[inline]
-fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Bytes, Status> {
+fn handled<M: Method>(result: Result<M::Reply, Status>) -> Result<Packed, Status> {
     let not_encoded = |error| Status::new(Code::Internal, format!("reply not encoded: {error}"));
     let encode = |reply| encode_checked(M::__check_reply(), &reply).map_err(not_encoded);
     result.map_err(Status::having_run).and_then(encode)

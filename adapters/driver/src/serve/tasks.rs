@@ -19,7 +19,7 @@ use crate::base::limits::{IDLE_TASKS_INTERVAL, IDLE_TASKS_MAX};
 use crate::base::sync::lock;
 use crate::link::gate::Entrant;
 use crate::link::handle::Link;
-use crate::message::answer::{HandlerFuture, Response};
+use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::registry::Endpoint;
 use crate::serve::shared::SharedRef;
 
@@ -221,7 +221,7 @@ impl Home {
 
     /// The first poll of a handler, which shows how long the method's handlers take.
     #[inline(never)]
-    fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Response> {
+    fn poll_first(&self, cx: &mut Context<'_>, begun: &mut Begun) -> Poll<Answer> {
         let about = begun.endpoint.about();
         if about.pace.answers_large() {
             ready!(self.link.gate.poll(cx, &mut begun.entrant, &self.link.bell));
@@ -299,13 +299,15 @@ impl Future for HandlerTask {
         });
         let now = home.shared.node.runtime.now();
         let (id, about, len) = (begun.id, begun.endpoint.about(), response.len());
-        about.meter.end_all(std::iter::once((response.error(), len)), now.mono.since(begun.at));
+        about.meter.answered(1, len, now.mono.since(begun.at));
+        response.error().into_iter().for_each(|code| about.meter.failed(code));
         about.pace.answered(len);
         home.release(begun);
         let _ended = held.take();
         // Before the answer, which may bring the next call.
         let is_kept = home.keep(Idle { seat: seat.clone(), waker: cx.waker().clone() });
         home.link.respond(now, id, &response);
+        home.link.bell.ring_after_unlock();
         if is_kept { Poll::Pending } else { Poll::Ready(()) }
     }
 }

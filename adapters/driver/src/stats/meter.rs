@@ -78,23 +78,13 @@ impl Meter {
         }
     }
 
-    /// Counts calls that have ended together. Each is given by its error and its answer's length.
-    #[inline(always)]
-    pub(crate) fn end_all(
-        &self,
-        calls: impl Iterator<Item = (Option<Code>, usize)>,
-        took: Duration,
-    ) {
-        let (mut count, mut sent) = (0, 0);
-        for (error, len) in calls {
-            (count, sent) = (count + 1, sent + len);
-            if let Some(code) = error {
-                self.failed(code);
-            }
-        }
+    /// Counts calls that have ended together, with answers of `len` bytes in all. Their
+    /// [failures](Self::failed) are counted apart.
+    #[inline]
+    pub(crate) fn answered(&self, count: u64, len: usize, took: Duration) {
         let shard = self.shard();
         shard.latency.record_many(count, took);
-        shard.bytes_out.add(sent as u64);
+        shard.bytes_out.add(len as u64);
     }
 
     pub(crate) fn one_way(&self) {

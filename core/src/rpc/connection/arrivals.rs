@@ -2,7 +2,6 @@
 
 use alloc::format;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -99,7 +98,7 @@ impl Connection {
         if let Some((code, why)) = self.refusal(header.call) {
             return self.reject(now, header, code, why);
         }
-        let deadline = timeout.map(|micros| since + Duration::from_micros(micros));
+        let deadline = timeout.map(|micros| since.after_micros(micros));
         // `docs/protocol.md` §5.4.6
         if deadline.is_some_and(|at| at <= now.mono) {
             let why = "the deadline passed on the way";
@@ -166,7 +165,7 @@ impl Connection {
         let charge = self.charges.take(frame.header);
         let Frame { header, extension, body, since } = frame;
         self.stamps.observe(now, extension.stamp);
-        let deadline = extension.timeout.map(|micros| since + Duration::from_micros(micros));
+        let deadline = extension.timeout.map(|micros| since.after_micros(micros));
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;

@@ -41,8 +41,7 @@ impl Connection {
                     }
                     let body = receiver.take_plain(plain, &mut run);
                     self.stamps.observe(now, stamp);
-                    let deadline =
-                        (timeout != NO_TIMEOUT).then(|| now.mono + Duration::from_micros(timeout));
+                    let deadline = (timeout != NO_TIMEOUT).then(|| now.mono.after_micros(timeout));
                     let (shape, chunk_len_max) = (Shape::UNARY, 0);
                     let request = InboundRequest { stamp, deadline, shape, chunk_len_max };
                     self.open_request(now, header, request, Headers::new(), body, Vec::new());

@@ -97,6 +97,8 @@ impl Code {
 
 /// How far a failed call got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// As wide as the padding that it would leave, so that a `Result` moves in whole words.
+#[repr(u32)]
 enum Reach {
     NeverSent,
     NeverRan,

@@ -318,5 +318,6 @@ pub(crate) fn failed(call: u32, status: &Status) -> FrameHeader {
 /// A timeout as it travels: whole microseconds, rounded down, so that it only shrinks (§5.3.4).
 /// More than the field holds is the largest that is not "none".
 pub(crate) fn micros(timeout: Duration) -> u64 {
-    u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX).min(u64::MAX - 1)
+    let whole = timeout.as_secs().saturating_mul(1_000_000);
+    whole.saturating_add(timeout.subsec_micros().into()).min(u64::MAX - 1)
 }

@@ -27,6 +27,18 @@ impl Guarded {
         Locked(Some(lock(&self.0)))
     }
 
+    /// Runs `change` under the lock. Every call comes here, and the drop of a [`Locked`] is not
+    /// inlined.
+    #[inline(always)]
+    pub(in crate::link) fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = lock(&self.0);
+        let result = change(&mut state);
+        if state.machine.has_trash() {
+            drop(Locked(Some(state)));
+        }
+        result
+    }
+
     /// Runs `change` on this state and on `next`. This link must have stopped taking calls before
     /// `next` was found to take them, so two links never lock each other in opposite orders.
     pub(in crate::link) fn with_next<T>(

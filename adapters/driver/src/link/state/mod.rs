@@ -16,10 +16,9 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use chinwag_core::membership::Destination;
-use chinwag_core::rpc::config::COPY_LEN_MAX;
 use chinwag_core::rpc::{
-    Body, CallId, CloseReason, Code, Connection, Event, Held, InboundId, RequestError,
-    RespondError, Status, StreamRef,
+    CallId, CloseReason, Code, Connection, Event, Held, InboundId, RequestError, RespondError,
+    Status, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 
@@ -27,7 +26,8 @@ use self::calls::Calls;
 use self::mail::Mail;
 use self::ports::Ports;
 use crate::base::pipe::Arrival;
-use crate::message::answer::Response;
+use crate::message::answer::{Answer, Response};
+use crate::message::archive::Packed;
 
 /// How a call ended, and when its connection heard of it.
 pub(crate) type Ended = (Instant, Response);
@@ -200,16 +200,12 @@ impl State {
         &mut self,
         now: Now,
         id: InboundId,
-        answered: &Response,
+        answered: &Answer,
         wakers: &mut Vec<Waker>,
     ) -> Option<RespondError> {
         self.end_stream(now, StreamRef::Inbound(id), None, wakers);
         let Response { headers, attachments, result } = answered;
-        let result = match result {
-            Ok(body) if body.len() <= COPY_LEN_MAX => Ok(Body::Borrowed(body)),
-            Ok(body) => Ok(Body::Owned(body.clone())),
-            Err(status) => Err(status.clone()),
-        };
+        let result = result.as_ref().map(Packed::to_body).map_err(Status::clone);
         self.machine.respond_with(now, id, headers, attachments, result).err()
     }
 
