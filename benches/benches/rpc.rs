@@ -1,5 +1,5 @@
 //! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
-//! baseline (`floor`) and, with `--features peers`, other frameworks. About two minutes.
+//! baseline (`floor`) and, with `--features peers`, other frameworks. About six minutes.
 //!
 //! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
 //! it (`--alone` without the floor, for a profiler); `-- --json FILE` for every value.
@@ -13,7 +13,7 @@ use clap::Parser;
 #[derive(Parser)]
 #[command(about = "Calls over loopback TCP, beside a minimal baseline")]
 struct Args {
-    /// Rounds of all cells [default: 5; --quick: 3]
+    /// Rounds of all cells [default: 9; --quick: 3]
     #[arg(long)]
     rounds: Option<usize>,
     /// Milliseconds a cell [default: 100; --quick: 40]
@@ -35,7 +35,7 @@ fn main() {
     let (rounds, time) = match (args.common.test, args.common.quick) {
         (true, _) => (1, 2),
         (_, true) => (3, 40),
-        _ => (5, 100),
+        _ => (9, 100),
     };
     let plan = Plan {
         rounds: args.rounds.unwrap_or(rounds).max(1),

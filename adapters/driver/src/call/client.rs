@@ -193,7 +193,8 @@ impl<S: Service> Client<S> {
 
     /// Waits until the handlers of all one-way messages have begun that this node has accepted for
     /// the service's mailbox at the member, through whichever client. Timeouts are as for
-    /// [`Client::send`].
+    /// [`Client::send`]. The member confirms messages in batches, after the first polls of their
+    /// handlers, so a handler that blocks its thread delays the flush.
     ///
     /// # Errors
     /// `DeadlineExceeded` if messages still wait; they stay queued. Otherwise, how many messages
