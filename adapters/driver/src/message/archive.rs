@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   short: a thread's scratch buffer --copied--> the connection's buffer
-//!                        if it is kept --copied--> a thread's chunk, many messages to an allocation
+//!   kept:  a thread's scratch buffer --copied--> a thread's chunk, many messages to an allocation
 //!   long:  the scratch buffer itself, given away; the next one is one that came back
 //! ```
 
