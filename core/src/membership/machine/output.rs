@@ -271,7 +271,8 @@ impl Encoder<'_> {
                     encode::finer(buf, &finer);
                 }
                 let buckets = self.sync.digest(self.claims.table(), *is_joining);
-                let digest = Digest::Buckets(&buckets.map(u64::to_le_bytes));
+                let buckets = buckets.map(u64::to_le_bytes);
+                let digest = Digest::Buckets(&buckets);
                 self.write_sync_request(*exchange, *is_joining, digest, buf);
             }
             Body::ShortSyncRequest { exchange } => {
