@@ -149,6 +149,24 @@ fn loss_that_never_ends_and_a_pause_excuse_nothing_and_fail_nothing() {
     assert_eq!(found.false_deaths, 0);
 }
 
+/// Nodes change their metadata when they find that UDP works again. In these seeds gossip skips a
+/// member with that change, and an exchange has to bring it.
+#[test]
+fn the_calm_waits_until_all_know_that_a_udp_block_is_over() {
+    let plan = r#"{ "faults": [{ "at": "5s", "for": "15s", "fault":
+        { "link": { "from": [], "to": [], "quality": { "no_datagrams": true } } } }] }"#;
+    let plan = Plan::parse(plan, 5).expect("a plan");
+    let scenario = Scenario {
+        nodes: 5,
+        span: nanos(Duration::from_secs(20)),
+        faults: Faults::These(plan.clone()),
+        ..Scenario::default()
+    };
+    for seed in [488, 8_460, 23_573, 25_059, 26_810, 31_057] {
+        assert_holds(&search(&scenario, seed..seed + 1, 1, Twice::All, 1, &|_| {}), &plan);
+    }
+}
+
 #[test]
 fn the_mild_swarm_holds_and_excuses_nothing() {
     for (level, seeds) in [(Level::Protocol, 0..200), (Level::Node, 0..12)] {

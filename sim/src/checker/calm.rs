@@ -44,13 +44,25 @@ pub(crate) trait Simulation {
         self.run_until(span)
     }
 
+    /// Names a node that still says that its datagrams are blocked, although they pass. Its
+    /// metadata has yet to change, so agreement on it is not the end.
+    fn still_blocked(&self, plan: &Plan) -> Option<String> {
+        let well = self.well_views();
+        // Only the answer of another member ends a block.
+        if well.len() < 2 || plan.disturbs_for_ever() {
+            return None;
+        }
+        let (node, _) = well.iter().find(|(_, view)| view.own().has("chinwag.udp", "blocked"))?;
+        Some(format!("node {node} still says that its datagrams are blocked"))
+    }
+
     /// Runs the calm, which begins now. Returns how long the views took to become the truth.
     fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
         let (began, within) = (self.now(), nanos(converges_within(config, nodes)));
         // What a fault held back arrives now, perhaps from a process that will not say anything
         // again: agreement counts after that.
         self.run_until(began + LOOK_EVERY)?;
-        while let Some(reason) = self.unconverged() {
+        while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
             if self.now() - began > within {
                 return Err(unhealed(&reason, &self.well_views(), within));
             }
