@@ -34,7 +34,9 @@ use std::time::Duration;
 use chinwag::message;
 
 pub use self::holder::Holder;
-pub use self::voter::{Voter, VoterError};
+pub use self::voter::Voter;
+#[cfg(any(test, feature = "fuzzing"))]
+pub use self::voter::VoterError;
 
 /// The length of a grant, and the times that follow from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
