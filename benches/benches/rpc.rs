@@ -1,5 +1,5 @@
 //! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
-//! baseline (`floor`) and, with `--features peers`, other frameworks. About six minutes.
+//! baseline (`floor`) and, with `--features peers`, other frameworks. About nine minutes.
 //!
 //! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
 //! it (`--alone` without the floor, for a profiler); `-- --json FILE` for every value.

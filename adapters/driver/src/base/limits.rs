@@ -54,9 +54,9 @@ pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 /// in it gives up. It is as long as open calls are waited for at a leave.
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// The time between two receipts while a mailbox works off short handlers. A whole window of them
-/// takes less, so the mailbox empties, and further messages begin where they arrive. Each earlier
-/// receipt would refill it.
+/// The time between two receipts while a mailbox works off short handlers. Every receipt lets the
+/// sender refill the mailbox. Without one it can empty, and further messages begin where they
+/// arrive.
 pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.

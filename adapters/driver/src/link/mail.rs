@@ -34,7 +34,7 @@ impl Outboxes {
         mailbox: MailboxId,
         work: impl FnOnce(&Outbox) -> Option<R>,
     ) -> Option<R> {
-        // One bound is found in half the time of two.
+        // A range with one bound searches the tree once.
         let (all, runs) = (self.by_address.load(), all_runs(peer, mailbox));
         work(all.range(..=runs.end()).next_back().filter(|(at, _)| *at >= runs.start())?.1)
     }
