@@ -19,7 +19,7 @@
 //! | `refusal` | nobody who runs is declared dead because its host refuses, unless it is silent behind a firewall |
 //! | `rests` | once all agree and no fault is left, nobody is doubted |
 //! | `awareness` | the score keeps to its range |
-//! | `convergence` | once faults are over all views are the truth and no node says that UDP is blocked, within a computed bound and with no help |
+//! | `convergence` | after the faults, views become the truth and UDP blocks end, in bounded time |
 //!
 //! `docs/testing.md` describes them. Each oracle is a value of its own that takes observations,
 //! so a test can give it a stream with a defect and see that the oracle reports it.
