@@ -11,6 +11,7 @@ use chinwag_store::{Bytes, Consistency, MemoryStorage, RedbStorage, Storage, Sto
 use chinwag_tokio::{Config, Node, View};
 use tempfile::TempDir;
 
+/// The releases whose replicas each kept a roster of their own.
 const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
 const PATIENCE: Duration = Duration::from_secs(60);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
@@ -84,7 +85,7 @@ async fn documents(storage: &RedbStorage) -> String {
 
 #[tokio::test]
 async fn files_open_with_all_versions_values_and_digests() {
-    for release in RELEASES {
+    for release in RELEASES.into_iter().chain(["b9e977b3"]) {
         let ((_folder, storage), node) = (open(release).await, start(1, None).await);
         let held =
             format!("{}roster = {:?}\n", documents(&storage).await, &roster(&storage).await[..]);
@@ -130,6 +131,17 @@ async fn the_marks_of_344bef83_keep_their_meaning() {
     let store = node.add_extension(replica(storage)).await.expect("it opens");
     let recorded = fs::read_to_string(golden("344bef83", "roster.txt")).expect("golden");
     assert_eq!(format!("{:?}\nmissing {:?}\n", store.roster(), store.missing()), recorded);
+}
+
+/// In the recorded roster, replica 2 runs, 3 was forgotten, 4 has left, and 5 has stopped.
+#[tokio::test]
+async fn the_agreed_roster_of_b9e977b3_keeps_its_meaning() {
+    let ((_folder, storage), node) = (open("b9e977b3").await, start(1, None).await);
+    let agreed = storage.load_mark("v1.roster").await.expect("read").expect("an agreed roster");
+    let store = node.add_extension(replica(storage)).await.expect("it opens");
+    let read =
+        format!("{:?}\nmissing {:?}\nv1.roster = {:?}\n", store.roster(), store.missing(), &agreed[..]);
+    assert_eq!(read, fs::read_to_string(golden("b9e977b3", "roster.txt")).expect("golden"));
 }
 
 async fn until_listed(storage: &RedbStorage, standing: (u64, u8)) {

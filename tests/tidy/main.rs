@@ -5,6 +5,7 @@
 
 mod copies;
 mod layers;
+mod layouts;
 mod links;
 mod logs;
 mod protocol;

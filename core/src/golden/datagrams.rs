@@ -11,7 +11,7 @@ use core::time::Duration;
 use super::{CLUSTER, Golden, START};
 use crate::clock::{SharedHlc, Timestamp};
 use crate::guest;
-use crate::id::{Epoch, Fence, Incarnation, NodeId};
+use crate::id::{Epoch, Fence, Incarnation, NodeId, fnv1a};
 use crate::membership::{Cause, Config, Event, Local, Membership, Metadata, State, StreamPeer};
 use crate::seal::Seal;
 use crate::seal::tests::RustCrypto;
@@ -137,6 +137,17 @@ fn messages_of_exchanges() {
         encode::sync_busy(out, exchange);
     });
     assert_message("finer", Message::Finer(b"parts"), |out| encode::finer(out, b"parts"));
+}
+
+#[test]
+fn a_request_with_a_short_digest() {
+    let (golden, mut written) = (Golden::open("b9e977b3/datagrams.txt"), Vec::new());
+    let digest = Digest::short(&core::array::from_fn(|at| fnv1a(&at.to_le_bytes()[..1])));
+    encode::sync_request(&mut written, SEQ, false, digest, &alive());
+    golden.assert_bytes("short sync request", &written);
+    let request = Message::SyncRequest { exchange: SEQ, is_joining: false, digest, own: alive() };
+    let bytes = golden.bytes("short sync request");
+    assert_eq!(datagram::next(&mut Reader::new(&bytes)), Next::Message(request));
 }
 
 #[test]

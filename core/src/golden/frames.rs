@@ -1,7 +1,7 @@
 //! A recorded conversation of two connections, with a frame of each kind. Each side of this build
 //! plays its part against the bytes that the other side of the release wrote.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -14,9 +14,10 @@ use super::{CLUSTER, Golden, START, after};
 use crate::clock::SharedHlc;
 use crate::id::{Epoch, NodeId, fnv1a};
 use crate::layout::LayoutHash;
+use crate::rpc::channel::{Carrier, Channel, Intake, Label, Lost, MailboxId, Message, Token};
 use crate::rpc::{
     Body, CallPart, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello,
-    InboundId, LayoutHashes, MAGIC, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
+    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
 };
 use crate::time::Now;
 
@@ -26,8 +27,10 @@ const CREDIT: u8 = 18;
 const ROOM: u8 = 19;
 /// The flag of a message whose body follows in further frames.
 const IN_FRAGMENTS: u8 = 0x10;
-/// The flags of a hello that a release has: a guest, and reports of room.
-const HELLO_FLAGS: u8 = 1 | 2;
+/// The flag of a hello that offers channels, and has a nonce after the name.
+const HAS_CHANNELS: u8 = 4;
+/// The flags of a hello that a release has: a guest, reports of room, and channels.
+const HELLO_FLAGS: u8 = 1 | 2 | HAS_CHANNELS;
 
 const PARTS: [CallPart; 5] =
     [CallPart::Request, CallPart::Reply, CallPart::In, CallPart::Out, CallPart::Error];
@@ -165,15 +168,16 @@ fn content(headers: &Headers, body: &[u8], attachments: &[Bytes]) -> String {
 }
 
 /// Splits what a side wrote into its hello and frames, without what a later release may choose:
-/// credit, further flags of the hello, and bytes after the hello's name.
+/// credit, further flags of the hello, and bytes after the hello's name and nonce.
 fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     let number = |bytes: &[u8]| bytes.iter().rfold(0, |sum, &byte| sum << 8 | usize::from(byte));
     let padded = |len: usize| len.next_multiple_of(16);
     let mut parts = Vec::new();
     if bytes.starts_with(&MAGIC) {
         let hello = &bytes[16..];
-        let name = &hello[80..80 + CLUSTER.len()];
-        parts.push([&hello[..68], &[hello[68] & HELLO_FLAGS], &hello[72..80], name].concat());
+        let nonce_len = if hello[68] & HAS_CHANNELS == 0 { 0 } else { 8 };
+        let rest = &hello[72..80 + CLUSTER.len() + nonce_len];
+        parts.push([&hello[..68], &[hello[68] & HELLO_FLAGS], rest].concat());
         bytes = &hello[padded(number(&bytes[8..12]))..];
     }
     while !bytes.is_empty() {
@@ -340,6 +344,44 @@ fn layout_hashes_and_reports_of_room() {
     talk.step("two begun, one dropped");
     let mailbox = talk.caller.machine.mailbox();
     assert_eq!((mailbox.settled, mailbox.lost), (3, 1));
+    assert!(talk.kinds.contains(&ROOM));
+}
+
+#[test]
+fn numbered_messages_and_their_receipts() {
+    let mut talk = Conversation::new("b9e977b3/frames.txt");
+    talk.caller.machine.offer_channels(0x1112_1314_1516_1718);
+    talk.callee.machine.offer_channels(0x2122_2324_2526_2728);
+    talk.step("hello");
+    let origin = talk.callee.machine.origin().expect("the hello has arrived");
+    assert_eq!(origin.nonce, 0x1112_1314_1516_1718);
+    talk.callee.machine.name_record(Token(0x3132_3334_3536_3738));
+    talk.step("record");
+
+    let mailbox = MailboxId::of_service("shop");
+    let mut channel = Channel::new(&Config::default(), mailbox, 500);
+    channel.attach(START.mono, &mut talk.caller.machine);
+    for (len, headers) in [(6, Headers::new()), (6, headers()), (40_000, headers())] {
+        let Request { service, method, fingerprint, .. } = request(&[]);
+        let (name, body) = (MethodName { service, method, fingerprint }, [b'a'].repeat(len).into());
+        let deadline = Some(after(3).mono);
+        channel.queue(START.mono, Message { name, headers, body, attachments: Vec::new(), deadline });
+    }
+    channel.pump(START, &mut Carrier::Connection(&mut talk.caller.machine));
+    talk.step("messages");
+    let mut labels = VecDeque::new();
+    talk.callee.machine.take_labels(&mut labels);
+    let label = |number| Some(Label { mailbox, number, is_oldest: number == 500 });
+    assert_eq!(labels, [500, 501, 502].map(label));
+
+    let mut intake = Intake::default();
+    intake.settle(500, None);
+    intake.settle(501, Some(Code::SchemaMismatch));
+    talk.callee.machine.send_receipt(START, mailbox, intake.receipt().dropped().moving());
+    talk.step("one begun, one refused, one dropped");
+    channel.hear(START.mono, &mut talk.caller.machine);
+    let refused = Lost { code: Some(Code::SchemaMismatch), ..Lost::new(1, Loss::Dropped) };
+    assert_eq!((channel.settled(), channel.poll_loss()), (502, Some(refused)));
     assert!(talk.kinds.contains(&ROOM));
 }
 

@@ -92,3 +92,11 @@ pub(crate) async fn vote(voter: Client<Voting>, term: Term, vote: Vote) -> Resul
     };
     Ok(answer.map_err(explain)?.into_owned()?)
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
+        chinwag::messages::check_layouts::<super::Voting>("src/service.layouts")
+    }
+}

@@ -1,4 +1,4 @@
-//! The bytes and layout hashes of the three codecs, against those of 344bef83 (`golden/README.md`).
+//! The bytes and layout hashes of the three codecs, against those of the releases (`golden/README.md`).
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -61,7 +61,7 @@ impl Codecs {
 }
 
 fn golden(file: &str) -> Vec<u8> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden/344bef83/codecs");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden");
     std::fs::read(folder.join(file)).expect("a golden file")
 }
 
@@ -88,13 +88,27 @@ fn values_keep_their_bytes() {
         marker: Marker,
         scale: (0.1, -(1 << 100)),
     };
-    assert_golden::<JsonCodec, _>("drawing.json", &drawing);
-    assert_golden::<CborCodec, _>("drawing.cbor", &drawing);
-    assert_golden::<ProtoCodec, _>("row.pb", &Row { name: "ada".into(), cells: vec![-1, 300] });
+    assert_golden::<JsonCodec, _>("344bef83/codecs/drawing.json", &drawing);
+    assert_golden::<CborCodec, _>("344bef83/codecs/drawing.cbor", &drawing);
+    assert_golden::<ProtoCodec, _>("344bef83/codecs/row.pb", &Row { name: "ada".into(), cells: vec![-1, 300] });
+}
+
+#[test]
+fn values_that_plain_cbor_cannot_hold_keep_their_tagged_bytes() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Peer {
+        At { addr: SocketAddr, unit: () },
+    }
+
+    let nested = (Some(None::<u8>), Some(Some(())), vec![Some(7)], BTreeMap::from([(1, Marker)]));
+    assert_golden::<CborCodec, _>("b9e977b3/codecs/compact.cbor", &nested);
+    let peer = Peer::At { addr: ([10, 0, 0, 1], 7000).into(), unit: () };
+    assert_golden::<CborCodec, _>("b9e977b3/codecs/readable.cbor", &peer);
 }
 
 #[test]
 fn codecs_keep_their_layout_hashes() {
     let text = layouts_text::<Codecs>().expect("a service");
-    assert_eq!(text, String::from_utf8(golden("codecs.layouts")).expect("text"));
+    assert_eq!(text, String::from_utf8(golden("344bef83/codecs/codecs.layouts")).expect("text"));
 }

@@ -9,6 +9,8 @@
 mod admission;
 pub mod bridge;
 mod error;
+#[cfg(test)]
+mod golden;
 mod leader;
 mod life;
 mod machine;
