@@ -146,6 +146,9 @@ fn systemd_accepts_the_unit() {
     let unit = dir.path().join("chinwag-shards.service");
     let text = read("chinwag-shards.service");
     assert!(text.contains("ExecStart=/usr/local/bin/chinwag-shards "));
+    // systemd before 251 ignores a line with `%d`, and the node would start without its secret.
+    assert!(text.contains("\nLoadCredential=cluster.key:") && !text.contains("%d"));
+    assert!(text.contains("\nEnvironment=SHARDS_SECRET=/run/credentials/%n/cluster.key\n"));
     std::fs::write(&unit, text.replace("/usr/local/bin/chinwag-shards", PROGRAM)).expect("written");
     match Command::new("systemd-analyze").arg("verify").arg(&unit).output() {
         Ok(output) => {

@@ -13,8 +13,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::GENEROUS;
 
-/// Names under which distributions install it.
-const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
+/// The browser's names, in the order of preference. On Ubuntu 24.04, AppArmor denies `chromium` its
+/// sandbox.
+const NAMES: [&str; 3] = ["google-chrome", "chromium", "chromium-browser"];
 const FLAGS: [&str; 9] = [
     "--headless",
     "--remote-debugging-pipe",
@@ -41,8 +42,8 @@ impl Browser {
     /// `None` where no Chromium is on PATH.
     pub(crate) fn start() -> Option<Self> {
         let path = env::var_os("PATH")?;
-        let places = env::split_paths(&path).flat_map(|folder| NAMES.map(|name| folder.join(name)));
-        let program = places.into_iter().find(|place: &PathBuf| place.is_file())?;
+        let places = |name| env::split_paths(&path).map(move |folder| folder.join(name));
+        let program = NAMES.into_iter().flat_map(places).find(|place: &PathBuf| place.is_file())?;
         let profile = tempfile::tempdir().expect("a folder");
         // It reads commands from descriptor 3, and answers to 4: a shell can set them.
         let mut command = Command::new("sh");
