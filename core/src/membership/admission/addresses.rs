@@ -1,5 +1,5 @@
-//! Members that are heard from another address than they advertise (`docs/protocol.md` §4.9.6): a
-//! second address of the host, or a translator on the way.
+//! Verifies the source address of a member that sends from another address than it advertises, as
+//! with a second interface or NAT (`docs/protocol.md` §4.9.6).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,29 +18,30 @@ use crate::membership::table::ring::Slot;
 use crate::membership::{ADDRESSES_ASKED_MAX, Event};
 use crate::wire::datagram::{Header, PING_LEN, Run};
 
-/// The addresses that have answered: one for each member.
+/// The verified source addresses, one per member, and the limit on replies to unverified ones.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     proven: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// Bytes with which the payload that is being read may be answered at an address that is not
-    /// known to be its sender's: as many as it has, and none once it was answered (§4.6).
+    /// The bytes that a reply to the current payload may have if its source address is unverified.
+    /// Starts at the payload's length, and is 0 after the first reply (§4.6).
     pub(crate) answer_len_max: usize,
 }
 
 impl Addresses {
-    /// Whether `run` has answered at `addr`.
+    /// Returns whether `addr` is the address at which `run` last answered a verifying ping.
     pub(crate) fn is_proven(&self, run: Run, addr: SocketAddr) -> bool {
         self.proven.get(&run.id) == Some(&(run.epoch, addr))
     }
 
-    /// Whether the speaker may be answered now with `len` bytes: at an address that is known to be
-    /// its own always, at another one once for each payload, and with no more than the payload has
-    /// (§4.6).
+    /// Returns whether a reply of `len` bytes may be sent to `speaker`, and uses up the allowance.
+    /// A verified address is always answered. Any other gets one reply per payload, no longer than
+    /// that payload (§4.6).
     pub(crate) fn take_answer(&mut self, speaker: &Speaker, len: usize) -> bool {
         speaker.is_proven || len <= core::mem::take(&mut self.answer_len_max)
     }
 
-    /// Who has sent a payload with this header. `guess` is where its record may be.
+    /// Identifies the sender of the payload with `header`, and whether its source address is
+    /// verified. `guess` is the table slot to try first.
     #[inline]
     pub(crate) fn speaker(
         &self,
@@ -57,7 +58,8 @@ impl Addresses {
         Speaker { run, reply: Destination { id: Some(run.id), ..reply }, plane, slot, is_proven }
     }
 
-    /// Asks the address that a live member speaks from, if it is not known to be the member's.
+    /// Pings the source address of `speaker` to verify it, if a live member has sent a datagram
+    /// from an unverified address and the reply limit allows a ping.
     #[inline]
     pub(crate) fn ask_unproven(
         &mut self,
@@ -76,8 +78,9 @@ impl Addresses {
         }
     }
 
-    /// Asks the address that a live member speaks from, unless it is being asked already or too
-    /// many are. The ping is the answer to the payload.
+    /// Pings the reply address of `speaker` to verify it, unless that address is already being
+    /// verified or `ADDRESSES_ASKED_MAX` are. The ping uses up the one reply to the current
+    /// payload.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_>, wait: Duration, speaker: &Speaker) {
         let (seq, target, addr) = (cx.out.next_seq(), speaker.run, speaker.reply.addr);
         cx.pings.retain(|ping| !matches!(ping.purpose, Purpose::Address(_)) || ping.ends > cx.now);
@@ -93,8 +96,8 @@ impl Addresses {
         cx.out.answer(speaker.reply, speaker.plane, Body::Ping { seq, target });
     }
 
-    /// An address has answered for `subject`. What the member has said from there counts from now
-    /// on, and the broadcasts among that are returned.
+    /// Records the address in `question` as verified for `subject`. Emits the user messages
+    /// buffered from there, answers a buffered accusation, and returns the buffered broadcasts.
     pub(crate) fn acked(
         &mut self,
         cx: &mut Context<'_>,
@@ -105,7 +108,7 @@ impl Addresses {
         for payload in messages {
             cx.out.emit(Event::Message { from: subject.id, payload });
         }
-        // A member that was forgotten while its address was asked is forgotten here, too.
+        // Store nothing for a member that the table has forgotten since the ping was sent.
         if let Some(slot) = cx.table.find(subject.id) {
             self.proven.insert(subject.id, (subject.epoch, addr));
             if is_accuser {
@@ -116,7 +119,7 @@ impl Addresses {
         broadcasts
     }
 
-    /// The member is not remembered any more.
+    /// Removes the verified address of the member `id`.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.proven.remove(&id);
     }

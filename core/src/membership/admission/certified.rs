@@ -1,5 +1,5 @@
-//! Members that prove over connections who they are, so that a datagram proves nothing
-//! (`docs/protocol.md` §4.9.12).
+//! Rules for clusters with certificates, where a connection proves its sender's identity and a
+//! datagram does not (`docs/protocol.md` §4.9.12).
 
 use crate::membership::shared::context::Context;
 use crate::membership::shared::outbox::Plane;
@@ -9,21 +9,23 @@ use crate::membership::types::death::is_own_word;
 use crate::membership::{Config, INCARNATIONS_AHEAD_MAX, State};
 use crate::wire::update::Update;
 
-/// Which members prove over their connections who they are.
+/// Which members prove their identity with a certificate on their connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Certified {
     /// No member proves its identity.
     #[default]
     Nobody,
-    /// This node, and maybe not all others: what ends a run is sent over connections, and believed
-    /// in datagrams, too.
+    /// This node proves its identity, but others may not. Claims that end a run (a process
+    /// lifetime) are sent over connections, and still accepted in datagrams.
     Partly,
-    /// All, or they have no connection: what ends a run is believed over connections alone.
+    /// Every connected member proves its identity. Claims that end a run are accepted only over
+    /// connections.
     All,
 }
 
 impl Certified {
-    /// The plane for what would end a run: a datagram may not be believed.
+    /// Returns the transport for claims that would end a run: a stream if certificates are in use,
+    /// because the receiver may refuse such a claim in a datagram.
     pub(crate) const fn plane(self) -> Plane {
         match self {
             Self::Nobody => Plane::Datagram,
@@ -31,21 +33,23 @@ impl Certified {
         }
     }
 
-    /// Whether a claim is refused because it came in a datagram. If it is true, its speaker says so
-    /// over a connection, too.
+    /// Returns whether `update` must be refused because it needs a proven sender and came in a
+    /// datagram. A true claim also arrives over a connection.
     #[inline]
     pub(crate) fn refuses(self, cx: &Context<'_>, plane: Plane, update: &Update<'_>) -> bool {
         self == Self::All && plane == Plane::Datagram && needs_proof(cx.table, cx.config, update)
     }
 
-    /// Whether others have to hear of a claim over connections, as it is now.
+    /// Returns whether `update` must be forwarded over connections, because peers may refuse it in
+    /// a datagram. Call this before the claim is applied to the table.
     #[inline]
     pub(crate) fn passes_on(self, cx: &Context<'_>, update: &Update<'_>) -> bool {
         self != Self::Nobody && needs_proof(cx.table, cx.config, update)
     }
 
-    /// Whether `speaker` is an evicted run that sends a datagram. Its certificate may be revoked,
-    /// so that it cannot hear of its eviction: without answers it knows that it is cut off.
+    /// Returns whether to drop a payload because it is a datagram from an evicted run. With a
+    /// revoked certificate, that run cannot learn of its eviction. The missing answers show it that
+    /// it is cut off.
     #[inline]
     pub(crate) fn shuts_out(self, table: &Table, speaker: &Speaker) -> bool {
         let is_evicted = |slot| {
@@ -58,7 +62,8 @@ impl Certified {
     }
 }
 
-/// Whether a claim would end a known run, or put another run or another address in its place.
+/// Returns whether `update` needs a proven sender: it would end a known member's run, replace that
+/// run, or change its address.
 fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
     let (known, claim) = (table.get(slot), rank(update));
@@ -71,14 +76,14 @@ fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
     }
     let is_end = match update.state {
         State::Alive | State::Suspect => false,
-        // A member's word that it is in quarantine is believed at once (§4.16).
+        // A member's own claim to be in quarantine takes effect at once (§4.16).
         State::Dead => {
             !config.second_hand_deaths_doubted
                 || is_own_word(update.id, update.cause, &update.accusers)
         }
         State::Left => true,
     };
-    // At the end of its incarnations a run ends, too (§1.3).
+    // A large jump could use up the run's incarnations, which also ends the run (§1.3).
     let ahead = claim.incarnation.get().saturating_sub(known.incarnation.get());
     let is_leap = ahead > INCARNATIONS_AHEAD_MAX;
     claim > known.rank() && (claim.epoch != known.epoch || is_end || is_leap)

@@ -1,4 +1,4 @@
-//! [`Foreigners`]: nodes of other clusters or of versions that are too old, each reported once.
+//! [`Foreigners`] reports, once each, the nodes of other clusters and of releases that are too old.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use crate::membership::shared::context::Context;
 use crate::membership::{CONFLICT_QUIET, Event, FOREIGN_MAX};
 use crate::time::Instant;
 
-/// The nodes that were reported, the names of their clusters where known, and when.
+/// The incompatible nodes already reported: address, cluster name if known, and time of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Foreigners(Vec<(SocketAddr, Option<Arc<str>>, Instant)>);
 
@@ -31,9 +31,10 @@ impl Foreigners {
         }
     }
 
-    /// Remembers a node that this one cannot talk to. Returns whether to report it.
+    /// Records an incompatible node, and returns whether to report it: `false` if it is already
+    /// recorded or the list is full.
     fn is_new(&mut self, now: Instant, from: SocketAddr, cluster: Option<&str>) -> bool {
-        // A dialler's port is new every time, so streams are told apart by the name.
+        // A dialler's port changes with each connection, so streams are identified by cluster name.
         let is_known = self.0.iter().any(|(addr, name, _)| match cluster {
             Some(cluster) => name.as_deref() == Some(cluster),
             None => *addr == from,

@@ -1,5 +1,5 @@
-//! Claims that are kept aside while addresses are asked, and what becomes of them
-//! (`docs/protocol.md` §4.9).
+//! Address checks: a doubtful claim about a member is set aside while the addresses involved are
+//! pinged, and their answers decide it (`docs/protocol.md` §4.9).
 //!
 //! ```text
 //! claim ──Ask──> kept aside ──answers, or their end──> decide ──> take, refuse, conflict
@@ -7,7 +7,9 @@
 //!                    └───── waits for the held run <──────┘
 //! ```
 //!
-//! The rule itself is [`decide`], which is asked whenever an answer is new.
+//! A *run* is one process lifetime of a node id. The *held* run is the one in the member table, and
+//! the *claimed* run is the one that the claim names. [`decide`] chooses between them, and is
+//! called after each new answer.
 
 pub(super) mod addresses;
 pub(super) mod certified;
@@ -36,23 +38,28 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::Run;
 use crate::wire::update::{Accusers, Details, Update};
 
-/// The action that follows an address check.
+/// The action that the machine must take as the result of an address check.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one for a moment when a check ends")]
 pub(crate) enum Settled {
-    /// The claim is applied in this way, and the asker gets the table.
+    /// Apply the check's claim as if it had arrived by this route. Then send the member table to
+    /// the peer that requested it, if there is one.
     Apply(Via, Check),
-    /// The asker gets the table, and in it that the held run of its id is over.
+    /// Send this peer the member table, with the recorded run of its id marked dead, so that the
+    /// peer moves to a later epoch.
     MovePast(Asker),
-    /// The held run is silent: it is suspected, the claim waits, and the asker hears so.
+    /// Suspect the run `held`, which did not answer at `addr`. The rival claim keeps waiting, and
+    /// `asker` (the claimant, if it requested the table) is notified of the wait.
     Suspect { held: Run, addr: SocketAddr, asker: Option<Asker> },
-    /// An earlier run of the local node has had this epoch, and the node moves past it (§4.9.3).
+    /// Move the local node past this epoch, which an ended run of its own id has used (§4.9.3).
     Pass(Epoch),
-    /// This run had the local node's address before, and has ended (§4.9.11).
+    /// Declare this run dead: it had the local node's address before, and does not answer there
+    /// (§4.9.11).
     Ended(Run),
 }
 
-/// The claims that are kept aside, and the conflicts that were reported.
+/// The open address checks (claims set aside until pings are answered), and the record of recently
+/// reported conflicts.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     open: Vec<Check>,
@@ -65,17 +72,18 @@ impl Checks {
         self.due
     }
 
-    /// Claims that are kept aside, without those of members that were let in.
+    /// Returns the number of claims set aside. Checks of members that are already in the table are
+    /// not counted.
     pub(crate) fn kept_len(&self) -> usize {
         self.open.iter().filter(|check| !check.is_admitted).count()
     }
 
-    /// All questions, answered or not.
+    /// Returns the pinged run and address of every open check, whether answered or not.
     fn questions(&self) -> impl Iterator<Item = &Asked> {
         self.open.iter().flat_map(|check| check.claimed.iter().chain(&check.held))
     }
 
-    /// Whether `run` is being asked at `addr`.
+    /// Returns whether an open check pings `run` at `addr`.
     pub(crate) fn is_asking(&self, run: Run, addr: SocketAddr) -> bool {
         self.questions().any(|asked| asked.run == run && asked.addr == addr)
     }
@@ -84,7 +92,7 @@ impl Checks {
         self.due = self.open.iter().map(Check::due).min();
     }
 
-    /// The claim about this run that is kept aside.
+    /// Returns the open check that has set aside a claim about `run`, if there is one.
     fn about(&mut self, run: Run) -> Option<&mut Check> {
         self.open.iter_mut().find(|check| check.claim.run == run && !check.is_admitted)
     }
@@ -96,8 +104,10 @@ impl Checks {
         check
     }
 
-    /// Keeps a claim aside and asks the addresses that it is about (§4.9.1). They have `wait` to
-    /// answer.
+    /// Sets the claim `update` aside and pings the addresses involved, which have `wait` to answer
+    /// (§4.9.1).
+    ///
+    /// Does nothing if a claim about that run already waits. Refuses the claim at `CHECKS_MAX`.
     pub(crate) fn keep(
         &mut self,
         cx: &mut Context<'_>,
@@ -115,7 +125,8 @@ impl Checks {
         }
     }
 
-    /// Asks whether a member that was let in can be reached where it says (§4.8.5).
+    /// Starts checking that a newly admitted joiner answers at the address in its claim `own`
+    /// (§4.8.5). Skips the check if half of `CHECKS_MAX` are open.
     pub(crate) fn ask_admitted(
         &mut self,
         cx: &mut Context<'_>,
@@ -130,8 +141,8 @@ impl Checks {
         }
     }
 
-    /// The view puts `member` at the local node's own address. If it lives, it is asked there at
-    /// once (§4.9.11).
+    /// Starts checking whether `member`, which the table lists as live at the local node's own
+    /// address, still answers there (§4.9.11).
     pub(crate) fn ask_predecessor(
         &mut self,
         cx: &mut Context<'_>,
@@ -139,13 +150,13 @@ impl Checks {
         member: &Member,
     ) {
         let (table, run) = (cx.table, Run { id: member.id, epoch: member.epoch });
-        // A proxy or a translator can have one address for several nodes.
+        // Behind a proxy or NAT, several nodes can share one address.
         let is_own_host = table.local().versions & REFUSAL_COUNTS != 0;
         if !is_own_host
             || !member.state.is_live()
             || table.has_left()
-            // Where two hosts share one address, each is asked in vain by the other, again and
-            // again.
+            // The rate limit keeps two hosts that share one address from checking each other again
+            // and again.
             || self.open.len() >= CHECKS_MAX / 2
             || !self.reports.is_news(cx.now, run, member.addr, true)
         {
@@ -157,7 +168,8 @@ impl Checks {
         }
     }
 
-    /// Asks for the run that `update` is about, and for the one that is held if that is elsewhere.
+    /// Opens a check for `update`. Pings the claimed run if the claim says that it is live, and the
+    /// run in the table if that has another address. Returns `None` if `update` has no details.
     fn ask(
         &mut self,
         cx: &mut Context<'_>,
@@ -179,15 +191,15 @@ impl Checks {
             })
         });
         if let Some(held) = held.as_mut().filter(|held| held.addr == table.addr(LOCAL)) {
-            // This node has taken its address.
+            // The local node now has the held run's address, which counts as a refusal.
             held.refused_until = Some(cx.now + wait);
         }
         claimed.iter().chain(&held).for_each(|asked| asked.ping(Plane::Datagram, cx.out));
-        // Whether it refuses is evidence. The claimed run is dialled only if it does not answer by
-        // datagram, or each restart would cost it a connection with everybody.
+        // Dial the held run at once, because a refused connection is evidence. Dial the claimed run
+        // only if it does not answer by datagram, or every member would connect on each restart.
         held.iter().for_each(|asked| asked.ping(Plane::Stream, cx.out));
         self.open.push(Check {
-            // Nobody dials the node's own address.
+            // The node never dials its own address.
             is_dialled: claim.addr == table.addr(LOCAL),
             claim,
             via: Via::Gossip,
@@ -203,12 +215,12 @@ impl Checks {
         self.open.last_mut()
     }
 
-    /// The claimant of `run` itself asks for the table and has to wait for a decision. Returns
-    /// whether its claim is kept aside.
+    /// Attaches the table request of `asker`, the claimant itself, to the open check of `run`, to
+    /// be answered after the decision. Returns `false` if there is no such check.
     pub(crate) fn await_decision(&mut self, run: Run, asker: Asker, out: &mut Outbox) -> bool {
         let Some(check) = self.about(run) else { return false };
         check.asker = Some(asker);
-        // What a member says of a run outweighs what the run says of itself.
+        // A live member's report about a run outweighs the run's own claim.
         if check.via != Via::MemberTransfer {
             check.via = Via::FirstHand;
         }
@@ -219,7 +231,8 @@ impl Checks {
         true
     }
 
-    /// An ack of `subject`. Returns the place of the claim whose question it answers.
+    /// Records that `subject` has acknowledged the ping `seq`. Returns the index of the check that
+    /// sent the ping, if there is one.
     pub(crate) fn acked(
         &mut self,
         claims: &Claims,
@@ -240,9 +253,11 @@ impl Checks {
         None
     }
 
-    /// `speaker` has acked the ping `seq`. If that ping asked at the speaker's own address, held
-    /// runs of other ids are not there: that counts as a refusal, unless they answer by `until`
-    /// (§4.9.1). Returns whether it did.
+    /// Handles an ack which may show that another node, `speaker`, has taken over a checked
+    /// address. Held runs of other ids at that address then count as refused, unless they answer by
+    /// `until` (§4.9.1).
+    ///
+    /// Returns whether `seq` was a check's ping to the speaker's address.
     pub(crate) fn occupied(&mut self, seq: u32, speaker: &Speaker, until: Instant) -> bool {
         let addr = speaker.reply.addr;
         if !self.questions().any(|asked| asked.seq == seq && asked.addr == addr) {
@@ -256,34 +271,41 @@ impl Checks {
         true
     }
 
-    /// A connection to `addr` was refused. An answer can still come until `until`.
+    /// Records a refused connection in every check that pings `addr`. The refusal counts unless the
+    /// pinged run answers by `until`.
     pub(crate) fn refused(&mut self, addr: SocketAddr, until: Instant) {
         let asked = self.open.iter_mut().flat_map(Check::asked);
         asked.filter(|asked| asked.addr == addr).for_each(|asked| asked.refuse(until));
         self.refresh();
     }
 
-    /// Asks once more what has not answered, `wait` being how long an address has for that. Returns
-    /// the place of the next claim of which an answer is new.
+    /// Advances the checks that are due, and repeats their unanswered pings. `wait` is the total
+    /// time that an address has to answer.
+    ///
+    /// Returns the index of the first check that has a new result or has reached its deadline. The
+    /// caller resolves that check and calls again.
     pub(crate) fn pass(&mut self, now: Instant, wait: Duration, out: &mut Outbox) -> Option<usize> {
         while let Some(at) = self.open.iter().position(|check| check.due() <= now) {
             let check = &mut self.open[at];
             if check.pass(now) {
                 return Some(at);
             }
-            // Not from when it was due: a late timer must not send all pings at once.
+            // Counted from now, not from the due time: a late timer must not send all pings at
+            // once.
             check.next_at = now + wait / CHECK_TRIES;
             let is_dialled = core::mem::replace(&mut check.is_dialled, true);
             check.asked().for_each(|asked| asked.ping(Plane::Datagram, out));
             let undialled = check.claimed.iter().filter(|_| !is_dialled);
-            // The first ping may have gone into a connection that ended with the held run.
+            // Dial the held run again: the first ping may have gone into a connection that closed
+            // when that run ended.
             undialled.chain(&check.held).for_each(|asked| asked.ping(Plane::Stream, out));
         }
         self.refresh();
         None
     }
 
-    /// Decides about the claim at `at`, if that is possible now.
+    /// Decides the check at index `at` if the answers so far allow it. Returns the action left to
+    /// the caller, or `None` if there is none or the check is still undecided.
     pub(crate) fn resolve(&mut self, cx: &mut Context<'_>, at: usize) -> Option<Settled> {
         let check = &mut self.open[at];
         if check.is_admitted || check.claim.run.id == cx.table.local().id {
@@ -299,7 +321,7 @@ impl Checks {
             };
         }
         let decision = check.decide(cx.claims);
-        // One answer may be read after the time is over, but before the timer has ended the other.
+        // One ack may be read after the deadline, but before the timer has expired the other ping.
         let may_ask = check.ends > cx.now || check.asked().any(|it| it.answer == Answer::Open);
         debug_assert!(
             decision != Decision::Ask || may_ask,
@@ -313,7 +335,7 @@ impl Checks {
             let is_new = !core::mem::replace(&mut check.is_waiting, true);
             check.ends = cx.now + cx.config.probe_interval;
             if let Some(held) = check.held.as_ref().filter(|_| !is_new) {
-                // Another node may have taken the address meanwhile.
+                // Ping again, because another node may have taken the address meanwhile.
                 cx.out.ping_at(held.addr, held.run, held.seq, Plane::Stream);
             }
             let (held, asker) = (check.held.as_ref().filter(|_| is_new), check.asker);
@@ -342,7 +364,9 @@ impl Checks {
         None
     }
 
-    /// A member that was let in has answered at its address, or nobody has (§4.8.5, §4.9.11).
+    /// Finishes the check of a member that is already in the table; `is_alive` says whether it
+    /// answered. A silent joiner is sent `Unreached` (§4.8.5). For a silent former owner of the
+    /// local address, returns `Settled::Ended` (§4.9.11).
     fn end_admission(
         &mut self,
         cx: &mut Context<'_>,
@@ -353,8 +377,8 @@ impl Checks {
         if let Some(asker) = check.asker.filter(|_| !is_alive) {
             cx.out.answer(asker.to, Plane::Stream, Body::Unreached { addr });
         }
-        // Nobody but this node has answered at its address. If the run says that it is elsewhere,
-        // it is asked there.
+        // The run has ended if only the local node answers at its address. But if a waiting claim
+        // puts the run elsewhere, that claim's check decides.
         let is_here = |slot| table.addr(slot) == table.addr(LOCAL);
         let is_over = !is_alive
             && check.asker.is_none()
@@ -363,7 +387,9 @@ impl Checks {
         is_over.then_some(Settled::Ended(run))
     }
 
-    /// Another run lives under the local node's own id, or has ended (§4.9.3).
+    /// Finishes the check of a rival: another run that claims the local node's own id (§4.9.3).
+    /// Reports a conflict if the rival answered, and otherwise returns `Settled::Pass` with its
+    /// epoch.
     fn end_rivalry(
         &mut self,
         cx: &mut Context<'_>,
@@ -379,7 +405,9 @@ impl Checks {
         (!is_alive).then_some(Settled::Pass(claim.run.epoch))
     }
 
-    /// Two live runs have one id: says so here, and to both (§4.9.2).
+    /// Reports that two live runs have one id: emits the event, and sends each run a Conflict
+    /// message that names the other (§4.9.2). Repeats are suppressed, except to a claimant that
+    /// requested the table.
     fn notify_both(&mut self, cx: &mut Context<'_>, check: &Check) {
         let (claimed, Some(held)) = (&check.claim, &check.held) else { return };
         let is_news = self.reports.conflict(cx, claimed.run, held.addr, claimed.addr);
@@ -398,7 +426,8 @@ impl Checks {
         }
     }
 
-    /// What is held of `id` has changed: claims that wait for that are looked at again.
+    /// Makes due at once the checks that wait for the suspected member `id` to refute or die. Call
+    /// it when the record of `id` changes.
     pub(crate) fn hasten(&mut self, now: Instant, id: NodeId) {
         for check in &mut self.open {
             if check.is_waiting && check.claim.run.id == id {
@@ -408,7 +437,7 @@ impl Checks {
         self.refresh();
     }
 
-    /// Gives every open question `by` more time: the node itself was asleep for as long.
+    /// Postpones all deadlines of all checks by `by`, the time for which the local node was paused.
     pub(crate) fn extend_all(&mut self, by: Duration) {
         for check in &mut self.open {
             check.ends = check.ends + by;
@@ -421,14 +450,14 @@ impl Checks {
     }
 }
 
-/// A claim that waits for answers.
+/// An owned copy of a claim about a member, kept while its address check runs.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     pub(crate) run: Run,
     pub(crate) incarnation: Incarnation,
     pub(crate) state: State,
     pub(crate) age: Option<u32>,
-    /// The incarnation of what follows.
+    /// The incarnation in which the member announced `versions`, `addr` and `metadata`.
     pub(crate) details: Incarnation,
     pub(crate) versions: u8,
     pub(crate) addr: SocketAddr,
@@ -436,8 +465,8 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Keeps `update`. That a run is suspect is kept as that it is alive, in the incarnation of its
-    /// details: who answers is.
+    /// Copies `update` and `details`. A suspect claim becomes an alive claim in the incarnation of
+    /// its details, because it is applied only if the run answers.
     pub(crate) fn of(update: &Update<'_>, details: &Details<'_>) -> Self {
         let is_live = update.state.is_live();
         Self {
@@ -472,27 +501,28 @@ impl Claim {
     }
 }
 
-/// One run that is asked at one address.
+/// One target of an address check: a run, the address at which it is pinged, and the result so far.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) seq: u32,
     pub(crate) run: Run,
     pub(crate) addr: SocketAddr,
     pub(crate) answer: Answer,
-    /// The address has refused a connection, or another node has it: until when an answer can
-    /// still come.
+    /// The time at which `answer` becomes `Refused`, unless an ack arrives first. Set when the
+    /// address refuses a connection or turns out to belong to another node.
     pub(crate) refused_until: Option<Instant>,
 }
 
 impl Asked {
-    /// The address says that the run is not there. That holds unless it answers by `until`.
+    /// Records evidence that the run is not at this address. The result becomes `Refused` at
+    /// `until`, unless the run answers first.
     pub(crate) fn refuse(&mut self, until: Instant) {
         if matches!(self.answer, Answer::Open | Answer::Silent) {
             self.refused_until.get_or_insert(until);
         }
     }
 
-    /// Pings the run, unless it has answered.
+    /// Pings the run over `plane`, unless its result is already known.
     pub(crate) fn ping(&self, plane: Plane, out: &mut Outbox) {
         if self.answer == Answer::Open {
             out.ping_at(self.addr, self.run, self.seq, plane);
@@ -500,26 +530,31 @@ impl Asked {
     }
 }
 
-/// A claim, and what becomes of the questions about it.
+/// One address check: a claim, and the state of the pings that decide it.
 #[derive(Debug)]
 pub(crate) struct Check {
     pub(crate) claim: Claim,
     pub(crate) via: Via,
-    /// The claimed run at the claimed address; `None` if the claim says that it is gone.
+    /// The ping state of the claimed run at the claimed address; `None` if the claim says dead or
+    /// left.
     pub(crate) claimed: Option<Asked>,
-    /// The run that is held, if it is at another address.
+    /// The ping state of the run in the member table; `None` unless that run has another address
+    /// than the claimed one.
     pub(crate) held: Option<Asked>,
     pub(crate) asker: Option<Asker>,
-    /// The claim is in the table. If nobody answers at its address, the asker hears so (§4.8.5);
-    /// without one, the subject had the local node's own address before (§4.9.11).
+    /// Whether the checked member is already in the table, so that only its address is tested. With
+    /// an `asker` it is a joiner, which is notified if the address is silent (§4.8.5). Without one
+    /// it had the local node's address before (§4.9.11).
     pub(crate) is_admitted: bool,
-    /// When the next ping is sent.
+    /// The time at which unanswered pings are next repeated.
     pub(crate) next_at: Instant,
-    /// When what has not answered is silent. Of a claim that waits: when it is looked at again.
+    /// The time at which unanswered pings expire. While `is_waiting`, the time of the next attempt
+    /// to decide.
     pub(crate) ends: Instant,
-    /// Whether the held run is silent, and a suspicion of it runs.
+    /// Whether the claim waits for the held run, which was silent and is now suspected, to refute
+    /// or die.
     pub(crate) is_waiting: bool,
-    /// Whether the claimed address was pinged over a connection, too.
+    /// Whether the claimed address needs no further ping over a connection.
     pub(crate) is_dialled: bool,
 }
 
@@ -528,9 +563,9 @@ impl Check {
         self.claimed.iter_mut().chain(&mut self.held)
     }
 
-    /// `run` has answered in this incarnation. If the claim is about the same run, and from no
-    /// later incarnation, the process that answers at the held address has made the claim: it has
-    /// moved and can still be reached there, and nobody else holds the id (§4.9.7).
+    /// Marks the held address as silent if its ack, sent by `run` in `incarnation`, came from the
+    /// process that made the claim. That process has moved and is still reachable at its old
+    /// address, so it is no rival (§4.9.7).
     pub(crate) fn notice_move(&mut self, run: Run, incarnation: Incarnation) {
         if let Some(held) = self.held.as_mut().filter(|held| held.answer == Answer::Alive)
             && held.run == run
@@ -549,7 +584,7 @@ impl Check {
         }
     }
 
-    /// What the rule says of the claim, as far as its addresses have answered.
+    /// Returns the decision about the claim, given the answers so far and the current member table.
     pub(crate) fn decide(&mut self, claims: &Claims) -> Decision {
         let table = claims.table();
         let record = table.find(self.claim.run.id).map(|slot| table.get(slot));
@@ -558,11 +593,11 @@ impl Check {
             && record.epoch == held.run.epoch
             && record.state == State::Alive
         {
-            // It has refuted its suspicion.
+            // The held run has refuted its suspicion, which counts as an answer.
             held.answer = Answer::Alive;
         }
         let case = claims.case(&self.claim.update(), self.via);
-        // Whether what is held is still what was asked.
+        // Whether the table still holds the run that it held when the check began.
         let is_asked = match (&self.held, record) {
             (Some(held), Some(record)) => held.run.epoch == record.epoch,
             (None, Some(_)) => case.is_same_address,
@@ -570,11 +605,11 @@ impl Check {
         };
         match (record, self.answers().claimed) {
             (_, Answer::Silent | Answer::Refused) => Decision::Refuse,
-            // Also if the held run has ended by now: the claim may be long out of date.
+            // Wait even if the held run has ended by now: the claim may be long out of date.
             (_, Answer::Open) if self.claimed.is_some() => Decision::Ask,
-            // The claim is a new one.
+            // The table has changed meanwhile, so treat the claim as newly arrived.
             _ if !is_asked => Decision::Merge,
-            // §4.9.4: the subject of a tombstone that may be forgotten has answered for itself.
+            // §4.9.4: the member may have had a forgotten tombstone, but it has answered.
             (None, _) => Decision::Take,
             (Some(_), _) => decide(case, self.answers()),
         }
@@ -587,7 +622,8 @@ impl Check {
         refused.map_or(next, |refused| refused.min(next))
     }
 
-    /// Takes in what has become of the questions by `now`. Returns whether an answer is new.
+    /// Marks pings as `Refused` or `Silent` if their deadlines have passed. Returns whether a
+    /// result changed or the check has reached its deadline.
     pub(crate) fn pass(&mut self, now: Instant) -> bool {
         let is_over = self.ends <= now;
         let mut is_new = is_over;

@@ -1,4 +1,5 @@
-//! Events about ids that two runs claim, emitted once in a while (`docs/protocol.md` §4.9.2).
+//! Rate-limited events about identity: conflicts between two runs of one id, and unreachable
+//! addresses (`docs/protocol.md` §4.9.2).
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -9,7 +10,8 @@ use crate::membership::{CHECKS_MAX, CONFLICT_QUIET, Event};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// Runs at addresses, whether their end was waited for, and when each was reported.
+/// The recent reports, oldest first, kept to suppress repeats. Each has a key (the run, its
+/// address, and `false` for a conflict or `true` for any other report) and the time of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Reports(Vec<((Run, SocketAddr, bool), Instant)>);
 
@@ -18,8 +20,9 @@ impl Reports {
         self.0.len()
     }
 
-    /// Somebody says that another live node claims an id, or that an earlier run of it is waited
-    /// for. An event and nothing more: it proves nothing.
+    /// Handles a peer's Conflict message, which says that `rival` at `addr` has the local node's
+    /// id. Emits `Waiting` if `is_awaited` (the cluster waits for that run to die), and otherwise
+    /// `Conflict`. Changes no record, because the message proves nothing.
     pub(crate) fn hear_conflict(
         &mut self,
         cx: &mut Context<'_>,
@@ -38,7 +41,8 @@ impl Reports {
         }
     }
 
-    /// A member says over its connection that it does not reach this node at `addr`.
+    /// Handles a member's report that it cannot reach the local node at `addr`. Emits a
+    /// rate-limited `Unreached` event if that is still the advertised address.
     pub(crate) fn hear_unreached(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
         let (table, own) = (cx.table, cx.table.run(LOCAL));
         if addr == table.addr(LOCAL) && !table.has_left() && self.is_news(cx.now, own, addr, true) {
@@ -46,8 +50,8 @@ impl Reports {
         }
     }
 
-    /// Reports that `rival` claims the id of a run that is elsewhere, unless that was reported a
-    /// moment ago. Returns whether it is news.
+    /// Emits a `Conflict` event: `rival`, at `other`, claims the id of the run at `known`. Returns
+    /// `false` and emits nothing if the same conflict was reported recently.
     pub(crate) fn conflict(
         &mut self,
         cx: &mut Context<'_>,
@@ -62,8 +66,8 @@ impl Reports {
         is_news
     }
 
-    /// Whether a rival has to be reported now, or a predecessor to be asked: that was not so within
-    /// the last [`CONFLICT_QUIET`].
+    /// Returns `true`, and records the time, unless the same `run`, `addr` and `is_awaited` were
+    /// recorded within the last [`CONFLICT_QUIET`]. This rate-limits events and checks.
     pub(crate) fn is_news(
         &mut self,
         now: Instant,
@@ -76,7 +80,7 @@ impl Reports {
         if known.is_some_and(|at| now.since(self.0[at].1) < CONFLICT_QUIET) {
             return false;
         }
-        // It takes its own place, or that of the oldest.
+        // The new entry replaces its own expired one, or the oldest if the list is full.
         if let Some(at) = known.or((self.0.len() >= CHECKS_MAX).then_some(0)) {
             self.0.remove(at);
         }
