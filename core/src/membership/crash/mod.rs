@@ -1,5 +1,6 @@
-//! What the node does about members whose hosts refuse connections (`docs/protocol.md` §4.15). What
-//! it makes of them is decided by [`Refusals`].
+//! Fast crash detection: a member is declared dead when its host refuses connections to it
+//! (`docs/protocol.md` §4.15). This module connects the member table and the outbox to
+//! [`Refusals`], which judges the evidence.
 
 pub(super) mod refusals;
 pub(super) mod rings;
@@ -32,54 +33,58 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::{Run, Vote};
 use crate::wire::update::Update;
 
-/// Members up to which a walk over the table is made in each [`WALK_INTERVAL`].
+/// The number of members per [`WALK_INTERVAL`] of delay before the table is scanned for observers.
+/// Larger clusters scan proportionally less often.
 const WALK_MEMBERS: usize = 256;
-/// Up to so many live members observers are found, connected and pinged without a wait: who starts
-/// a few nodes and kills one wants to see it, a rumour reaches everybody, and it costs next to
-/// nothing.
+/// The largest number of live members at which observers are chosen, connected and pinged without
+/// delay. A crash right after the start of a small cluster is then detected quickly, rumours still
+/// reach every member, and the cost is negligible.
 const FEW: usize = 16;
-/// Live members that are drawn to find one on another host.
+/// The number of live members drawn at random in search of one on a third host.
 const OTHERS_DRAWN: usize = 8;
 
-/// The node's neighbours, its connections with those that it observes, and the evidence against
-/// them. After each input, [`carry_out`](Self::carry_out) does what the evidence asks for.
+/// Detects crashed members by their broken and refused connections. Holds the node's neighbours on
+/// the observer rings, the connections to keep, and the evidence.
+///
+/// Call [`carry_out`](Self::carry_out) after each input to perform the resulting actions.
 #[derive(Debug, Default)]
 pub(crate) struct CrashDetector {
     pub(crate) refusals: Refusals,
     neighbours: Neighbours,
-    /// When observers are looked for again; `None` while the view is as it was.
+    /// The time at which the neighbours are next recomputed; `None` until the view changes.
     walk_at: Option<Instant>,
-    /// Rises when the lifelines are others than before.
+    /// A counter that rises whenever `lifelines`, the members to stay connected to, changes.
     pub(crate) version: u64,
     pub(crate) lifelines: Vec<Destination>,
-    /// Addresses to be dialled.
+    /// Addresses that the driver must dial, to learn whether they refuse connections.
     pub(crate) dials: Vec<SocketAddr>,
-    /// What [`Refusals`] asks for; empty between two inputs.
+    /// The actions that [`Refusals`] has requested; empty between two inputs.
     effects: Vec<Effect>,
 }
 
-/// The member with this id, if it is another one, as an observer.
+/// Returns the member `id` as an `Observer`; `None` if it is unknown or the local node.
 fn observer(table: &Table, id: NodeId) -> Option<Observer> {
     let slot = table.find(id).filter(|&slot| slot != LOCAL)?;
     Some(Observer { id, host: table.addr(slot).ip() })
 }
 
-/// Whether nobody but one other member can be alive: further ones that went silent may live beyond
-/// a partition, and could be asked (§4.15.4).
+/// Returns whether exactly one other member can be alive: one is live, and all dead ones died by a
+/// refused connection. A member that only fell silent may live beyond a partition, and could vote
+/// (§4.15.4).
 fn is_alone_with_one(table: &Table) -> bool {
     let is_silent = |slot| table.death(slot).map(|death| death.cause) != Some(Cause::Refused);
     let mut dead = table.iter().filter(|(_, record)| record.state == State::Dead);
     table.live_count() == 1 && !dead.any(|(slot, _)| is_silent(slot))
 }
 
-/// What evidence is judged with. `ping_wait` is how long a host that refuses connections may take
-/// to answer a ping.
+/// Builds the time, timeouts and local identity that `Refusals` needs. `ping_wait` is the time that
+/// a member has to answer a ping after its host has refused a connection.
 fn inputs(cx: &Context<'_>, ping_wait: Duration) -> RefusalInputs {
     let own = Observer { id: cx.table.local().id, host: cx.table.addr(LOCAL).ip() };
     RefusalInputs { now: cx.now, ping_wait, vote_wait: cx.config.probe_timeout_max, own }
 }
 
-/// Nothing in a small cluster, and `wait` in others.
+/// Returns zero if at most `FEW` other members are live, and otherwise `wait`.
 fn unless_few(table: &Table, wait: Duration) -> Duration {
     if table.live_count() <= FEW { Duration::ZERO } else { wait }
 }
@@ -90,7 +95,7 @@ impl CrashDetector {
         self.walk_at.map_or(due, |at| Some(due.map_or(at, |due| due.min(at))))
     }
 
-    /// Time has passed.
+    /// Handles due timers: recomputes the neighbours if that is due, and advances the crash checks.
     pub(crate) fn pass(&mut self, cx: &Context<'_>, ping_wait: Duration) {
         if self.walk_at.is_some_and(|at| at <= cx.now) {
             self.walk_at = None;
@@ -99,14 +104,16 @@ impl CrashDetector {
         self.refusals.pass(inputs(cx, ping_wait), &mut self.effects);
     }
 
-    /// What is held of `member` has changed: who observes whom may have, too.
+    /// Handles a change of the record of `member`: drops its obsolete crash checks, and schedules a
+    /// recomputation of the neighbours.
     pub(crate) fn review(&mut self, cx: &Context<'_>, member: &Member) {
         let live = member.state.is_live().then_some(Run { id: member.id, epoch: member.epoch });
         self.refusals.changed(member.id, live);
         self.arm_walk(cx);
     }
 
-    /// Who observes whom is found out soon.
+    /// Schedules a recomputation of the node's observers and observed members, unless one is
+    /// scheduled or crash detection is off. The delay grows with the cluster's size.
     pub(crate) fn arm_walk(&mut self, cx: &Context<'_>) {
         if self.walk_at.is_none() && cx.config.counts_refusals() {
             let share = u32::try_from(cx.table.live_count() / WALK_MEMBERS).unwrap_or(u32::MAX);
@@ -115,7 +122,8 @@ impl CrashDetector {
         }
     }
 
-    /// Finds out whom the node observes (§4.15.1).
+    /// Recomputes the node's neighbours on the observer rings, and updates the observed members and
+    /// the connections to keep to them (§4.15.1).
     fn find_neighbours(&mut self, now: Instant, table: &Table) {
         self.neighbours =
             if table.has_left() { Neighbours::default() } else { Neighbours::of(table) };
@@ -133,7 +141,8 @@ impl CrashDetector {
         }
     }
 
-    /// A connection with `run` has ended without a goodbye.
+    /// Handles a connection to `run` that ended without a go-away frame. Starts a crash check if
+    /// the local node observes that run.
     pub(crate) fn lost(&mut self, cx: &Context<'_>, ping_wait: Duration, run: Run) {
         if !self.refusals.is_observed(run) || cx.table.has_left() {
             return;
@@ -147,7 +156,7 @@ impl CrashDetector {
         self.refusals.lost(inputs(cx, ping_wait), run, observers, &mut self.effects);
     }
 
-    /// A dial that this detector asked for has ended.
+    /// Passes the outcome of a dial to `addr`, which this detector requested, to the crash checks.
     pub(crate) fn dialed(
         &mut self,
         cx: &Context<'_>,
@@ -158,8 +167,8 @@ impl CrashDetector {
         self.refusals.dialed(inputs(cx, ping_wait), addr, dialed, &mut self.effects);
     }
 
-    /// A payload of `speaker` has been read (§4.15.2). Returns whether something is to be carried
-    /// out.
+    /// Records that a payload from `speaker` has arrived, as a sign of life (§4.15.2). Returns
+    /// whether actions now wait for `carry_out`.
     #[inline]
     pub(crate) fn heard(&mut self, now: Instant, speaker: &Speaker) -> bool {
         let is_datagram = speaker.plane == Plane::Datagram;
@@ -167,7 +176,8 @@ impl CrashDetector {
         !self.effects.is_empty()
     }
 
-    /// Another observer says what it knows of `subject` (§4.15.3).
+    /// Handles the vote of `speaker` on whether `subject` has crashed (§4.15.3). A vote counts only
+    /// over a live member's connection, and `Dead` only from an observer of `subject`.
     pub(crate) fn voted(
         &mut self,
         cx: &mut Context<'_>,
@@ -182,7 +192,7 @@ impl CrashDetector {
             observer(table, speaker.run.id).filter(|_| is_member && cx.config.counts_refusals());
         let Some(observer) = observer else { return out.stats.misdirected += 1 };
         let Some(slot) = table.find_live(subject) else {
-            // It has left, or another run has its place: whoever accuses it has missed that.
+            // The subject is gone or replaced, and the accuser has missed that: send it the record.
             if vote == Vote::Dead && table.find(subject.id).is_some() {
                 out.answer(speaker.reply, Plane::Stream, Body::Claim(subject.id));
             }
@@ -198,8 +208,8 @@ impl CrashDetector {
         self.refusals.voted(inputs(cx, ping_wait), subject, observer, vote, &mut self.effects);
     }
 
-    /// A second-hand death by refusal came in a way that proves nothing: the node looks for itself
-    /// (§4.15.5).
+    /// Starts the node's own crash check of the member in `slot`, after a report of its crash that
+    /// could not be trusted (§4.15.5).
     pub(crate) fn look_into(&mut self, cx: &Context<'_>, ping_wait: Duration, slot: Slot) {
         let (table, suspicion) = (cx.table, cx.claims.suspicions().get(slot));
         let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
@@ -210,11 +220,12 @@ impl CrashDetector {
         }
     }
 
-    /// Does what the evidence asks for, up to the next run that is dead; `None` once all is done.
+    /// Performs the queued actions (dials, pings, votes, events) until one declares a run dead, and
+    /// returns that run with its death. Call it again until it returns `None`.
     pub(crate) fn carry_out(&mut self, cx: &mut Context<'_>) -> Option<(Run, Arc<Death>)> {
         let table = cx.table;
         while !self.effects.is_empty() {
-            // There are a few.
+            // The list is short, so removing from the front is cheap.
             match self.effects.remove(0) {
                 Effect::Dial(addr) => self.dial(addr),
                 Effect::DialOther(than) => {
@@ -243,15 +254,16 @@ impl CrashDetector {
         None
     }
 
-    /// Has `addr` dialled; nobody may be there to do so.
+    /// Queues `addr` for the driver to dial. The queue is bounded, because a driver may never poll
+    /// it.
     fn dial(&mut self, addr: SocketAddr) {
         if self.dials.len() < CASES_MAX {
             self.dials.push(addr);
         }
     }
 
-    /// The address of a live member that is not examined itself; on another host than this node
-    /// and the one at `than` if such a member is drawn.
+    /// Returns the address of a live member that is not under a crash check, to test the local
+    /// network with. Prefers a random member on a host other than the local one and that of `than`.
     fn other_host(&self, than: SocketAddr, rng: &mut Rng, table: &Table) -> Option<SocketAddr> {
         let own = table.addr(LOCAL);
         let drawn: SmallVec<[SocketAddr; OTHERS_DRAWN]> = (0..OTHERS_DRAWN)
@@ -259,20 +271,22 @@ impl CrashDetector {
             .filter(|&addr| !self.refusals.is_examined(addr))
             .collect();
         let elsewhere = drawn.iter().find(|addr| ![own.ip(), than.ip()].contains(&addr.ip()));
-        // Among few members every draw may hit one that is examined.
+        // In a small cluster, every draw may hit a member under a crash check.
         elsewhere.or(drawn.first()).copied().or_else(|| {
             let live = table.iter().filter(|(slot, it)| *slot != LOCAL && it.state.is_live());
             live.map(|(slot, _)| table.addr(slot)).find(|&addr| !self.refusals.is_examined(addr))
         })
     }
 
-    /// Whether the member in `slot` may die by refusal now. Too many of them in a short time are
-    /// doubted, as any second-hand death (§4.15.6).
+    /// Returns whether the rate limit allows declaring the member in `slot` crashed now, and if so
+    /// counts its host. Deaths over the limit need a suspicion first, like any reported death
+    /// (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, slot: Slot, table: &Table) -> bool {
         self.refusals.admits(now, table.addr(slot).ip(), self.neighbours.hosts)
     }
 
-    /// Whether a claim that a member's process has ended is believed at once.
+    /// Returns whether the rate limit allows accepting the crash report `update` without a
+    /// suspicion, and if so counts it.
     pub(crate) fn admits_claim(
         &mut self,
         now: Instant,
@@ -280,13 +294,13 @@ impl CrashDetector {
         update: &Update<'_>,
     ) -> bool {
         let slot = table.find_live(Run { id: update.id, epoch: update.epoch });
-        // One that changes nothing counts for nothing.
+        // A claim that would change nothing does not count towards the limit.
         let slot = slot.filter(|&slot| rank(update) > table.get(slot).rank());
         slot.is_none_or(|slot| self.admits(now, slot, table))
     }
 
-    /// Notifies the neighbours on all rings that a member is dead, at once (§4.15.5); whoever has
-    /// found it out notifies other data centres, too.
+    /// Sends the record of `id` over connections to the node's observers and to the members that it
+    /// observes (§4.15.5). If the news originates here (`is_own`), other data centres get it too.
     pub(crate) fn pass_on(&self, cx: &mut Context<'_>, id: NodeId, is_own: bool) {
         let neighbours = &self.neighbours;
         let abroad = neighbours.abroad.iter().filter(|_| is_own);

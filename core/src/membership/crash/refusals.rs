@@ -1,4 +1,5 @@
-//! Whether a member's process has ended, by what its host says (`docs/protocol.md` §4.15).
+//! Decides from refused connections whether a member's process has ended (`docs/protocol.md`
+//! §4.15).
 //!
 //! ```text
 //! connection lost ──dial──> refused ──pings, another dial──> silent ──vote──> two accuse ──> dead
@@ -6,16 +7,19 @@
 //!                 connected ──┴── an answer: it lives ─────────┴──── a veto ────┘
 //! ```
 //!
-//! The kernel of a killed process closes its connections and refuses new ones within a millisecond.
-//! It does neither for a process that is paused or overloaded, but firewalls and proxies do both
-//! for one that is well. So a refusal alone proves nothing: whoever finds one pings, dials another
-//! member to see that the fault is not its own, and asks the other observers.
+//! The kernel closes a killed process's connections and refuses new ones within a millisecond. It
+//! does neither for a paused or overloaded process, but firewalls and proxies can do both for a
+//! healthy one. So a refusal alone proves nothing. An observer that is refused opens a *case* (a
+//! crash check): it pings the member, dials another member to test its own network, and asks the
+//! other observers to vote.
 //!
-//! Rejected: two refusals are enough (where one zone's firewall rejects a host, that kills 41 to
-//! 69 % of the members it rejects); every member may accuse (the two that share a broken firewall
-//! find each other).
+//! Rejected alternatives:
 //!
-//! [`Refusals`] does not know its parent. It is given what happened, and answers with [`Effect`]s.
+//! - Two refusals are enough. Where one zone's firewall rejects a host, that kills 41 to 69 % of
+//!   the rejected members.
+//! - Every member may accuse. Then two members behind one broken firewall confirm each other.
+//!
+//! [`Refusals`] does not know its parent. It takes inputs, and returns [`Effect`]s.
 
 mod case;
 #[cfg(test)]
@@ -35,102 +39,111 @@ use crate::membership::crash::refusals::case::CrashCheck;
 use crate::time::Instant;
 use crate::wire::datagram::{Run, Vote};
 
-/// Time from one walk over the table that finds observers to the next, up to 256 members; grows
-/// with their number beyond, so that the walks cost the same at any size.
+/// The delay between scans of the table that recompute observers, for up to 256 members. It grows
+/// with the cluster beyond that, so that the scans cost the same at any size.
 pub(crate) const WALK_INTERVAL: Duration = Duration::from_millis(200);
-/// Pings that a member has to leave unanswered: at a fifth of loss each way, all four are lost once
-/// in sixty times, and at two observers once in 3,500.
+/// The number of pings that a member must leave unanswered before it is accused of a crash. At 20 %
+/// loss each way, all four are lost once in 60 times, and at two observers once in 3,500.
 const PINGS: u32 = 4;
-/// The least time that a single observer lets pass between two refusals.
+/// The minimum time between the two refused dials that an observer needs when no other observer
+/// exists.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// A host that accepts a dial is dialled again after this: an ending process may still have its
-/// listener when its connections are closed already.
+/// The first delay before a member is dialled again after an accepted dial. An ending process may
+/// still have its listener after its connections have closed.
 const ACCEPTED_AGAIN: Duration = Duration::from_millis(10);
-/// That pause doubles up to this while the member is silent. A verdict takes up to 50 ms more, so
-/// it falls within 100 ms of the listener's end.
+/// The limit up to which the delay between accepted dials doubles while the member is silent. A
+/// verdict takes up to 50 ms more, so it comes within 100 ms after the listener closes.
 const ACCEPTED_AGAIN_MAX: Duration = Duration::from_millis(30);
-/// What a case may take. A dial whose first packet is lost comes to something after a second.
+/// The maximum duration of a crash check. It covers a dial whose first packet is lost, which
+/// completes after one second.
 pub(crate) const CASE_LIFETIME: Duration = Duration::from_secs(3);
-/// Cases at once; those of further members go by silence. Far above the members that one node
-/// observes, and below what would matter in memory.
+/// The maximum number of concurrent crash checks. Further members are left to the probes. It is far
+/// above the number that one node observes, and small in memory.
 pub(crate) const CASES_MAX: usize = 64;
-/// Datagrams of a member prove that pings can be answered for this long.
+/// How long a member's datagram counts as proof that datagrams from it get through. Without that
+/// proof, unanswered pings are no evidence.
 const HEARD_FOR: Duration = Duration::from_secs(30);
-/// A member of which no datagram has come for this long is pinged, so that one comes in time.
+/// The time without a datagram after which an observed member is pinged, so that its ack arrives
+/// before `HEARD_FOR` runs out.
 const PING_AFTER: Duration = Duration::from_secs(25);
-/// A member that is observed anew is first pinged after this. Its ack carries rumours, each of
-/// which is sent a bounded number of times: of what a new member brings, fewer would reach others.
+/// The delay before the first ping to a newly observed member. Its ack carries rumours, and each
+/// rumour is sent a limited number of times. An earlier ping would use up transmissions of a new
+/// member's news.
 pub(crate) const PING_FIRST: Duration = Duration::from_secs(1);
-/// And again after this, until one has come.
+/// The interval at which an observed member is pinged again until a datagram from it arrives.
 const PING_AGAIN: Duration = Duration::from_secs(2);
-/// For how long a dial says something of the node's own network.
+/// How long the outcome of a dial counts when the node judges its own network.
 const DIALS_FOR: Duration = Duration::from_secs(5);
-/// Dials that are remembered for that.
+/// The maximum number of dial outcomes kept to judge the node's own network.
 const DIALS_MAX: usize = 128;
-/// Dials to other members that one case makes at most.
+/// The maximum number of other members that one crash check dials to test the local network.
 const OTHERS_MAX: u8 = 3;
-/// The span in which deaths by refusal are counted by host.
+/// The time window of the rate limit on deaths by refusal, which counts hosts.
 const DEATHS_FOR: Duration = Duration::from_secs(10);
-/// Hosts whose members may die by refusal in [`DEATHS_FOR`], in a cluster of any size.
+/// The number of hosts whose members may die by refusal within [`DEATHS_FOR`], in a cluster of any
+/// size.
 const DEATHS_MIN: usize = 3;
-/// One in so many hosts may, if that is more.
+/// The divisor that scales the rate limit on deaths by refusal: one host in this many is allowed,
+/// if that exceeds `DEATHS_MIN`.
 const DEATHS_SHARE: usize = 20;
-/// A member that refuses and answers pings is reported once in this time.
+/// The minimum time between two `Unreachable` events about one run, which refuses connections but
+/// answers pings.
 const UNREACHABLE_QUIET: Duration = Duration::from_secs(600);
 
-/// What became of a dial that [`poll_dial`](crate::membership::Membership::poll_dial) asked for.
+/// The outcome of a dial that [`poll_dial`](crate::membership::Membership::poll_dial) requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialed {
-    /// There is a connection. Drop it: that it was made is all that is wanted.
+    /// The connection was established. Drop it, because only the outcome matters.
     Connected,
-    /// The host refused it: ECONNREFUSED, and no other error.
+    /// The host refused the connection with ECONNREFUSED. No other error counts as this.
     Refused,
-    /// Anything else: no answer in time, no route, no descriptor left.
+    /// Any other failure, such as a timeout, no route, or no free file descriptor.
     Failed,
 }
 
-/// What the time is, and how long things take at present.
+/// The current time, timeouts and local identity, passed with each input to `Refusals`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RefusalInputs {
     pub(crate) now: Instant,
-    /// How long a member has to answer its pings.
+    /// The time that a member has to answer the last ping of a crash check.
     pub(crate) ping_wait: Duration,
-    /// How long the other observers have to vote.
+    /// The time that the other observers have to vote after the local node's accusation.
     pub(crate) vote_wait: Duration,
     /// The local node, as an observer.
     pub(crate) own: Observer,
 }
 
-/// Another observer.
+/// A node that watches a member for a crash: its id and IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Observer {
     pub(crate) id: NodeId,
     pub(crate) host: IpAddr,
 }
 
-/// The observers of a member but the local node.
+/// The observers of a member, other than the local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "there is one for a moment when a connection breaks")]
 pub(crate) enum Observers {
-    /// The local node and the accused are the whole cluster.
+    /// There are none: the local node and the accused member are the whole cluster.
     Nobody,
     Members(SmallVec<[Observer; 8]>),
 }
 
-/// What has to be done.
+/// An action that `Refusals` asks its caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Dial this address.
     Dial(SocketAddr),
-    /// Dial a live member that is not the one at this address, on another host if there is one.
+    /// Dial a live member other than the one at this address, on another host if possible, to test
+    /// the local network.
     DialOther(SocketAddr),
     /// Ping this run at this address.
     Ping(Run, SocketAddr),
-    /// Send an observer what is known of a run.
+    /// Send this observer the local node's vote on whether this run has crashed.
     Vote(NodeId, Run, Vote),
-    /// The run is dead.
+    /// Declare this run dead, with this cause and these observers.
     DeclareDead(Run, Arc<Death>),
-    /// The run refuses connections, and lives.
+    /// Report that this run refuses connections but is alive.
     Unreachable(Run),
 }
 
@@ -139,12 +152,13 @@ pub(crate) enum Effect {
 struct Subject {
     run: Run,
     addr: SocketAddr,
-    /// When the last datagram of this run came.
+    /// The arrival time of the last datagram from this run.
     heard: Option<Instant>,
     ping_at: Instant,
 }
 
-/// The members that the local node observes, and those that may be dead.
+/// The evidence for crash detection: the members that the local node observes, the open crash
+/// checks, and the recent dials, deaths and reports.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     subjects: SmallVec<[Subject; 8]>,
@@ -156,23 +170,24 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    /// When [`pass`](Self::pass) is wanted.
+    /// Returns the time at which [`pass`](Self::pass) must next be called.
     #[inline]
     pub(crate) const fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Members that may be dead.
+    /// Returns the number of open crash checks.
     pub(crate) fn len(&self) -> usize {
         self.cases.len()
     }
 
-    /// Whether the member at `addr` may be dead.
+    /// Returns whether a crash check is open for the member at `addr`.
     pub(crate) fn is_examined(&self, addr: SocketAddr) -> bool {
         self.cases.iter().any(|case| case.addr == addr)
     }
 
-    /// The local node observes these members from now on, and pings new ones after `ping_first`.
+    /// Replaces the observed members with `wanted`. New ones get their first ping after
+    /// `ping_first`, and the others keep their state.
     pub(crate) fn observe(
         &mut self,
         now: Instant,
@@ -192,13 +207,13 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Whether the local node observes this run.
+    /// Returns whether the local node observes `run`.
     pub(crate) fn is_observed(&self, run: Run) -> bool {
         self.subjects.iter().any(|subject| subject.run == run)
     }
 
-    /// A payload of `run` has come. It lives, unless the payload may have been under way since
-    /// before its host refused.
+    /// Records that a payload from `run` has arrived. That ends its crash check as alive, unless
+    /// the payload may have been sent before the crash.
     #[inline]
     pub(crate) fn heard(
         &mut self,
@@ -210,8 +225,8 @@ impl Refusals {
         if is_datagram
             && let Some(subject) = self.subjects.iter_mut().find(|subject| subject.run == run)
         {
-            // The deadline moves later only, and `pass` finds that out: this is asked for each
-            // datagram.
+            // This runs for each datagram, so `due` is not recomputed. The deadline only moves
+            // later, and `pass` notices that.
             (subject.heard, subject.ping_at) = (Some(now), now + PING_AFTER);
         }
         if !self.cases.is_empty() {
@@ -219,7 +234,8 @@ impl Refusals {
         }
     }
 
-    /// (§4.15.8)
+    /// Ends the crash check of `run` if a payload arriving now proves that it is alive. Votes
+    /// `Alive`, and reports the run as unreachable if it refused a connection (§4.15.8).
     #[cold]
     fn lives(&mut self, now: Instant, run: Run, out: &mut Vec<Effect>) {
         let is_it = |case: &CrashCheck| case.subject == run && case.is_heard();
@@ -244,14 +260,15 @@ impl Refusals {
         is_news
     }
 
-    /// `run` has acked a ping that was `sent` then.
+    /// Records an ack of `run` in its crash check, if the ping was `sent` after that check began.
     pub(crate) fn acked(&mut self, run: Run, sent: Instant) {
         for case in self.cases.iter_mut().filter(|case| case.subject == run) {
             case.has_acked |= sent + CASE_LIFETIME >= case.ends;
         }
     }
 
-    /// A connection with `run`, which is at `addr`, has ended without a goodbye (§4.15.2).
+    /// Starts or continues a crash check of the observed `run`, whose connection ended without a
+    /// go-away frame (§4.15.2). Does nothing unless a datagram from it arrived within `HEARD_FOR`.
     pub(crate) fn lost(
         &mut self,
         inputs: RefusalInputs,
@@ -270,8 +287,8 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Somebody reports that `run` has died like this, in a way that has to be looked into
-    /// (§4.15.5).
+    /// Starts or continues a crash check to verify another node's untrusted report, `death`, that
+    /// `run` has crashed (§4.15.5).
     pub(crate) fn reported(
         &mut self,
         inputs: RefusalInputs,
@@ -286,7 +303,8 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Another observer says what it knows of `run` (§4.15.3).
+    /// Records the vote of another observer on `run`, and reaches a verdict if possible (§4.15.3).
+    /// Only a `Dead` vote opens a new crash check.
     pub(crate) fn voted(
         &mut self,
         inputs: RefusalInputs,
@@ -304,7 +322,8 @@ impl Refusals {
         self.judge(inputs, out);
     }
 
-    /// The case of `run`: a new one begins with a dial.
+    /// Returns the crash check of `run`. If there is none, opens one and requests a dial to `addr`.
+    /// Returns `None` if `CASES_MAX` are already open.
     fn case(
         &mut self,
         inputs: RefusalInputs,
@@ -325,7 +344,8 @@ impl Refusals {
         self.cases.get_mut(at)
     }
 
-    /// What became of a dial.
+    /// Records the outcome of a dial to `addr`, passes it to all crash checks, and ends the checks
+    /// that are now decided.
     pub(crate) fn dialed(
         &mut self,
         inputs: RefusalInputs,
@@ -344,7 +364,8 @@ impl Refusals {
         self.judge(inputs, out);
     }
 
-    /// Whether no more hosts have refused the node lately than have not.
+    /// Returns whether the local network seems to work: at least half of the hosts that responded
+    /// to a dial within `DIALS_FOR` accepted one.
     fn is_network_sound(&mut self, now: Instant) -> bool {
         self.dials.retain(|&(at, ..)| now.since(at) < DIALS_FOR);
         let mut hosts: BTreeMap<IpAddr, bool> = BTreeMap::new();
@@ -355,7 +376,8 @@ impl Refusals {
         hosts.len() <= 2 * connected
     }
 
-    /// What is held of this member has changed: a case of another run than `live` is over.
+    /// Drops the crash checks of the member `id`, except the one about `live`, its current live
+    /// run.
     pub(crate) fn changed(&mut self, id: NodeId, live: Option<Run>) {
         if !self.cases.is_empty() {
             self.cases.retain(|case| case.subject.id != id || Some(case.subject) == live);
@@ -363,13 +385,15 @@ impl Refusals {
         }
     }
 
-    /// The node was asleep: what it waited for may have come meanwhile.
+    /// Drops all crash checks after a pause of the local node, during which answers may have
+    /// arrived unread.
     pub(crate) fn forget_cases(&mut self) {
         self.cases.clear();
         self.refresh();
     }
 
-    /// Time has passed.
+    /// Handles due timers: pings quiet observed members, advances the crash checks, and ends those
+    /// that are decided or expired.
     pub(crate) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         for subject in &mut self.subjects {
             if subject.ping_at <= inputs.now {
@@ -381,14 +405,14 @@ impl Refusals {
         self.judge(inputs, out);
     }
 
-    /// Ends what can be decided, and what has taken too long.
+    /// Lets each crash check reach its verdict, and removes those that are decided or expired.
     fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         self.cases.retain_mut(|case| !case.judge(inputs, out) && inputs.now < case.ends);
         self.refresh();
     }
 
-    /// Whether a member on `host` may die by refusal now: in a cluster on `hosts` hosts, only some
-    /// of them do so at once (§4.15.6). If so, it is counted.
+    /// Returns whether the rate limit allows a death by refusal on `host` now, and if so counts
+    /// that host. `hosts` is the number of hosts in the cluster, which scales the limit (§4.15.6).
     pub(crate) fn admits(&mut self, now: Instant, host: IpAddr, hosts: usize) -> bool {
         self.deaths.retain(|&(at, _)| now.since(at) < DEATHS_FOR);
         if self.deaths.iter().any(|&(_, known)| known == host) {

@@ -1,4 +1,5 @@
-//! Who observes whom (`docs/protocol.md` §4.15.1).
+//! Chooses each member's *observers*: the members that watch its connection to detect a crash
+//! (`docs/protocol.md` §4.15.1).
 //!
 //! ```text
 //!   ring 0:  ... a ──> b ──> c ──> d ...      b is observed by c and d
@@ -6,11 +7,13 @@
 //!   ring 2:  ... c ──> b ──> e ──> a ...      b is observed by e
 //! ```
 //!
-//! A member stands at another place on each of three rings, so its observers have nothing to do
-//! with each other. Two of them are on one ring and so never the same: with one on each of four,
-//! one member in eight of a cluster of three had a single observer, and nobody to confirm what it
-//! saw. Every node finds the same ones in the same view, with no message. A walk over
-//! the table finds them; it is made when the view has changed, and at most every
+//! A member has a different position on each of three rings, so its observers are independent. Two
+//! observers come from the same ring, and are therefore always distinct. With one observer on each
+//! of four rings, one member in eight in clusters of three would have a single observer, whose
+//! evidence no other member could confirm.
+//!
+//! Nodes with the same view compute the same observers, without messages. That takes a scan of the
+//! table, which runs after a change of the view, and at most every
 //! [`WALK_INTERVAL`](super::refusals::WALK_INTERVAL).
 
 use alloc::collections::BTreeMap;
@@ -24,45 +27,47 @@ use crate::membership::State;
 use crate::membership::table::{LOCAL, Record, Table};
 use crate::rng::mix;
 
-/// Rings.
+/// The number of hash rings on which observers are chosen.
 const RINGS: usize = 3;
-/// The observers of a member on each ring.
+/// The number of observers that a member has on each ring.
 const OBSERVERS: [usize; RINGS] = [2, 1, 1];
-/// A data centre with fewer live members is observed by everybody.
+/// The live members that a data centre needs to observe itself. A smaller one gets its observers
+/// from the whole cluster.
 const LOCAL_MIN: usize = 3;
-/// Members next to the node on a ring that are looked at: those that it observes, and further ones,
-/// since a suspect observes nobody.
+/// The number of nearest members tracked per ring and direction. It exceeds the number of
+/// observers, because suspects do not observe and are skipped.
 const NEAR_MAX: usize = 4;
-/// Other data centres that a node notifies of a death.
+/// The maximum number of other data centres that a node notifies of a death.
 const ABROAD_MAX: usize = 8;
 
-/// Some members.
+/// A short list of member ids.
 pub(crate) type Members = SmallVec<[NodeId; 8]>;
 
-/// The neighbours of the local node on all rings.
+/// The local node's neighbours on all observer rings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Neighbours {
-    /// Whom it observes, in the order of the rings, each once.
+    /// The members that the local node observes, in ring order and without duplicates.
     pub(crate) subjects: Members,
-    /// Who observes it.
+    /// The members that observe the local node.
     pub(crate) observers: Members,
-    /// One member of each other data centre.
+    /// One member of each other data centre, for up to `ABROAD_MAX` data centres.
     pub(crate) abroad: Members,
-    /// Hosts on which members live, by IP address.
+    /// The number of distinct IP addresses among the live members and the local node.
     pub(crate) hosts: usize,
 }
 
-/// Where a member stands on a ring.
+/// Returns the position of the member `id` on ring number `ring`, as a hash of both.
 fn place(ring: usize, id: NodeId) -> u64 {
     mix(id.get() ^ mix(ring as u64 + 1))
 }
 
-/// The members that are nearest in one direction on one ring.
+/// The `NEAR_MAX` nearest members in one direction on one ring.
 #[derive(Clone)]
 struct Near {
-    /// The distance of each, its id, and whether it is alive. The nearest is first.
+    /// Each member's distance, id, and whether it is alive (not suspect), nearest first.
     members: SmallVec<[(u64, NodeId, bool); NEAR_MAX]>,
-    /// No member beyond this distance is among them. Most members cost this one comparison.
+    /// The distance of the last member once the list is full. This one comparison rejects most
+    /// candidates.
     distance_max: u64,
 }
 
@@ -90,15 +95,16 @@ impl Near {
         }
     }
 
-    /// The nearest of both.
+    /// Returns the nearest members of `self` and `other` combined.
     fn and(&self, other: &Self) -> Self {
         let mut both = self.clone();
         other.members.iter().for_each(|&member| both.insert(member));
         both
     }
 
-    /// Adds whom the node observes of these members before it: all that have fewer than `count`
-    /// alive ones between them and the node.
+    /// Adds to `subjects` the members that the local node observes, given that `self` lists its
+    /// predecessors on a ring. These pass `is_observed`, and have fewer than `count` alive members
+    /// between them and the node.
     fn observed(&self, count: usize, is_observed: impl Fn(NodeId) -> bool, subjects: &mut Members) {
         let mut between = 0;
         for &(_, id, is_alive) in &self.members {
@@ -109,7 +115,7 @@ impl Near {
         }
     }
 
-    /// Adds the first `count` members that are alive.
+    /// Adds the nearest `count` alive members to `observers`, without duplicates.
     fn observers(&self, count: usize, observers: &mut Members) {
         let alive = self.members.iter().filter(|(.., is_alive)| *is_alive);
         alive.take(count).for_each(|&(_, id, _)| push(observers, id));
@@ -122,7 +128,7 @@ fn push(to: &mut Members, id: NodeId) {
     }
 }
 
-/// Returns the number of IP addresses at which members live, the local node included.
+/// Returns the number of distinct IP addresses among the live members and the local node.
 fn count_hosts(table: &Table) -> usize {
     let bits = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
@@ -144,16 +150,16 @@ impl Neighbours {
     pub(crate) fn of(table: &Table) -> Self {
         let home = table.local().metadata.data_center_bytes();
         let own: [u64; RINGS] = core::array::from_fn(|ring| place(ring, table.local().id));
-        // Of each other data centre: its live members, and the next of them on the first ring.
+        // Per other data centre: its number of live members, and the nearest of them on ring 0.
         let mut centers: BTreeMap<&[u8], (usize, (u64, NodeId))> = BTreeMap::new();
         let mut home_count = 1;
-        // On each ring, those before the node and those after it.
+        // Per ring: the nearest members before the node, and after it.
         let [mut at_home, mut abroad]: [[[Near; 2]; RINGS]; 2] = Default::default();
         for (_, record) in table.iter().skip(1).filter(|(_, record)| record.state.is_live()) {
             let ahead: [u64; RINGS] =
                 core::array::from_fn(|ring| place(ring, record.id).wrapping_sub(own[ring]));
             let center = record.metadata.data_center_bytes();
-            // Names are short, and a call of `memcmp` would cost more than all else here.
+            // Names are short, and a call of `memcmp` would cost more than the rest of this loop.
             let rings = if center.iter().eq(home) {
                 home_count += 1;
                 &mut at_home
@@ -174,7 +180,8 @@ impl Neighbours {
         let mut found = Self { hosts: count_hosts(table), ..Self::default() };
         for (ring, count) in OBSERVERS.into_iter().enumerate() {
             let ([before, after], [before_abroad, after_abroad]) = (&at_home[ring], &abroad[ring]);
-            // At home, if the data centre is large enough; and everywhere, those whose is not.
+            // A large enough data centre observes itself. Members of a small one are observed from
+            // the whole cluster.
             if home_count >= LOCAL_MIN {
                 before.observed(count, |_| true, &mut found.subjects);
                 after.observers(count, &mut found.observers);
@@ -188,8 +195,9 @@ impl Neighbours {
     }
 }
 
-/// The observers of `subject`, the local node among them; and on each ring so many `more` members.
-/// With one more, those are among them who observed it a moment ago, before somebody came or went.
+/// Returns the observers of `subject`, which may include the local node, plus the next `more`
+/// members on each ring. `more = 1` also covers the observers from just before a member joined or
+/// left.
 pub(crate) fn observers_of(table: &Table, subject: NodeId, more: usize) -> Members {
     let mut observers = Members::new();
     let Some(slot) = table.find(subject) else { return observers };

@@ -1,4 +1,4 @@
-//! [`CrashCheck`]: what is known of one member whose process may have ended.
+//! [`CrashCheck`]: the evidence about one member whose process may have ended.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,14 +16,14 @@ use crate::membership::{ACCUSERS_MAX, Cause, Death};
 use crate::time::Instant;
 use crate::wire::datagram::{Run, Vote};
 
-/// How far the node's own look at the member has come.
+/// The progress of the local node's own test of a possibly crashed member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Its address is being dialled.
+    /// The node dials the member, and no dial has been refused or has failed yet.
     Dialing,
-    /// It is pinged: the next ping goes out then.
+    /// The node pings the member. `left` pings remain, and the next step is due at `next_at`.
     Pinging { next_at: Instant, left: u32 },
-    /// It has answered none of them.
+    /// The member has answered none of the pings.
     Silent,
 }
 
@@ -31,28 +31,30 @@ enum Stage {
 pub(super) struct CrashCheck {
     pub(super) subject: Run,
     pub(super) addr: SocketAddr,
-    /// When it is given up.
+    /// The deadline at which the check is dropped without a verdict.
     pub(super) ends: Instant,
-    /// Whether a ping was answered that was sent since it began.
+    /// Whether the member has answered a ping that was sent after the check began.
     pub(super) has_acked: bool,
-    /// As it was reported; then the node needs no other observer.
+    /// The death that another node has reported, if any. With it, the verdict needs no votes.
     pub(super) reported: Option<Arc<Death>>,
     stage: Stage,
-    /// The pause after the last dial, if its host has accepted that.
+    /// The current delay between dials while the member's host accepts them; `None` before the
+    /// first accepted dial.
     accepted_pause: Option<Duration>,
-    /// How often its host has refused.
+    /// The number of dials that the member's host has refused.
     refusals: u32,
-    /// When it is dialled again.
+    /// The time of the next dial to the member, if one is scheduled.
     again_at: Option<Instant>,
-    /// Whether the node's own connection with it was lost: only then it accuses.
+    /// Whether the local node lost its own connection to the member, which it must have to accuse.
+    /// A dial that fails without a refusal resets this.
     has_lost: bool,
     is_alone: bool,
-    /// The other observers, and what they say.
+    /// The other observers, each with its vote if it has voted.
     votes: SmallVec<[(Observer, Option<Vote>); 8]>,
-    /// Dials to other members, and whether one has shown that the node's own network is well.
+    /// The number of dials to other members, made to test the local network.
     others: u8,
     is_own_network_well: bool,
-    /// Until when the others have to vote; set once the node has accused.
+    /// The deadline for the other observers' votes; set when the local node accuses the member.
     votes_until: Option<Instant>,
 }
 
@@ -77,7 +79,8 @@ impl CrashCheck {
         }
     }
 
-    /// The node's own connection with the member was lost.
+    /// Records that the local node lost its own connection to the member, and adds `observers` to
+    /// the voters. Gathers the remaining evidence if a dial was already refused.
     pub(super) fn lose(
         &mut self,
         inputs: RefusalInputs,
@@ -98,8 +101,9 @@ impl CrashCheck {
         self.seek_proof(inputs, out);
     }
 
-    /// Once the node has reason to accuse: dials another member, to see that its own network is
-    /// well, or the accused once more if there is nobody else.
+    /// Gathers the remaining evidence once the connection is lost and a dial refused. Dials another
+    /// member to test the local network, or schedules a second dial to the accused if no other
+    /// member exists.
     fn seek_proof(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         if !self.has_lost || !self.is_refused() {
             return;
@@ -112,25 +116,27 @@ impl CrashCheck {
         }
     }
 
-    /// Whether a payload that comes now was sent after the member's host refused, after somebody
-    /// else said that it does, or in answer to a ping of this case.
+    /// Returns whether a payload arriving now proves that the member is alive. After a lost
+    /// connection it may predate the crash, so it counts only after a refused dial or an ack to
+    /// this check.
     pub(super) fn is_heard(&self) -> bool {
         !self.has_lost || self.is_refused() || self.has_acked
     }
 
-    /// Whether its host refuses connections.
+    /// Returns whether the member's host has refused at least one dial.
     pub(super) const fn is_refused(&self) -> bool {
         self.refusals > 0
     }
 
-    /// Sends those who accuse the member what this node knows. If the node has accused it too, and
-    /// hears from it now, all observers have to know that (§4.15.3).
+    /// Sends `vote` to the observers that accuse the member. An `Alive` that withdraws the local
+    /// node's own accusation goes to all observers (§4.15.3).
     pub(super) fn answer(&self, vote: Vote, out: &mut Vec<Effect>) {
         let takes_back = vote == Vote::Alive && self.votes_until.is_some();
         self.vote(vote, |said| takes_back || said == Some(Vote::Dead), out);
     }
 
-    /// Sends `vote` to those observers for whose own vote `is_wanted` holds.
+    /// Sends `vote` to each observer whose own vote (`None` if it has not voted) passes
+    /// `is_wanted`.
     fn vote(&self, vote: Vote, is_wanted: impl Fn(Option<Vote>) -> bool, out: &mut Vec<Effect>) {
         let wanted = self.votes.iter().filter(|(_, said)| is_wanted(*said));
         out.extend(wanted.map(|(observer, _)| Effect::Vote(observer.id, self.subject, vote)));
@@ -138,7 +144,7 @@ impl CrashCheck {
 
     pub(super) fn take_vote(&mut self, observer: Observer, vote: Vote, out: &mut Vec<Effect>) {
         if vote == Vote::Dead && self.has_lost && !self.is_accused() {
-            // Dials that were accepted before the accuser was refused do not contradict it.
+            // Dials accepted before the accuser was refused do not contradict the accusation.
             self.accepted_pause = None;
         }
         let known = self.votes.iter_mut().find(|(known, _)| known.id == observer.id);
@@ -152,7 +158,7 @@ impl CrashCheck {
                 false
             }
         };
-        // Whoever accuses waits for what this node says, too.
+        // An accuser waits for the local node's vote, so reply if that vote is known.
         let own = match self.stage {
             Stage::Silent if self.votes_until.is_some() => (!is_asked).then_some(Vote::Dead),
             Stage::Silent if !self.has_lost => Some(Vote::Unknown),
@@ -163,7 +169,8 @@ impl CrashCheck {
         }
     }
 
-    /// A dial has come to something. Answers whether the case goes on.
+    /// Handles the outcome of a dial, to the checked member or to another one. Returns `false` if
+    /// the check is over because the member's address still accepts connections.
     pub(super) fn take_dial(
         &mut self,
         inputs: RefusalInputs,
@@ -182,12 +189,12 @@ impl CrashCheck {
                 let pause = *self.accepted_pause.insert(doubled.unwrap_or(ACCEPTED_AGAIN));
                 self.again_at = Some(inputs.now + pause);
                 if doubled.is_some() {
-                    // A member that lives ends the dials with its ack.
+                    // Ping too, so that a live member's ack ends the repeated dials.
                     out.push(Effect::Ping(self.subject, self.addr));
                 }
                 return true;
             }
-            // Something listens there: whoever it is, the host does not say that the run is over.
+            // Some process listens there, so the host gives no evidence that the run has ended.
             Dialed::Connected => {
                 self.answer(Vote::Alive, out);
                 return false;
@@ -203,8 +210,9 @@ impl CrashCheck {
         true
     }
 
-    /// Whether an accepted dial leaves open that the process has ended. The second one after an
-    /// accusation does not: the accuser waits for this node's veto.
+    /// Returns whether the process may be ending although a dial was just accepted. That is ruled
+    /// out by the second accepted dial after an accusation, because the accuser waits for this
+    /// node's veto.
     fn may_be_ending(&self) -> bool {
         !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
     }
@@ -220,7 +228,8 @@ impl CrashCheck {
         }
     }
 
-    /// A dial to another member has come to something.
+    /// Handles the outcome of a dial to another member. Success shows that the local network works
+    /// if `is_network_sound`. Otherwise one more member is dialled, up to `OTHERS_MAX`.
     fn take_other(&mut self, dialed: Dialed, is_network_sound: bool, out: &mut Vec<Effect>) {
         if self.others == 0 || self.is_own_network_well {
             return;
@@ -231,7 +240,7 @@ impl CrashCheck {
         }
     }
 
-    /// Does what is due: pings, or dials once more.
+    /// Handles due timers: sends the next ping, dials again, and counts overdue votes as `Unknown`.
     pub(super) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         if let Stage::Pinging { next_at, left } = self.stage
             && next_at <= inputs.now
@@ -240,7 +249,7 @@ impl CrashCheck {
                 0 => Stage::Silent,
                 _ => {
                     out.push(Effect::Ping(self.subject, self.addr));
-                    // The last one has the whole time to be answered.
+                    // The first pings follow each other quickly. The last one gets the full wait.
                     let wait = inputs.ping_wait / if left == 1 { 1 } else { 2 * PINGS };
                     Stage::Pinging { next_at: inputs.now + wait, left: left - 1 }
                 }
@@ -254,13 +263,13 @@ impl CrashCheck {
             out.push(Effect::Dial(self.addr));
         }
         if self.votes_until.is_some_and(|at| at <= inputs.now) {
-            // Whoever is silent knows nothing.
+            // Observers that have not voted in time count as `Unknown`.
             self.votes.iter_mut().for_each(|(_, vote)| _ = vote.get_or_insert(Vote::Unknown));
         }
     }
 
-    /// Accuses once there is reason to, and decides once that is possible. Answers whether the case
-    /// is over.
+    /// Accuses the member once the local evidence is complete, and declares it dead once that is
+    /// confirmed. Returns whether the check is over, by a death or by a veto.
     pub(super) fn judge(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) -> bool {
         if self.stage != Stage::Silent || !self.is_refused() {
             return false;
@@ -292,7 +301,8 @@ impl CrashCheck {
         if self.has_open_votes() {
             return false;
         }
-        // Two on one host share its firewall, unless there is no other host to ask.
+        // Observers on one host share its firewall, so the second accuser must be on another host,
+        // unless all observers share this one.
         let own = inputs.own.host;
         let is_one_host = self.votes.iter().all(|(observer, _)| observer.host == own);
         let accusers = || self.votes.iter().filter(|(_, vote)| *vote == Some(Vote::Dead));
@@ -311,7 +321,7 @@ impl CrashCheck {
     pub(super) fn due(&self) -> Instant {
         let next = match self.stage {
             Stage::Pinging { next_at, .. } => Some(next_at),
-            // Once they are over, only another vote changes anything.
+            // Once all votes are in, no timer is needed: only a new vote changes anything.
             Stage::Silent => self.votes_until.filter(|_| self.has_open_votes()),
             Stage::Dialing => None,
         };
