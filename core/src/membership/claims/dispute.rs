@@ -1,4 +1,4 @@
-//! Claims that name another run of a known member, or another address of its run
+//! Handles claims that name another run or another address than a known member's record
 //! (`docs/protocol.md` §4.9).
 
 use crate::membership::claims::holder::{Answers, Case, Decision, IdHolder, Voice, decide};
@@ -8,14 +8,16 @@ use crate::membership::table::ring::Slot;
 use crate::wire::update::Update;
 
 impl Claims {
-    /// Whether a claim is about another run than the one that is held, or puts that run elsewhere.
+    /// Returns whether `update` has details, and names another epoch or address than the record in
+    /// `slot`.
     #[inline]
     pub(super) fn is_disputed(&self, slot: Slot, update: &Update<'_>) -> bool {
         let Some(details) = &update.details else { return false };
         update.epoch != self.table.get(slot).epoch || details.addr != self.table.addr(slot)
     }
 
-    /// The claim beside what is held, for the rule of §4.9.
+    /// Compares `update` with the table's record of the same id, and returns the input for `decide`
+    /// (§4.9).
     pub(crate) fn case(&self, update: &Update<'_>, via: Via) -> Case {
         let slot = self.table.find(update.id);
         let record = slot.map(|slot| self.table.get(slot));
@@ -46,8 +48,9 @@ impl Claims {
         }
     }
 
-    /// Applies the rule to a claim for which nobody has been asked yet. Returns whether the claim
-    /// goes no further.
+    /// Judges a claim of another run or address before any ping is sent. Returns `true` if the
+    /// claim is refused or set aside for an address check, and `false` if the caller should merge
+    /// it.
     #[cold]
     pub(super) fn dispute(
         &mut self,
@@ -58,8 +61,8 @@ impl Claims {
     ) -> bool {
         let decision = decide(self.case(update, via), Answers::default());
         if decision == Decision::Merge {
-            // Details of the held run that are no later word are not looked at, but what they would
-            // move is not moved either.
+            // The claim puts the held run at another address without newer details. That address is
+            // ignored, and the claim must not raise the record's rank either.
             let is_greater = rank(update) > self.table.get(slot).rank();
             let is_moved = update.epoch == self.table.get(slot).epoch && is_greater;
             if is_moved {

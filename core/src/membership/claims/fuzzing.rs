@@ -1,4 +1,5 @@
-//! Claims alone, as `fuzz/` drives them beside its own reading of `docs/protocol.md` §4.
+//! Exposes `Claims` alone, so that `fuzz/` can compare it with its own model of `docs/protocol.md`
+//! §4.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,37 +16,37 @@ use crate::time::Instant;
 use crate::wire::update::Update;
 use crate::wire::{Reader, VERSION_MAX, VERSION_MIN};
 
-/// The way by which a claim arrives.
+/// The route by which a claim arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The claim was gossiped with other messages.
     Gossip,
-    /// Beside other messages, over the connection of a live member at its run.
+    /// The claim was gossiped over the connection of a live member's current run.
     Link,
     /// The claim came in a table transfer.
     Transfer,
-    /// In a table transfer, over the connection of a live member at its run.
+    /// The claim came in a table transfer, over the connection of a live member's current run.
     MemberTransfer,
-    /// From its subject, which asks for the table.
+    /// The claim came from its subject, in a request for the member table.
     FirstHand,
-    /// After the addresses that were asked have answered.
+    /// The claim has passed its address check.
     Decided,
 }
 
 /// The effects of applying a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimReport {
-    /// Whether it changed a record of another member, or brought an accuser.
+    /// Whether the claim changed another member's record or added an accuser.
     pub is_applied: bool,
-    /// Whether it is kept aside until addresses have answered.
+    /// Whether the claim is set aside until an address check ends.
     pub waits: bool,
-    /// Whether the node has raised its own life over it.
+    /// Whether the local node refuted the claim by raising its incarnation or epoch.
     pub is_refuted: bool,
-    /// The change of the view.
+    /// The event for the change of the member list, if it changed.
     pub event: Option<Event>,
 }
 
-/// `Claims` with what its parent gives it.
+/// `Claims` with its own configuration and random generator, for fuzzing.
 #[derive(Debug)]
 pub struct Machine {
     claims: Claims,
@@ -54,7 +55,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The claims of a node that knows only itself.
+    /// Creates the state of a node that knows only itself.
     pub fn new(config: Config, id: NodeId, epoch: Epoch, addr: SocketAddr, seed: u64) -> Self {
         let claims = Claims::new(Entry {
             id,
@@ -68,7 +69,8 @@ impl Machine {
         Self { claims, config, rng: Rng::new(seed) }
     }
 
-    /// The body of an Update message (§2.5); `None` if it cannot be read.
+    /// Decodes `update`, the body of an Update message (§2.5), and applies it. Returns `None` if it
+    /// is malformed.
     pub fn hear(&mut self, now: Instant, update: &[u8], origin: Origin) -> Option<ClaimReport> {
         let update = Update::decode(&mut Reader::new(update))?;
         let via = match origin {
@@ -92,15 +94,16 @@ impl Machine {
         })
     }
 
-    /// The local node's probe of `id` has failed, and so have those of `witnesses`. Answers the
-    /// change of the view.
+    /// Accuses the member `id` in the name of the local node and `witnesses`, as after a failed
+    /// probe. Returns the resulting event, if any.
     pub fn accuse(&mut self, now: Instant, id: NodeId, witnesses: &[NodeId]) -> Option<Event> {
         let slot = self.claims.table().find(id)?;
         let mut inputs = ClaimInputs { now, config: &self.config, rng: &mut self.rng };
         self.claims.accuse(&mut inputs, slot, witnesses).event
     }
 
-    /// Ends what is over at `now`: suspicions, then tombstones. Answers the changes of the view.
+    /// Expires the suspicions, and then the tombstones, that are due at `now`. Returns the events
+    /// of the resulting deaths.
     pub fn pass(&mut self, now: Instant) -> Vec<Event> {
         let mut events = Vec::new();
         while let Some(changed) = {
@@ -113,7 +116,7 @@ impl Machine {
         events
     }
 
-    /// The local node.
+    /// Returns the local node's own record.
     pub fn local(&self) -> Member {
         self.claims.table().member(crate::membership::table::LOCAL)
     }
@@ -129,7 +132,7 @@ impl Machine {
         self.claims.table().live_count()
     }
 
-    /// Dead and left members that are remembered.
+    /// Returns the number of dead and left members in the table.
     pub fn tombstone_count(&self) -> usize {
         self.claims.table().tombstone_count()
     }

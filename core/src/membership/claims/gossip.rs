@@ -1,4 +1,5 @@
-//! Outgoing gossip: records as claims, and the rumours that wait (`docs/protocol.md` §4.6).
+//! Outgoing gossip: encodes records as claims, and manages the rumour queues (`docs/protocol.md`
+//! §4.6).
 
 use alloc::vec::Vec;
 
@@ -15,7 +16,8 @@ use crate::time::Instant;
 use crate::wire::datagram::encode;
 use crate::wire::update::{Accusers, Details, Update};
 
-/// Rumours that were passed over as too long for what is left of a datagram, before it is closed.
+/// The number of rumours that may be skipped as too long for the remaining space, before a queue
+/// stops filling the payload.
 const MISFITS_MAX: usize = 4;
 
 impl Claims {
@@ -30,13 +32,15 @@ impl Claims {
         }
     }
 
-    /// Queues what the table says of `slot`, as new.
+    /// Queues the record in `slot` for gossip with a send count of zero, and requests a gossip
+    /// tick.
     pub(super) fn spread(&mut self, slot: Slot, changed: &mut Changed) {
         self.queue(slot);
         changed.effects.push(Effect::Gossip);
     }
 
-    /// Queues what the table says of `slot`, as new. The caller arms the gossip tick.
+    /// Queues the record in `slot` for gossip, or resets its send count if it is already queued.
+    /// The caller must arm the gossip timer.
     pub(crate) fn queue(&mut self, slot: Slot) {
         let Some(rumor) = self.table.rumor_mut(slot) else { return };
         let queue = &mut self.queues[OF_MEMBERS];
@@ -47,13 +51,15 @@ impl Claims {
         }
     }
 
-    /// Queues a broadcast. The caller keeps to their number and arms the gossip tick.
+    /// Queues a broadcast for gossip. The caller must enforce the queue's limit and arm the gossip
+    /// timer.
     pub(crate) fn queue_broadcast(&mut self, broadcast: Broadcast) {
         let is_own = broadcast.origin.id == self.table.local().id;
         self.queues[if is_own { OWN } else { RELAYED }].push(Rumor::Broadcast(broadcast));
     }
 
-    /// Writes what the table says of `slot`; with its details if wanted, and always if it is alive.
+    /// Appends the record in `slot` to `buf` as a claim. Its details (address, metadata, versions)
+    /// are included if `with_details` is set or the member is alive.
     pub(crate) fn write_record(
         &self,
         slot: Slot,
@@ -66,7 +72,8 @@ impl Claims {
         }
     }
 
-    /// What the table says of `slot`, as a claim.
+    /// Returns the record in `slot` as a claim, or `None` if the slot is empty. `with_details` adds
+    /// a tombstone's age, and the details that otherwise only an alive claim carries.
     pub(crate) fn update_of(
         &self,
         slot: Slot,
@@ -82,8 +89,8 @@ impl Claims {
             (None, None) => Accusers::new(),
         };
         let age = |since: Since| u32::try_from(since.age(now).as_secs()).unwrap_or(u32::MAX);
-        // The local node is not among the tombstones. Who does not know it takes its departure as
-        // one.
+        // The local node has no tombstone, so its departure gets the age 0. A peer that does not
+        // know the node needs an age to store a tombstone.
         let departed = (slot == LOCAL && record.state == State::Left).then_some(0);
         let details = Details {
             incarnation: record.details,
@@ -103,9 +110,9 @@ impl Claims {
         })
     }
 
-    /// Fills a payload up to `limit` bytes with rumours, the least-sent first, each at most once,
-    /// and counts them sent. The queues take turns at being the first, so that none of them,
-    /// however long it is, holds up the others.
+    /// Fills `buf` up to `limit` bytes with queued rumours, least sent first and each at most once,
+    /// and counts them as sent. The queues take turns at going first, so that a long one cannot
+    /// starve the others.
     pub(crate) fn write_rumors(
         &mut self,
         now: Instant,
@@ -124,7 +131,8 @@ impl Claims {
         }
     }
 
-    /// Does so from one queue.
+    /// Appends rumours from the queue with index `at` to `buf`, up to `limit` bytes. Removes each
+    /// rumour that has now been sent `sent_max` times.
     fn write_queue(
         &mut self,
         at: usize,
@@ -164,9 +172,9 @@ impl Claims {
         }
     }
 
-    /// Two tables have turned out to be equal. If many rumours wait, those about the living that
-    /// were sent a few times are dropped: everybody knows them, or gets them from an exchange
-    /// (§4.6).
+    /// Trims a long rumour queue after an exchange has found two tables equal. Drops the rumours
+    /// about alive members that were sent at least `retransmit_mult` times: peers have them
+    /// already, or get them in an exchange (§4.6).
     pub(crate) fn end_burst(&mut self, config: &Config) {
         let queue = &mut self.queues[OF_MEMBERS];
         if queue.len() <= RELAYED_RUMORS_MAX {
@@ -185,14 +193,14 @@ impl Claims {
         }
     }
 
-    /// How often a rumour is sent: the configured factor times the decimal digits of n, which is
-    /// ceil(log10(n + 1)).
+    /// Returns how many times each rumour is sent: `retransmit_mult * ceil(log10(n + 1))` for a
+    /// cluster of n members.
     fn transmissions_max(&self, config: &Config) -> u32 {
         let members = u32::try_from(self.cluster_size()).unwrap_or(u32::MAX);
         config.retransmit_mult * (members.ilog10() + 1)
     }
 
-    /// Forgets all that waits to be gossiped.
+    /// Empties the queue of rumours about members. Broadcasts stay queued.
     #[cfg(test)]
     pub(crate) fn drop_rumors(&mut self) {
         let slots: Vec<Slot> = self.table.iter().map(|(slot, _)| slot).collect();

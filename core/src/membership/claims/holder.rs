@@ -1,96 +1,98 @@
-//! Which run holds an id: the one rule that every claim about another run, or about another address
-//! of a run, goes through (`docs/protocol.md` §4.9).
+//! Decides which run (process lifetime) of a node id belongs in the member table. Every claim that
+//! names another run or address than the table goes through this rule (`docs/protocol.md` §4.9).
 //!
-//! The rule is a function of what is held, what is claimed, and which of the two addresses have
-//! answered. It knows no clock and sends nothing, so it is tested row by row.
+//! The rule is a pure function of the *held* run (the one in the table), the claim, and the answers
+//! from their two addresses. It has no clock and sends nothing, so it is tested row by row.
 
 use core::cmp::Ordering;
 
-/// What is known here of the id that a claim is about.
+/// The state in the member table of the id that a claim is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IdHolder {
     Nobody,
-    /// The run is dead or has left.
+    /// The member's run is dead or has left.
     Gone,
     Live,
 }
 
-/// Who makes the claim.
+/// The source of a claim, which decides how far the claim is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Voice {
-    /// The claimant itself: it asks for the table.
+    /// The subject of the claim itself, in its request for the member table.
     Claimant,
-    /// A live member, over its own connection.
+    /// A live member, in a table exchange over its own connection.
     Member,
     Anybody,
 }
 
-/// A claim beside what is held.
+/// A claim compared with the member table's record of the same id: the input of `decide`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) held: IdHolder,
-    /// The claimed epoch, against the held one.
+    /// The claimed epoch compared with the recorded one: `Greater` if the claim is later.
     pub(crate) order: Ordering,
-    /// Whether the claimed address is the held one.
+    /// Whether the claimed address equals the recorded one.
     pub(crate) is_same_address: bool,
-    /// Whether the claim says that the run lives.
+    /// Whether the claim says alive or suspect.
     pub(crate) is_live: bool,
-    /// Whether the details of the claim are of a later incarnation than those known of the same
-    /// run.
+    /// Whether the claim's details (address, metadata) have a later incarnation than the recorded
+    /// ones. Meaningful only if both are about the same run.
     pub(crate) is_later_word: bool,
     pub(crate) voice: Voice,
 }
 
-/// What has come of the question at one address.
+/// The result of pinging one run at one address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// Nothing yet.
+    /// The result is not known yet.
     #[default]
     Open,
-    /// The run that was asked for has answered.
+    /// The pinged run has answered.
     Alive,
-    /// Nobody has answered in time.
+    /// The run has not answered by the deadline.
     Silent,
-    /// The host refuses connections to the address, or another node has it, and the run has not
-    /// answered since.
+    /// The host refused a connection, or another node has the address, and the run has not answered
+    /// since.
     Refused,
 }
 
 impl Answer {
-    /// Whether nobody is there, as far as the question goes.
+    /// Returns whether the run was not found at the address: silent or refused.
     const fn is_missing(self) -> bool {
         matches!(self, Self::Silent | Self::Refused)
     }
 }
 
-/// What both addresses have answered.
+/// The ping results of the claimed run and of the held run (the one in the member table).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Answers {
     pub(crate) claimed: Answer,
     pub(crate) held: Answer,
 }
 
-/// What becomes of a claim.
+/// The decision about a claim that may compete with the held run (the one in the member table).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The order of claims decides (§4.2): no two runs are in question.
+    /// No two runs compete, so the normal order of claims decides (§4.2).
     Merge,
-    /// The addresses have to answer first, or go on being asked.
+    /// Undecided: ping the addresses, or keep waiting for their answers.
     Ask,
-    /// The record becomes what the claim says.
+    /// Replace the record with the claim.
     Take,
     Refuse,
-    /// Both live: the held run stays, and both are notified.
+    /// Both runs are alive: keep the held run, and notify both.
     Conflict,
-    /// The claimant waits until the held run has been silent for as long as is forgiven.
+    /// Suspect the silent held run, and keep the claim until that run refutes or dies.
     Wait,
-    /// The claimant is told that the held run is over, and moves past it.
+    /// Tell the claimant that the held run is dead, so that the claimant moves to a later epoch.
     MovePast,
-    /// The held run gets a message that the claimed one is over, and moves past it.
+    /// Tell the held run that the claimed, later run is gone, so that the held run moves to an even
+    /// later epoch.
     HeldMovesPast,
 }
 
-/// Decides about a claim.
+/// Decides between a claim and the run in the member table, from their comparison `case` and the
+/// ping results so far. Returns `Ask` if it needs more answers.
 pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
     let Case { held, order, is_same_address, is_live, is_later_word, voice } = case;
     let is_elsewhere = !is_same_address;
@@ -107,7 +109,7 @@ pub(crate) fn decide(case: Case, answers: Answers) -> Decision {
         (_, Ordering::Equal) if !is_live => Decision::Refuse,
         (_, Ordering::Less) if voice == Voice::Anybody || !is_live => Decision::Merge,
         (_, Ordering::Greater) if !is_live && is_same_address => Decision::Merge,
-        // There is nobody at the claimed address to be asked.
+        // The claimed run is gone, so only the held run can be pinged.
         (_, Ordering::Greater) if !is_live => match answers.held {
             Answer::Open => Decision::Ask,
             Answer::Alive => Decision::HeldMovesPast,

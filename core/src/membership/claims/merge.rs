@@ -1,4 +1,5 @@
-//! Claims about a member that is known (`docs/protocol.md` §4.2, §4.5).
+//! Applies claims and local verdicts to members that are in the table (`docs/protocol.md` §4.2,
+//! §4.5).
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -15,7 +16,9 @@ use crate::membership::{Cause, Config, Death, Event, Member, Metadata, State};
 use crate::wire::update::{Accusers, Details, Update};
 
 impl Claims {
-    /// A claim about somebody known: the greater rank holds.
+    /// Merges a claim into the record in `slot`: the greater rank (epoch, incarnation, state) wins.
+    /// A claim of another run or address may need an address check first, and a reported death may
+    /// only start a suspicion.
     #[inline]
     pub(super) fn merge(
         &mut self,
@@ -33,11 +36,11 @@ impl Claims {
         {
             return;
         }
-        // A run that has been decided for replaces any other (§4.9.2).
+        // A run that has won its address check replaces any other, even a later one (§4.9.2).
         let is_decided = via == Via::Decided && claim.epoch != known.epoch;
         if claim <= known && !is_decided {
             self.merge_lesser(inputs, slot, update, via, changed);
-            // §4.11.8: the accuser has missed the departure.
+            // §4.11.8: the accuser has missed that the member left, so gossip that again.
             if known.state == State::Left && matches!(claim.state, State::Suspect | State::Dead) {
                 self.spread(slot, changed);
             }
@@ -82,7 +85,8 @@ impl Claims {
             self.suspicions.cancel(slot);
         }
         if let (false, Some(age)) = (claim.state.is_live(), update.age) {
-            // Not before now: a deadline in the past would look like a pause (§4.4.1).
+            // Cap the age, so that the expiry is not in the past, which would look like a pause
+            // (§4.4.1).
             let age = Duration::from_secs(u64::from(age)).min(inputs.config.tombstone_lifetime);
             self.table.backdate(slot, Since::ago(inputs.now, age));
         }
@@ -92,8 +96,8 @@ impl Claims {
         }
     }
 
-    /// A claim that does not change the rank may still bring a new accuser, or details that were
-    /// missing.
+    /// Merges a claim that does not outrank the record. Only its new accusers and its newer details
+    /// (address, metadata, versions) are taken.
     #[inline]
     fn merge_lesser(
         &mut self,
@@ -111,14 +115,13 @@ impl Claims {
         let later = match later {
             Some(said) => match self.sound_metadata(said, changed) {
                 Some(metadata) => Some((said, metadata)),
-                // Refused, and whole: what is wrong with the details is wrong with the accusers
-                // beside them.
+                // Malformed details invalidate the whole claim, including its accusers.
                 None => return,
             },
             None => None,
         };
         let is_accused = rank(update) == known && update.state == State::Suspect;
-        // Most claims are no news at all.
+        // Most claims bring nothing new.
         if later.is_none() && !is_accused {
             return;
         }
@@ -129,8 +132,8 @@ impl Claims {
         }
     }
 
-    /// What a member has said of itself in a later incarnation than was known holds, whatever
-    /// becomes of the claim that brings it (§4.2). Answers whether there was any such.
+    /// Stores `details` if they are from a later incarnation than the recorded ones, and leaves the
+    /// member's rank unchanged (§4.2). Returns whether they were stored.
     fn learn(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -150,7 +153,8 @@ impl Claims {
         true
     }
 
-    /// The metadata of `details`, unless they are broken.
+    /// Decodes the metadata in `details`. If it is malformed, marks the claim as refused and
+    /// returns `None`.
     #[inline]
     pub(super) fn sound_metadata(
         &mut self,
@@ -164,11 +168,13 @@ impl Claims {
         metadata
     }
 
-    /// §4.5.1: a second-hand death of a member that is live here is no verdict yet. Alive, it is
-    /// suspected for the minimum time and notified at once, so that it can refute (D11 of other
-    /// implementations, which declare it dead without asking it). Suspected for less than that,
-    /// it gets the rest of it: the same bad observer may have gossiped suspicion and death in one
-    /// breath.
+    /// Handles another node's report that a live member is dead, by suspecting the member instead
+    /// (§4.5.1).
+    ///
+    /// An alive member is suspected for the minimum time and pinged at once, so that it can refute
+    /// (defect D11 of other implementations, which declare it dead unasked). A running suspicion is
+    /// only shortened to the minimum: one faulty node may have gossiped suspicion and death
+    /// together.
     fn doubt(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -208,8 +214,8 @@ impl Claims {
     ) {
         let life = (update.epoch, update.incarnation);
         let (members, config) = (self.cluster_size(), inputs.config);
-        // Nobody's probe has failed: it is a doubt that a second-hand death has begun elsewhere
-        // (§4.5.1), and gossiped. Were it taken for an accusation, the same death gossiped to this
+        // A claim without accusers is no failed probe, but a suspicion that another node began on a
+        // reported death (§4.5.1). If it counted as an accusation, the same death gossiped to this
         // node would end it at once.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         let suspicion = if is_doubt {
@@ -220,7 +226,8 @@ impl Claims {
         self.suspicions.start(slot, suspicion);
     }
 
-    /// The local node's own probe of a member went unanswered, and so did those of `witnesses`.
+    /// Accuses the member in `slot` in the name of the local node and `witnesses`, whose pings went
+    /// unanswered. Starts a suspicion, or adds them as accusers to the running one.
     pub(crate) fn accuse(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -252,21 +259,24 @@ impl Claims {
         changed
     }
 
-    /// Declares the run in `slot` dead for good (§4.9.8).
+    /// Evicts the run in `slot`: declares it dead in the last incarnation, which it cannot refute
+    /// (§4.9.8).
     pub(crate) fn evict(&mut self, inputs: &mut ClaimInputs<'_>, slot: Slot) -> Changed {
         let evicted = Rank::eviction(self.table.get(slot).epoch);
         let own = self.table.local().id;
         self.end(inputs, slot, evicted, Arc::new(Death::new(Cause::Evicted, [own])))
     }
 
-    /// Ends the first suspicion that has run out: its member is dead. `None` if none has.
+    /// Declares the member with the earliest expired suspicion dead. Returns `None` if no suspicion
+    /// has expired.
     pub(crate) fn expire(&mut self, inputs: &mut ClaimInputs<'_>) -> Option<Changed> {
         let slot = self.suspicions.expired(inputs.now)?;
         let death = self.suspected_death(slot);
         Some(self.declare_dead(inputs, slot, death))
     }
 
-    /// The member in `slot`, which is live, is dead (§4.14).
+    /// Marks the live member in `slot` as dead, with `death` as the cause, and gossips that
+    /// (§4.14).
     pub(crate) fn declare_dead(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -277,7 +287,8 @@ impl Claims {
         self.end(inputs, slot, dead, death)
     }
 
-    /// The run in `slot` ends in `dead`, a rank of its own epoch.
+    /// Sets the record in `slot` to the rank `dead`, which must be of the same epoch. Cancels its
+    /// suspicion, stores `death`, and gossips the change.
     fn end(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -296,8 +307,9 @@ impl Claims {
         changed
     }
 
-    /// What a suspicion that ends as a death says of it (§4.14): as it was reported, else that
-    /// those who accuse the member have heard nothing of it.
+    /// Returns the death to record for the suspect in `slot` (§4.14). That is the death that
+    /// another node reported, if any. Otherwise the observers are the accusers, and the cause is
+    /// `Silence`, or `OneWay` if the suspect was heard meanwhile.
     fn suspected_death(&self, slot: Slot) -> Arc<Death> {
         let suspicion = self.suspicions.get(slot);
         let reported = suspicion.and_then(|suspicion| suspicion.reported.clone());
@@ -309,7 +321,8 @@ impl Claims {
         })
     }
 
-    /// These members accuse somebody, so those of them that are suspect are heard (§4.16.2).
+    /// Marks each suspect among `accusers` as heard: its accusation of another member shows that it
+    /// can still send (§4.16.2).
     pub(crate) fn hear_accusers(&mut self, accusers: &[NodeId]) {
         for &accuser in accusers {
             let slot = self.table.find(accuser);
@@ -319,7 +332,8 @@ impl Claims {
         }
     }
 
-    /// The run in `slot` as it ends, if another one takes its place in the view (§4.14).
+    /// Returns the member in `slot` as dead with the cause `Superseded`, if `claim` replaces its
+    /// live run `known` with another live run (§4.14).
     fn ended(&self, known: Rank, claim: Rank, slot: Slot) -> Option<Member> {
         let is_replaced =
             claim.epoch != known.epoch && known.state.is_live() && claim.state.is_live();
@@ -329,7 +343,8 @@ impl Claims {
         })
     }
 
-    /// Sets the rank, and the details if they are newer than what stands there.
+    /// Sets the rank of the record in `slot` to `claim`. Also stores `details` if they are newer or
+    /// belong to another run.
     #[inline]
     fn adopt(
         &mut self,
@@ -356,8 +371,8 @@ impl Claims {
         });
     }
 
-    /// The event of a member that stood at `known` and now stands as the table says; none while it
-    /// stays out of the view.
+    /// Returns the event for the change of the member in `slot` from the rank `known` to its
+    /// current record. Returns `None` if the member was dead or left, and still is.
     #[inline]
     fn transition(&self, known: Rank, slot: Slot) -> Option<Event> {
         let record = self.table.get(slot);
@@ -377,7 +392,8 @@ impl Claims {
         })
     }
 
-    /// Says what has become of `slot`, which stood at `known` before, and queues it for the others.
+    /// Completes a change of the record in `slot`, whose rank was `known` before: puts the event
+    /// and the follow-up actions into `changed`, and queues the record for gossip.
     #[inline]
     fn settle(
         &mut self,
@@ -401,9 +417,11 @@ impl Claims {
         self.trim_tombstones(inputs.config, changed);
     }
 
-    /// Whether the second-hand death of a live member is no verdict yet (§4.5.1). One whose host
-    /// says so is, if a live member says that over its own connection (§4.15.5), and so is the
-    /// member's own word (§4.16). In quarantine the others know better (§4.16.3).
+    /// Returns whether a reported death of a live member only starts a suspicion (§4.5.1).
+    ///
+    /// A death is accepted at once if it is a crash reported over a live member's connection
+    /// (§4.15.5), if it is the member's own claim of quarantine (§4.16), or if the local node is in
+    /// quarantine (§4.16.3).
     fn is_doubted(&self, config: &Config, update: &Update<'_>, via: Via) -> bool {
         let is_refused = update.cause == Some(Cause::Refused) && config.counts_refusals();
         let is_in_quarantine = self.table.local().state == State::Dead;

@@ -1,5 +1,5 @@
-//! What is believed of every member, and what is still to be gossiped: the one place
-//! where belief about a member changes (`docs/protocol.md` §4.2, §4.5).
+//! The member table, the suspicions and the gossip queues. A *claim* is a statement about one
+//! member's state, and only this module changes a member's record (`docs/protocol.md` §4.2, §4.5).
 //!
 //! ```text
 //!   claim, verdict, end of a suspicion        what the parent carries out
@@ -8,10 +8,10 @@
 //!   Claims { Table, Rumors, Suspicions } ──> Changed { outcome, event, effects }
 //! ```
 //!
-//! [`Claims`] knows neither sockets nor timers nor its parent. It gets the time, the configuration
-//! and the generator with each input ([`ClaimInputs`]), changes its tables, and answers with what
-//! has to happen outside them ([`Changed`]). So its rules are tested by tables, and `fuzz/` holds
-//! this type itself to a second implementation of the text.
+//! [`Claims`] knows no sockets, timers or parent. Each input brings the time, the configuration and
+//! the random generator ([`ClaimInputs`]). It updates its own state, and returns the work left to
+//! the caller ([`Changed`]). So table-driven tests cover its rules, and `fuzz/` compares it with a
+//! second implementation of the protocol.
 
 mod dispute;
 #[cfg(feature = "fuzzing")]
@@ -45,109 +45,114 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::update::Update;
 
-/// What [`Claims`] is given with each input: it has no clock, configuration or chance of its own.
+/// The time, configuration and random generator that [`Claims`] gets with each input.
 pub(crate) struct ClaimInputs<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
     pub(crate) rng: &'a mut Rng,
 }
 
-/// What one input did. Most claims are no news, so the caller of [`Claims::apply`] keeps one and
-/// hands it in empty: to build and drop one for each claim would cost more than to judge the claim.
+/// The result of one input to `Claims`: its outcome, its event, and the actions left to the caller.
+///
+/// The caller of [`Claims::apply`] reuses one empty value. Most claims change nothing, and building
+/// and dropping a value for each would cost more than judging the claim.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) outcome: ClaimOutcome,
-    /// The run or the member whose place another one takes, as it ended: it goes before the event
-    /// of that one.
+    /// The final record of a run or member that another one has replaced. Its `Died` event is
+    /// emitted before `event`.
     pub(crate) ended: Option<Member>,
-    /// The change of the view, if there is one.
+    /// The event that describes the change of the member list, if it changed.
     pub(crate) event: Option<Event>,
-    /// What the parent has to do, in this order, after it has emitted the event.
+    /// The actions that the caller must perform, in order, after emitting `event`.
     pub(crate) effects: SmallVec<[Effect; 4]>,
 }
 
 impl Changed {
-    /// Whether nothing has to be carried out.
+    /// Returns whether there is no event to emit and no action to perform.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.event.is_none() && self.effects.is_empty()
     }
 }
 
-/// What became of a claim.
+/// The outcome of applying a claim, as counted in the statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ClaimOutcome {
-    /// It was no claim about another member, or waits for an answer.
+    /// Not counted: the input was no claim about another member, or the claim awaits an address
+    /// check.
     #[default]
     Other,
-    /// It changed something.
+    /// The claim changed a record or added an accuser.
     Applied,
-    /// It is no news.
+    /// The claim brought nothing new, and was ignored.
     Stale,
-    /// It is not taken, whatever is held.
+    /// The claim was rejected, for example for malformed metadata, a full table or a wrong address.
     Refused,
 }
 
-/// Something that a change asks of the rest of the machine.
+/// An action that the rest of the machine must perform after `Claims` has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// A live member has come into the view: what rests while there is none begins, if it is the
-    /// first.
+    /// A live member was added. If it is the only other one, start probes and table exchanges.
     EndSolitude,
-    /// This member is back. Both sides have much news, so an exchange follows soon.
+    /// Exchange tables with this member soon. It has returned, so both sides have missed much.
     SyncSoon(NodeId),
-    /// The last other live member is gone.
+    /// The last other live member is gone: report the isolation, and try the seeds again.
     Isolate,
-    /// A rumour waits, so the gossip tick is armed.
+    /// Arm the gossip timer, because a rumour was queued.
     Gossip,
-    /// Members have died or come back, so the timer that pings the dead is set anew.
+    /// Arm or disarm the timer that pings dead members, because their number may have changed.
     Reconnect,
-    /// This member is pinged at once with what is thought of it, so that it can refute.
+    /// Ping this member at once with the local record of it, so that it can refute the accusation.
     Warn(Slot),
-    /// A death by refusal was reported for this member, and passes on at once (§4.15.5).
+    /// Send this member's record to the ring neighbours at once, over connections, as after a
+    /// reported crash (§4.15.5).
     PassOn(NodeId),
-    /// A death by refusal is doubted, and looked into.
+    /// Start a local crash check of this member, because the report of its crash is not trusted.
     LookInto(Slot),
-    /// The claim is kept aside, and the addresses that it is about are asked (§4.9.1, §4.9.3,
-    /// §4.9.4). How it came.
+    /// Set the claim aside and ping the addresses involved (§4.9.1, §4.9.3, §4.9.4). The field is
+    /// the route by which the claim arrived.
     Ask(Via),
-    /// The node has refuted a claim about itself (§4.4).
+    /// The local node has refuted a claim about itself: worsen its awareness score, and push the
+    /// refutation (§4.4).
     Refuted,
-    /// The local run was evicted (§4.9.8).
+    /// The local node was evicted: report that, and stop taking part (§4.9.8).
     Evicted,
-    /// The tombstone of this member is forgotten.
+    /// This member's tombstone was removed: drop all other state about the member.
     Forgot(NodeId),
 }
 
-/// Live members that a full table looks at to find one that has never answered (§4.1.1): where a
-/// third of them are such, it finds none once in 650 times.
+/// The number of random live members that a full table samples to find one that has never answered
+/// a probe (§4.1.1). If a third have never answered, the sample misses once in 650 times.
 const PHANTOMS_DRAWN: usize = 16;
 
-/// The queue of rumours about members.
+/// The index in `Claims::queues` of the rumours about members.
 const OF_MEMBERS: usize = 0;
 
-/// The queue of this node's own broadcasts.
+/// The index in `Claims::queues` of the local node's own broadcasts.
 const OWN: usize = 1;
 
-/// The queue of broadcasts that this node passes on.
+/// The index in `Claims::queues` of the broadcasts relayed for other nodes.
 const RELAYED: usize = 2;
 
-/// The table of members, the rumours about them, and the suspicions that run.
+/// The local node's knowledge of the cluster: the member table, the gossip queues, and the running
+/// suspicions.
 #[derive(Debug)]
 pub(crate) struct Claims {
     table: Table,
-    /// What waits to be gossiped: [`OF_MEMBERS`], [`OWN`] and [`RELAYED`].
+    /// The gossip queues, indexed by [`OF_MEMBERS`], [`OWN`] and [`RELAYED`].
     queues: [Rumors; 3],
-    /// Which of the queues filled the last payload first.
+    /// The index of the queue that went first in the last payload. It rotates for fairness.
     first_queue: usize,
     suspicions: Suspicions,
     metadata_read: Recent,
-    /// Where this run of the local node was before, the last one last.
+    /// The addresses that the local node has advertised earlier in this run, oldest first.
     homes_before: Vec<SocketAddr>,
 }
 
 impl Claims {
-    /// A node that knows only itself.
+    /// Creates the state of a node that knows only itself.
     pub(crate) fn new(local: Entry) -> Self {
         Self {
             table: Table::new(local),
@@ -159,66 +164,68 @@ impl Claims {
         }
     }
 
-    /// The members.
+    /// Returns the member table.
     #[inline]
     pub(crate) fn table(&self) -> &Table {
         &self.table
     }
 
-    /// What waits to be gossiped of members.
+    /// Returns the queue of rumours about members, without the user's broadcasts.
     #[inline]
     pub(crate) fn rumors(&self) -> &Rumors {
         &self.queues[OF_MEMBERS]
     }
 
-    /// How many broadcasts wait: this node's own, and others'.
+    /// Returns the numbers of queued broadcasts, as `[own, relayed]`.
     pub(crate) fn broadcasts(&self) -> [usize; 2] {
         [OWN, RELAYED].map(|queue| self.queues[queue].len())
     }
 
-    /// Returns the broadcasts that this node has not sent to anybody yet, its own first.
+    /// Returns the queued broadcasts that this node has not gossiped yet, its own first.
     pub(crate) fn unsent_broadcasts(&self) -> impl Iterator<Item = &Broadcast> {
         [OWN, RELAYED].into_iter().flat_map(|queue| self.queues[queue].unsent_broadcasts())
     }
 
-    /// Whether anything waits to be gossiped.
+    /// Returns whether any rumour or broadcast is queued for gossip.
     pub(crate) fn has_news(&self) -> bool {
         !self.queues.iter().all(Rumors::is_empty)
     }
 
-    /// The suspicions that run.
+    /// Returns the running suspicions.
     #[inline]
     pub(crate) fn suspicions(&self) -> &Suspicions {
         &self.suspicions
     }
 
-    /// Members of the cluster, the local one included.
+    /// Returns the number of other live members, plus one for the local node.
     pub(crate) fn cluster_size(&self) -> usize {
         self.table.live_count() + 1
     }
 
-    /// The next member to probe in random order.
+    /// Returns the next member to probe in randomised round-robin order, as in the SWIM paper.
     pub(crate) fn next_probe(&mut self, rng: &mut Rng) -> Option<Slot> {
         self.table.next_probe(rng)
     }
 
-    /// The member to probe in `turn`.
+    /// Returns the member that the local node probes in `turn`, the index of a probe interval on
+    /// the wall clock.
     pub(crate) fn probed(&mut self, turn: u64) -> Option<Slot> {
         self.table.probed(turn)
     }
 
-    /// The member in `slot` has answered a probe after `sample`.
+    /// Records `sample` as the round-trip time of a probe of the member in `slot`.
     pub(crate) fn observe_round_trip(&mut self, slot: Slot, sample: Duration, now: Instant) {
         self.table.observe_round_trip(slot, sample, now);
     }
 
-    /// Gives every running suspicion `by` more time: the node itself was asleep for as long (§4.4).
+    /// Postpones every running suspicion by `by`, the time for which the local node was paused
+    /// (§4.4).
     pub(crate) fn extend_suspicions(&mut self, by: Duration) {
         self.suspicions.extend_all(by);
     }
 
-    /// Whether a claim only repeats that another member is alive, as the table has it. Most claims
-    /// do, and [`Claims::apply`] would change nothing for them. `guess` is where the record may be.
+    /// Returns whether `update` only repeats the table's record of another alive member, so that
+    /// [`Claims::apply`] can be skipped. Most claims do. `guess` is the table slot to try first.
     #[inline]
     pub(crate) fn is_repetition(&self, update: &Update<'_>, guess: Option<Slot>) -> bool {
         let Some(slot) = self.table.find_from(guess, update.id) else { return false };
@@ -230,7 +237,8 @@ impl Claims {
             && !self.is_disputed(slot, update)
     }
 
-    /// Takes one claim in. What it did is put into `changed`, which is empty before.
+    /// Applies the claim `update`, which arrived by `via`, and writes the result into `changed`.
+    /// `changed` must be empty on entry.
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -249,7 +257,8 @@ impl Claims {
         }
     }
 
-    /// A claim about somebody unknown.
+    /// Handles a claim about a member that is not in the table: inserts the member, requests an
+    /// address check first, or drops the claim.
     fn insert_unknown(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -258,18 +267,18 @@ impl Claims {
         changed: &mut Changed,
     ) {
         changed.outcome = ClaimOutcome::Stale;
-        // Without details there is nowhere to put it; a table transfer will bring them.
+        // A record needs details, such as the address. A table exchange will bring them.
         let Some(details) = &update.details else { return };
         let age = Duration::from_secs(u64::from(update.age.unwrap_or(0)));
         let is_live = update.state.is_live();
-        // By its age and not by the instant, which saturates where the clock is younger than the
-        // tombstone.
+        // Compare ages, not instants: an instant saturates if the tombstone is older than the
+        // clock.
         let is_long_gone = !is_live && age >= inputs.config.tombstone_lifetime;
         if is_long_gone || (!is_live && update.age.is_none()) {
             return;
         }
-        // §4.9.4: D8 of other implementations, which take any stale claim for news once the
-        // tombstone is gone. §4.1.1: a full table takes in whoever answers.
+        // §4.9.4: once a tombstone is forgotten, an old claim could revive its member (defect D8 of
+        // other implementations). §4.1.1: a full table admits only members that answer.
         let is_full = self.table.is_full();
         let is_doubtful =
             is_full || self.table.forgotten().is_some_and(|forgotten| update.epoch <= forgotten);
@@ -313,7 +322,8 @@ impl Claims {
         self.trim_tombstones(inputs.config, changed);
     }
 
-    /// Drops a live member that has never answered a probe of this node, if one is drawn (§4.1.1).
+    /// Frees a slot in a full table by removing a live member that has never answered a local probe
+    /// (§4.1.1). Returns `false` if a random sample contains no such member.
     fn drop_phantom(&mut self, inputs: &mut ClaimInputs<'_>, changed: &mut Changed) -> bool {
         let mut drawn = (0..PHANTOMS_DRAWN).filter_map(|_| self.table.random_live(inputs.rng));
         let Some(slot) = drawn.find(|&slot| self.table.member(slot).rtt.is_none()) else {
@@ -328,7 +338,8 @@ impl Claims {
         true
     }
 
-    /// Forgets the oldest tombstone beyond the number that is kept. No input makes more than one.
+    /// Removes the oldest tombstone if there are more than `tombstones_max`. One removal is enough,
+    /// because no input adds more than one.
     fn trim_tombstones(&mut self, config: &Config, changed: &mut Changed) {
         if self.table.tombstone_count() > config.tombstones_max
             && let Some((_, slot)) = self.table.oldest_tombstone()
@@ -337,13 +348,13 @@ impl Claims {
         }
     }
 
-    /// Forgets one tombstone whose lifetime is over; `None` if there is none.
+    /// Removes the oldest tombstone if its lifetime is over, and returns that member's id.
     pub(crate) fn forget_due(&mut self, now: Instant, config: &Config) -> Option<NodeId> {
         let (since, slot) = self.table.oldest_tombstone()?;
         (since.plus(config.tombstone_lifetime) <= now).then(|| self.forget(slot))
     }
 
-    /// Forgets one tombstone and everything here that points to it.
+    /// Removes the tombstone in `slot` and its queued rumour. Returns the member's id.
     fn forget(&mut self, slot: Slot) -> NodeId {
         let record = self.table.get(slot);
         let (id, rumor) = (record.id, record.rumor);

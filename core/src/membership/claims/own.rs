@@ -1,4 +1,5 @@
-//! What the node says of itself, and what others say of it (`docs/protocol.md` §4.2, §4.9.3).
+//! The local node's own record: its changes, and the reaction to other nodes' claims about it
+//! (`docs/protocol.md` §4.2, §4.9.3).
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -12,20 +13,21 @@ use crate::membership::types::since::Since;
 use crate::membership::{Death, Metadata, State};
 use crate::wire::update::Update;
 
-/// Addresses remembered that the local node has advertised before: what others say of it there is
-/// its own past.
+/// The number of the local node's former addresses that are remembered. A claim that puts the node
+/// at one of them is outdated, and not about a rival.
 const HOMES_KEPT: usize = 8;
 
 impl Claims {
-    /// Whether `update` is an accusation of this node: its own word, that it is in quarantine, is
-    /// none.
+    /// Returns whether `update` says that the local node is suspect, dead or left. An echo of the
+    /// node's own record, as in quarantine, does not count.
     #[inline]
     pub(crate) fn is_accusation(&self, update: &Update<'_>) -> bool {
         let own = self.table.local();
         update.id == own.id && update.state != State::Alive && rank(update) != own.rank()
     }
 
-    /// A claim about the local node.
+    /// Handles a claim about the local node's own id. Refutes a claim that outranks the node's
+    /// record, accepts an eviction, and requests an address check of a rival at another address.
     pub(super) fn hear_of_self(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -42,17 +44,17 @@ impl Claims {
             && details.addr != self.table.addr(LOCAL)
             && !(claim.epoch == own.epoch && self.homes_before.contains(&details.addr))
         {
-            // §4.9.3: another run of this id elsewhere. A later one is asked whether it lives; an
-            // earlier one is this node's own past.
+            // §4.9.3: the claim puts this id at another address. With the same or a later epoch,
+            // check whether a rival lives there. An earlier epoch is this node's own past.
             if claim.epoch >= own.epoch {
                 changed.effects.push(Effect::Ask(via));
             }
             return;
         }
         if claim <= own {
-            // D7 of other implementations: an accusation of an earlier life is answered, not
-            // ignored, or the accuser would never learn that it is refuted. In quarantine (§4.16)
-            // so is a claim that the node lives.
+            // Answer an outdated accusation with the current record, or the accuser would never
+            // learn of the refutation (defect D7 of other implementations). In quarantine (§4.16),
+            // also answer a claim that the node is alive.
             changed.outcome = ClaimOutcome::Stale;
             let is_wrong = claim.state != State::Alive || own.state == State::Dead;
             if is_wrong && claim != own && self.table.local().rumor == NOWHERE {
@@ -69,9 +71,12 @@ impl Claims {
         self.raise(inputs, claim, changed);
     }
 
-    /// Moves the local node past `claim`: to the next incarnation of its epoch, or past a later
-    /// epoch (§4.2). A claim at the end of all epochs cannot be passed and is left standing;
-    /// only a forger makes one. The node's record is gossiped either way.
+    /// Raises the local node's rank above `claim`, and gossips its record. Takes the next
+    /// incarnation, or a later epoch if the claim's epoch is later or incarnations have run out
+    /// (§4.2).
+    ///
+    /// A claim in the last possible epoch, which only a forger makes, cannot be outranked. The
+    /// record is gossiped even then.
     fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank, changed: &mut Changed) {
         let own = self.table.local().rank();
         let accused = if claim.epoch == own.epoch {
@@ -79,7 +84,7 @@ impl Claims {
         } else {
             own.incarnation
         };
-        // The last one is for evictions (§1.3).
+        // The last incarnation is reserved for evictions (§1.3).
         let next = match accused.get().checked_add(1).filter(|&count| count < u32::MAX) {
             Some(count) if claim.epoch <= own.epoch => Some((own.epoch, Incarnation::new(count))),
             _ => {
@@ -96,21 +101,21 @@ impl Claims {
         self.spread(LOCAL, changed);
     }
 
-    /// Moves the local node past an earlier run of its own that its clock is behind of (§4.9.3).
+    /// Moves the local node to an epoch after `epoch`, which an ended run of its id used while its
+    /// clock was ahead (§4.9.3). Does nothing if the node has left or is already past it.
     pub(crate) fn pass(&mut self, inputs: &mut ClaimInputs<'_>, epoch: Epoch) -> Changed {
         let mut changed = Changed::default();
         let own = self.table.local().rank();
         if own.state != State::Left && epoch >= own.epoch {
             changed.effects.push(Effect::Refuted);
-            // The end of this run's incarnations, so that the next epoch begins also if the two are
-            // the same.
+            // The last incarnation forces a new epoch, even if the two epochs are equal.
             let incarnation = Incarnation::new(u32::MAX);
             self.raise(inputs, Rank { epoch, incarnation, state: State::Dead }, &mut changed);
         }
         changed
     }
 
-    /// Says other metadata of the local node, under the next incarnation.
+    /// Replaces the local node's metadata, and announces it in the next incarnation.
     pub(crate) fn set_metadata(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -119,7 +124,8 @@ impl Claims {
         self.restate(inputs, self.table.local().rank(), |record| record.metadata = metadata)
     }
 
-    /// Says that the local node is at another address, under the next incarnation.
+    /// Changes the local node's advertised address and version flags, and announces them in the
+    /// next incarnation.
     pub(crate) fn relocate(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -134,7 +140,8 @@ impl Claims {
         self.restate(inputs, self.table.local().rank(), |record| record.versions = versions)
     }
 
-    /// The local node holds itself dead from now on, in a life past `claim` (§4.16).
+    /// Enters quarantine: marks the local node's own record as dead with the cause `death`, at a
+    /// rank above `claim` (§4.16).
     pub(crate) fn withdraw(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -145,13 +152,14 @@ impl Claims {
         self.restate(inputs, claim, |record| record.state = State::Dead)
     }
 
-    /// The local node lives again.
+    /// Ends quarantine: marks the local node's record as alive in the next incarnation.
     pub(crate) fn come_back(&mut self, inputs: &mut ClaimInputs<'_>) -> Changed {
         self.table.set_own_death(None);
         self.restate(inputs, self.table.local().rank(), |record| record.state = State::Alive)
     }
 
-    /// Changes the local node's record, in a life past `claim`.
+    /// Raises the local node's rank above `claim`, applies `change` to its record, and gossips the
+    /// result.
     fn restate(
         &mut self,
         inputs: &mut ClaimInputs<'_>,
@@ -164,7 +172,7 @@ impl Claims {
         changed
     }
 
-    /// The local node's record becomes left (§4.9.8, §4.11).
+    /// Marks the local node's own record as left, after a leave or an eviction (§4.9.8, §4.11).
     pub(crate) fn depart(&mut self, inputs: &mut ClaimInputs<'_>) {
         self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = State::Left);
         self.table.set_own_death(None);

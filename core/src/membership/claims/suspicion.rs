@@ -1,13 +1,14 @@
-//! How long a suspected member has (`docs/protocol.md` §4.5; Lifeguard §IV-B).
+//! Suspicion timers: how long a suspected member has to refute (`docs/protocol.md` §4.5; Lifeguard
+//! §IV-B).
 //!
-//! A suspicion belongs to one `(epoch, incarnation)` and one timer. It starts long and shrinks as
-//! members whose own probes failed confirm it:
+//! A suspicion belongs to one `(epoch, incarnation)`, and has one timer. The timeout starts long,
+//! and shrinks as other members confirm the suspicion with their own failed probes:
 //!
 //! T = max(min, max - (max - min) · log(C + 1) / log(K + 1))
 //!
-//! where C counts confirmations beyond the first accuser and K those expected. The minimum is a
-//! duration, whatever the size of the cluster: [`Config::suspicion_min`]. Logarithms are
-//! fixed-point, so that every platform gives the same nanosecond.
+//! C is the number of confirmations after the first accuser, and K the number expected. The
+//! minimum, [`Config::suspicion_min`], does not depend on the cluster's size. Logarithms are
+//! fixed-point, so that every platform computes the same nanosecond.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -22,22 +23,23 @@ use crate::membership::{ACCUSERS_MAX, Death};
 use crate::time::Instant;
 use crate::wire::update::Accusers;
 
-/// A hasher for slots and ids, fixed so that no order depends on chance. Nothing iterates these
-/// maps.
+/// An unseeded hasher for maps keyed by slot or id, so that behaviour is deterministic. No code
+/// iterates over these maps.
 pub(crate) type Hasher = core::hash::BuildHasherDefault<crate::membership::table::hash::MixHasher>;
 
-/// One running suspicion.
+/// The running suspicion of one member: its accusers, and the deadline at which it is declared
+/// dead.
 #[derive(Clone, Debug)]
 pub(crate) struct Suspicion {
     pub(crate) life: (Epoch, Incarnation),
     pub(crate) accusers: Accusers,
-    /// Whether a second-hand death began it (§4.5): such a report cannot end it
-    /// too.
+    /// Whether another node's report of a death started the suspicion (§4.5). A further such report
+    /// cannot then end it early.
     pub(crate) is_of_second_hand_death: bool,
-    /// What others have reported of the member's death, if they have.
+    /// The first death that another node has reported for the member, if any.
     pub(crate) reported: Option<Arc<Death>>,
-    /// Whether the member has accused somebody meanwhile: it is heard, and answers nobody
-    /// (§4.16.2).
+    /// Whether the suspect has accused another member meanwhile. It can then send but does not
+    /// answer, so its link works one way only (§4.16.2).
     pub(crate) is_heard: bool,
     began: Instant,
     deadline: Instant,
@@ -46,7 +48,7 @@ pub(crate) struct Suspicion {
     expected: u32,
 }
 
-/// All running suspicions, the next to run out first.
+/// All running suspicions, indexed by table slot and by deadline.
 #[derive(Debug, Default)]
 pub(crate) struct Suspicions {
     running: HashMap<Slot, Suspicion, Hasher>,
@@ -62,7 +64,7 @@ impl Suspicions {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// The first suspicion that has run out.
+    /// Returns the slot of the suspect with the earliest deadline, if that deadline has passed.
     pub(crate) fn expired(&self, now: Instant) -> Option<Slot> {
         self.deadlines.first().filter(|&&(at, _)| at <= now).map(|&(_, slot)| slot)
     }
@@ -75,8 +77,8 @@ impl Suspicions {
         self.running.get_mut(&slot)
     }
 
-    /// Starts a fresh suspicion; one that runs for an earlier incarnation ends (defect D5 of other
-    /// implementations, whose old timer kills a member that has refuted).
+    /// Starts `suspicion` for `slot`, and cancels any earlier one. An old timer could otherwise
+    /// kill a member that has refuted (defect D5 of other implementations).
     pub(crate) fn start(&mut self, slot: Slot, suspicion: Suspicion) {
         self.cancel(slot);
         self.deadlines.insert((suspicion.deadline, slot));
@@ -84,7 +86,7 @@ impl Suspicions {
     }
 
     pub(crate) fn cancel(&mut self, slot: Slot) {
-        // Mostly nobody is suspected, and then nothing has to be hashed.
+        // Usually there are no suspicions, and this check avoids hashing.
         if !self.running.is_empty()
             && let Some(ended) = self.running.remove(&slot)
         {
@@ -92,8 +94,8 @@ impl Suspicions {
         }
     }
 
-    /// Adds accusers of the same incarnation. Answers whether there was a new one, which is worth
-    /// gossiping to others.
+    /// Adds `accusers` to the suspicion of `subject` in `slot`, which may shorten it. Returns
+    /// whether an accuser was added, so that the suspicion is worth gossiping again.
     pub(crate) fn confirm(&mut self, slot: Slot, subject: NodeId, accusers: &[NodeId]) -> bool {
         let Some(suspicion) = self.running.get_mut(&slot) else { return false };
         let before = suspicion.accusers.len();
@@ -103,14 +105,14 @@ impl Suspicions {
         }
         let deadline = suspicion.began + suspicion.timeout();
         self.deadlines.remove(&(suspicion.deadline, slot));
-        // A timer only ever shortens (C5).
+        // The deadline never moves later (C5).
         suspicion.deadline = suspicion.deadline.min(deadline);
         self.deadlines.insert((suspicion.deadline, slot));
         true
     }
 
-    /// Whether this life of the member has been suspected here, on an accusation, for the minimum
-    /// time: then a second-hand death ends it at once (§4.5.1).
+    /// Returns whether the member in `slot` has been suspected in `life`, on an accusation, for at
+    /// least the minimum time. A reported death is then accepted at once (§4.5.1).
     pub(crate) fn has_heard_out(
         &self,
         slot: Slot,
@@ -124,8 +126,8 @@ impl Suspicions {
         })
     }
 
-    /// Others have heard enough: the suspicion lasts its minimum from its beginning. Answers
-    /// whether that is news.
+    /// Shortens the suspicion in `slot` to its minimum length, counted from its start. Returns
+    /// whether the deadline moved.
     pub(crate) fn shorten(&mut self, slot: Slot) -> bool {
         let Some(suspicion) = self.running.get_mut(&slot) else { return false };
         let deadline = suspicion.began + suspicion.min;
@@ -138,7 +140,8 @@ impl Suspicions {
         true
     }
 
-    /// Gives every running suspicion `by` more time: the node itself was asleep for as long (§4.4).
+    /// Postpones the start and deadline of every suspicion by `by`, the time for which the local
+    /// node was paused (§4.4).
     pub(crate) fn extend_all(&mut self, by: Duration) {
         for (at, slot) in core::mem::take(&mut self.deadlines) {
             if let Some(suspicion) = self.running.get_mut(&slot) {
@@ -151,7 +154,8 @@ impl Suspicions {
 }
 
 impl Suspicion {
-    /// A suspicion of `subject` in a cluster of `members`, the local node included.
+    /// Creates a suspicion of `subject` from an accusation by `accusers`. `members` is the
+    /// cluster's size, including the local node, and limits the confirmations expected.
     pub(crate) fn new(
         life: (Epoch, Incarnation),
         subject: NodeId,
@@ -161,7 +165,7 @@ impl Suspicion {
         began: Instant,
     ) -> Self {
         let min = config.suspicion_min();
-        // Everybody but the subject and the first accuser can confirm.
+        // Every member except the subject and the first accuser can confirm.
         let expected = config.confirmations.min(members.saturating_sub(2));
         let expected = u32::try_from(expected).expect("validated to be at most 7");
         let max = if expected == 0 { min } else { min.saturating_mul(config.suspicion_max_mult) };
@@ -172,8 +176,8 @@ impl Suspicion {
         suspicion
     }
 
-    /// One that a second-hand death begins: whoever reported has waited, so the member has the
-    /// minimum to refute.
+    /// Creates a suspicion from another node's report of a death. It has no accusers and the
+    /// minimum length, because the reporter has already waited.
     pub(crate) fn of_second_hand_death(
         life: (Epoch, Incarnation),
         config: &Config,
@@ -194,12 +198,13 @@ impl Suspicion {
         }
     }
 
-    /// When it runs out.
+    /// Returns the time at which the suspect is declared dead, unless it refutes.
     pub(crate) const fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// Whether it lasts only its minimum, so that no further accuser shortens it.
+    /// Returns whether the suspicion is at its minimum length, so that no further accuser shortens
+    /// it.
     pub(crate) fn is_shortest(&self) -> bool {
         self.deadline <= self.began + self.min
     }
@@ -229,8 +234,8 @@ fn add_accusers(to: &mut Accusers, subject: NodeId, accusers: &[NodeId], max: us
     }
 }
 
-/// log2 of `x` (1 if `x` is 0) with 16 fractional bits, truncated: repeated squaring of the
-/// mantissa.
+/// Returns log2 of `x` with 16 fractional bits, truncated, by repeated squaring of the mantissa. An
+/// `x` of 0 is treated as 1.
 pub(crate) fn log2_fixed(x: u32) -> u32 {
     let x = x.max(1);
     let whole = x.ilog2();
