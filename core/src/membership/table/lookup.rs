@@ -1,4 +1,4 @@
-//! What the parts of the machine ask the [`Table`] for, beside its records.
+//! Queries on the [`Table`]: runs, destinations, random members, and batched lookups.
 
 use core::ops::Range;
 
@@ -13,21 +13,25 @@ use crate::rng::Rng;
 use crate::wire::datagram::{Run, update_ids};
 use crate::wire::{Reader, VERSION_MAX, VERSION_MIN};
 
-/// Claims whose subjects are looked up together: about as many misses as a core has under way.
+/// The number of claims whose members are looked up in one batch: about as many cache misses as a
+/// CPU core can have in flight.
 const AHEAD_MAX: usize = 16;
-/// Live members up to which a table stays in the caches, so that looking ahead gains nothing.
+/// The number of live members up to which a table stays in the CPU caches, so that batched lookups
+/// gain nothing.
 const CACHED_MAX: usize = 128;
 
-/// Where the subjects of the next claims of a payload probably are.
+/// The probable table slots of the members in a payload's next claims, looked up in a batch to
+/// overlap cache misses.
 #[derive(Default)]
 pub(crate) struct Lookahead {
     slots: [Slot; AHEAD_MAX],
-    /// The part of `slots` that has not been asked for.
+    /// The range of `slots` that `next` has not returned yet.
     left: Range<usize>,
 }
 
 impl Lookahead {
-    /// The guess for the claim at the front of `payload`. Ask once for each claim.
+    /// Returns the probable slot of the member in the claim at the front of `payload`, or `None` in
+    /// a small table. Call it exactly once per claim.
     #[inline]
     pub(crate) fn next(&mut self, table: &Table, payload: Reader<'_>) -> Option<Slot> {
         if self.left.is_empty() && table.live_count() > CACHED_MAX {
@@ -41,28 +45,29 @@ impl Lookahead {
 }
 
 impl Table {
-    /// The run that is held of the member in `slot`.
+    /// Returns the run (id and epoch) of the member in `slot`.
     pub(crate) fn run(&self, slot: Slot) -> Run {
         let record = self.get(slot);
         Run { id: record.id, epoch: record.epoch }
     }
 
-    /// Where messages to the member in `slot` go.
+    /// Returns the address and id to which messages for the member in `slot` are sent.
     pub(crate) fn destination(&self, slot: Slot) -> Destination {
         Destination::new(self.addr(slot), Some(self.get(slot).id))
     }
 
-    /// The slot of `run`, if that is the run that is held of its member, whatever has become of it.
+    /// Returns the slot of the record with the id and epoch of `run`, in any state.
     pub(crate) fn find_run(&self, run: Run) -> Option<Slot> {
         self.find(run.id).filter(|&slot| self.get(slot).epoch == run.epoch)
     }
 
-    /// The slot of `run`, if it is held and live, and not the local node.
+    /// Returns the slot of the record with the id and epoch of `run`, if it is live and not the
+    /// local node.
     pub(crate) fn find_live(&self, run: Run) -> Option<Slot> {
         self.find_live_from(None, run)
     }
 
-    /// [`find_live`](Self::find_live), with a guess of where the record is.
+    /// Does the same as [`find_live`](Self::find_live), but tries the slot `guess` first.
     #[inline]
     pub(crate) fn find_live_from(&self, guess: Option<Slot>, run: Run) -> Option<Slot> {
         let slot = self.find_from(guess, run.id).filter(|&slot| slot != LOCAL)?;
@@ -70,7 +75,8 @@ impl Table {
         (record.epoch == run.epoch && record.state.is_live()).then_some(slot)
     }
 
-    /// Up to `count` distinct live members other than `except`, drawn at random.
+    /// Returns up to `count` distinct random live members other than `except`. It may return fewer
+    /// even if enough exist.
     pub(crate) fn draw_live(
         &self,
         rng: &mut Rng,
@@ -78,7 +84,7 @@ impl Table {
         except: Slot,
     ) -> SmallVec<[Slot; 12]> {
         let mut drawn = SmallVec::new();
-        // A bounded number of draws: in a small cluster many hit the same members.
+        // Bound the number of draws: in a small cluster, many hit the same members.
         for _ in 0..count * 4 {
             if drawn.len() >= count {
                 break;
@@ -91,15 +97,15 @@ impl Table {
         drawn
     }
 
-    /// Whether the local node has left the cluster, or was evicted.
+    /// Returns whether the local node has left the cluster or was evicted.
     #[inline]
     pub(crate) fn has_left(&self) -> bool {
         self.local().state == State::Left
     }
 
-    /// The highest version that both this build and `peer` speak; the lowest towards strangers,
-    /// which every build that can talk to this one speaks. `guess` is where its record is, if
-    /// that is known.
+    /// Returns the protocol version to use with `peer`: the highest that both sides support. An
+    /// unknown peer gets the lowest, which every compatible build supports. `guess` is the table
+    /// slot to try first.
     #[inline]
     pub(crate) fn version_of(&self, peer: Option<NodeId>, guess: Option<Slot>) -> u8 {
         let slot = peer.and_then(|id| self.find_from(guess, id));

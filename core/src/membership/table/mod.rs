@@ -1,10 +1,11 @@
-//! The member table: what is known about every member, found by id in constant time
-//! (`docs/protocol.md` §4.1).
+//! The member table: one record per member, found by id in constant time (`docs/protocol.md` §4.1).
 //!
-//! Slot 0 is the local node. Live members stand in the probe [`Ring`]; dead ones in a list of their
-//! own, to be reconnected; dead and left ones in an order of age, to be forgotten. The digest is
-//! kept as members change, so no call but a table transfer looks at all records. (The [`Order`] of
-//! probes is looked through when it has changed: four bytes a member.)
+//! A *slot* is the index of a record, and slot 0 is the local node. Live members are also in the
+//! probe [`Ring`]. Dead members are in a list for reconnection. Dead and left members
+//! (*tombstones*) are ordered by age, for expiry.
+//!
+//! The digest is updated with each change, so only a table transfer reads all records. The probe
+//! [`Order`] is scanned after it has changed, at four bytes per member.
 
 pub(super) mod hash;
 pub(super) mod lookup;
@@ -39,30 +40,30 @@ use crate::wire::datagram::BUCKETS;
 
 /// The slot of the local node.
 pub(crate) const LOCAL: Slot = 0;
-/// No position in a list.
+/// The sentinel for "no position" in a list or queue.
 pub(crate) const NOWHERE: u32 = u32::MAX;
 
-/// What is known about one member, in one line of cache. What only some members have stands beside
-/// the records: where those are that have no IPv4 address, and since when the gone are gone.
+/// One member's entry in the table, sized to fit one cache line. Rare data is stored in separate
+/// maps of the table: IPv6 addresses, and the time and cause of a death or leave.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) id: NodeId,
     pub(crate) epoch: Epoch,
     pub(crate) metadata: Metadata,
-    /// The table version of the last change.
+    /// The table version at which this record last changed.
     pub(crate) changed: u64,
     pub(crate) incarnation: Incarnation,
-    /// The incarnation in which the member said its address and metadata.
+    /// The incarnation in which the member announced its address and metadata.
     pub(crate) details: Incarnation,
-    /// `None`: it stands in [`Table::long_addrs`].
+    /// The member's IPv4 address; `None` if its address is in [`Table::long_addrs`] instead.
     addr: Option<ShortAddr>,
-    /// Position in the ring (live) or in the list of the dead.
+    /// The record's index in the ring if the member is live, or in the list of dead members.
     at: u32,
-    /// Its entry in the rumour queue, or [`NOWHERE`].
+    /// The index of the member's entry in the rumour queue, or [`NOWHERE`].
     pub(crate) rumor: u32,
     pub(crate) state: State,
-    /// Protocol versions it speaks: lowest in bits 4 to 6, highest in the low four; and
-    /// [`REFUSAL_COUNTS`](crate::wire::REFUSAL_COUNTS).
+    /// The member's protocol versions: the lowest in bits 4 to 6, and the highest in the low four
+    /// bits. Also holds the flag [`REFUSAL_COUNTS`](crate::wire::REFUSAL_COUNTS).
     pub(crate) versions: u8,
 }
 
@@ -73,8 +74,8 @@ impl Record {
         Rank { epoch: self.epoch, incarnation: self.incarnation, state: self.state }
     }
 
-    /// What the record adds to its bucket's digest: everything two tables must agree on about a
-    /// live member. Suspicions are left out: gossip spreads them, and they pass.
+    /// Returns the record's hash for its bucket's digest, over all that two tables must agree on
+    /// about a live member. Suspicion is left out, because it is brief and spreads by gossip.
     pub(crate) fn digest(&self) -> u64 {
         let life = mix(self.id.get()) ^ mix(self.epoch.get() << 16);
         let said = u64::from(self.incarnation.get()) << 32 | u64::from(self.details.get());
@@ -82,7 +83,7 @@ impl Record {
     }
 }
 
-/// A record as it comes into the table.
+/// The initial values of a record, for inserting a member into the table.
 pub(crate) struct Entry {
     pub(crate) id: NodeId,
     pub(crate) rank: Rank,
@@ -93,7 +94,7 @@ pub(crate) struct Entry {
     pub(crate) since: Since,
 }
 
-/// All records, and the orders they are looked up in.
+/// The member table: all records, with the indexes and orderings used to find them.
 #[derive(Debug)]
 pub(crate) struct Table {
     records: Records,
@@ -102,17 +103,17 @@ pub(crate) struct Table {
     ring: Ring,
     order: Order,
     dead: Vec<Slot>,
-    /// Dead and left members, the longest gone first.
+    /// The dead and left members, oldest first.
     tombstones: BTreeSet<(Since, Slot)>,
-    /// Since when each of them is gone, and why the dead are.
+    /// The time at which each dead or left member went, and the cause of each death.
     gone: HashMap<Slot, (Since, Option<Arc<Death>>), Hasher>,
-    /// Addresses that do not fit a record.
+    /// The addresses that do not fit into a record, such as IPv6 addresses.
     long_addrs: HashMap<Slot, SocketAddr, Hasher>,
     round_trips: RoundTrips,
     digest: [u64; BUCKETS],
     version: u64,
-    /// The latest epoch among forgotten tombstones: a stale claim that somebody of such an epoch
-    /// lives cannot be distinguished from news (§4.9).
+    /// The latest epoch of any removed tombstone. A claim that an unknown member lives in an epoch
+    /// up to this one may be stale gossip (§4.9).
     forgotten: Option<Epoch>,
 }
 
@@ -143,17 +144,16 @@ impl Table {
         self.index.find(mix(id.get()), |&slot| self.id_at(slot) == Some(id)).copied()
     }
 
-    /// [`find`](Self::find), with a guess where it is: a guess that is right costs the record
-    /// alone, which is wanted anyway, and not the index, which is two more misses of the caches
-    /// in a large table.
+    /// Returns the slot of `id` like [`find`](Self::find), but tries `guess` first. A right guess
+    /// skips the index, which saves two cache misses in a large table.
     #[inline]
     pub(crate) fn find_from(&self, guess: Option<Slot>, id: NodeId) -> Option<Slot> {
         guess.filter(|&slot| self.id_at(slot) == Some(id)).or_else(|| self.find(id))
     }
 
-    /// [`find`](Self::find) for several ids at once. In a large table each one misses the caches
-    /// three times, and here the misses of different ids overlap. Where that fails, or an id is
-    /// unknown, the slot is [`NOWHERE`], so the slots are only guesses.
+    /// Writes the probable slot of each of `ids` into `slots`, or [`NOWHERE`] if the id is unknown
+    /// or the quick lookup misses it. In a large table [`find`](Self::find) has three cache misses
+    /// per id, and this batch lets them overlap.
     pub(crate) fn guess_all(&self, ids: &[NodeId], slots: &mut [Slot]) {
         for (slot, id) in slots.iter_mut().zip(ids) {
             *slot = self.index.find(mix(id.get()), |_| true).copied().unwrap_or(NOWHERE);
@@ -167,7 +167,7 @@ impl Table {
         self.records.get(slot).map(|record| record.id)
     }
 
-    /// The record in a slot that is known to be taken.
+    /// Returns the record in `slot`. Panics if the slot is empty.
     #[inline]
     pub(crate) fn get(&self, slot: Slot) -> &Record {
         self.try_get(slot)
@@ -183,7 +183,7 @@ impl Table {
         self.get(LOCAL)
     }
 
-    /// Where the member in `slot` is.
+    /// Returns the advertised address of the member in `slot`.
     #[inline]
     pub(crate) fn addr(&self, slot: Slot) -> SocketAddr {
         match self.get(slot).addr {
@@ -195,11 +195,12 @@ impl Table {
         }
     }
 
-    /// Moves the member in `slot`. No order and no digest depends on addresses; the change that
-    /// brings one is an [`update`](Self::update).
+    /// Sets the address of the member in `slot`, and resets its round-trip time if the address
+    /// changed. The caller raises the table version with [`update`](Self::update). No ordering or
+    /// digest depends on addresses.
     pub(crate) fn set_addr(&mut self, slot: Slot, addr: SocketAddr) {
         let short = ShortAddr::of(addr);
-        // IPv6 flow and scope do not travel and are not kept.
+        // IPv6 flow label and scope are not sent to peers, so they are not stored.
         let long = short.is_none().then(|| SocketAddr::new(addr.ip(), addr.port()));
         let short_before = core::mem::replace(&mut self.get_mut(slot).addr, short);
         let long_before = match long {
@@ -211,7 +212,7 @@ impl Table {
         }
     }
 
-    /// The member in `slot` as users see it.
+    /// Builds the public `Member` for the record in `slot`.
     pub(crate) fn member(&self, slot: Slot) -> Member {
         let record = self.get(slot);
         Member {
@@ -226,28 +227,29 @@ impl Table {
         }
     }
 
-    /// The member in `slot` has answered a probe after `sample`. What is noticeably new makes a new
-    /// version of the view (§4.3.5).
+    /// Records `sample` as a round-trip time to the member in `slot`. Raises the table version if
+    /// round-trip times have changed noticeably (§4.3.5).
     pub(crate) fn observe_round_trip(&mut self, slot: Slot, sample: Duration, now: Instant) {
         let members = self.live_count();
         self.version += u64::from(self.round_trips.observe(slot, sample, now, members));
     }
 
-    /// How long the member in `slot` is gone, if it is.
+    /// Returns the time at which the member in `slot` died or left; `None` if it is live.
     pub(crate) fn gone_since(&self, slot: Slot) -> Option<Since> {
         self.gone.get(&slot).map(|&(since, _)| since)
     }
 
-    /// Why the member in `slot` is dead, if it is.
+    /// Returns the cause and observers of the death of the member in `slot`; `None` unless it is
+    /// dead.
     pub(crate) fn death(&self, slot: Slot) -> Option<&Arc<Death>> {
-        // Most tables are asked of the living, and most of those have nobody who is gone.
+        // Avoid hashing in the common cases: no tombstones, or a member that is not dead.
         if self.gone.is_empty() || self.get(slot).state != State::Dead {
             return None;
         }
         self.gone.get(&slot)?.1.as_ref()
     }
 
-    /// Sets why the member in `slot` is dead, which it is.
+    /// Stores the cause and observers of the death of the member in `slot`, which must be dead.
     pub(crate) fn set_death(&mut self, slot: Slot, death: Arc<Death>) {
         debug_assert_eq!(self.get(slot).state, State::Dead, "only the dead have a death");
         if let Some((_, known)) = self.gone.get_mut(&slot) {
@@ -255,7 +257,8 @@ impl Table {
         }
     }
 
-    /// Says since when and why the local node holds itself dead, if it does (§4.16).
+    /// Sets the start and cause of the local node's quarantine, in which its own record is dead.
+    /// `None` clears them (§4.16).
     pub(crate) fn set_own_death(&mut self, death: Option<(Since, Arc<Death>)>) {
         self.gone.remove(&LOCAL);
         self.gone.extend(death.map(|(since, death)| (LOCAL, (since, Some(death)))));
@@ -265,12 +268,13 @@ impl Table {
         self.records[slot].as_mut().expect("as in `get`")
     }
 
-    /// The rumour-queue entry of a record.
+    /// Returns the field that holds the rumour queue index of the record in `slot`; `None` if the
+    /// slot is empty.
     pub(crate) fn rumor_mut(&mut self, slot: Slot) -> Option<&mut u32> {
         self.records.get_mut(slot).map(|record| &mut record.rumor)
     }
 
-    /// Other live members.
+    /// Returns the number of live members other than the local node.
     pub(crate) fn live_count(&self) -> usize {
         self.ring.len()
     }
@@ -291,7 +295,7 @@ impl Table {
         self.index.len() >= MEMBERS_MAX
     }
 
-    /// Slots in use or free; a cursor over the table runs to here.
+    /// Returns the exclusive upper bound of all slots, used or free, for iterating over the table.
     pub(crate) fn slots_end(&self) -> Slot {
         self.records.end()
     }
@@ -301,7 +305,8 @@ impl Table {
         ring.advance(rng, |slot, at| set_at(records, slot, at))
     }
 
-    /// Whom this node probes in `turn`.
+    /// Returns the member that the local node probes in `turn`, the index of a probe interval on
+    /// the wall clock.
     pub(crate) fn probed(&mut self, turn: u64) -> Option<Slot> {
         let own = self.local().id;
         let Self { order, records, .. } = self;
@@ -329,19 +334,20 @@ impl Table {
         self.tombstones.first().copied()
     }
 
-    /// The dead and left members, the longest gone first.
+    /// Returns the time of departure and the slot of each dead or left member, oldest first.
     pub(crate) fn tombstones(&self) -> impl DoubleEndedIterator<Item = (Since, Slot)> {
         self.tombstones.iter().copied()
     }
 
-    /// Every record and its slot, the local one first, in slot order.
+    /// Returns every record with its slot, in slot order. The local node is first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Record)> {
         (LOCAL..)
             .zip(self.records.iter())
             .filter_map(|(slot, record)| Some((slot, record.as_ref()?)))
     }
 
-    /// Adds a member that is not in the table. The caller has checked that there is room.
+    /// Adds a new member, and returns its slot. The caller must have checked that the table is not
+    /// full.
     pub(crate) fn insert(&mut self, entry: Entry, rng: &mut Rng) -> Slot {
         let since = entry.since;
         let slot = self.place(entry);
@@ -376,8 +382,9 @@ impl Table {
         slot
     }
 
-    /// Changes a record through `change`, and moves it between ring, list of the dead and
-    /// tombstones as its state asks for. The one way a record changes.
+    /// Applies `change` to the record in `slot`, and raises the table version. Updates the digest,
+    /// and moves the member between the live, dead and tombstone lists. Every change of a rank must
+    /// go through this.
     #[inline]
     pub(crate) fn update(
         &mut self,
@@ -402,7 +409,8 @@ impl Table {
         self.enlist(slot, Since::at(now), rng);
     }
 
-    /// Makes a tombstone as old as `since`, which a transfer has reported.
+    /// Sets the time at which the member in `slot` died or left to `since`, as a peer has reported
+    /// it.
     pub(crate) fn backdate(&mut self, slot: Slot, since: Since) {
         if let Some((was, _)) = self.gone.get_mut(&slot) {
             self.tombstones.remove(&(*was, slot));
@@ -411,7 +419,8 @@ impl Table {
         }
     }
 
-    /// Forgets a tombstone, and remembers how late its epoch was.
+    /// Removes the tombstone in `slot`, frees the slot, and raises `forgotten` to the member's
+    /// epoch.
     pub(crate) fn forget(&mut self, slot: Slot) {
         let Some(record) = self.try_get(slot) else { return };
         let (id, epoch, state) = (record.id, record.epoch, record.state);
@@ -428,7 +437,8 @@ impl Table {
         self.forgotten = self.forgotten.max(Some(epoch));
     }
 
-    /// Puts `slot` into the orders of its state, in which it is since `since`.
+    /// Adds `slot` to the lists for its current state, and to the digest if it is live. `since`
+    /// dates a tombstone.
     fn enlist(&mut self, slot: Slot, since: Since, rng: &mut Rng) {
         let Self { ring, order, records, dead, .. } = self;
         let Some(state) = records[slot].as_ref().map(|record| record.state) else {
@@ -452,7 +462,7 @@ impl Table {
         self.toggle_digest(slot);
     }
 
-    /// Takes `slot` out of the orders it stood in as a member in state `was`.
+    /// Removes `slot` from the lists for its previous state, `was`.
     fn delist(&mut self, slot: Slot, was: State) {
         let Self { ring, order, records, dead, .. } = self;
         let Some(at) = records[slot].as_ref().map(|record| record.at) else { return };
@@ -475,7 +485,8 @@ impl Table {
         set_at(&mut self.records, slot, NOWHERE);
     }
 
-    /// Adds a live record to the digest, or takes it out: exclusive or is its own inverse.
+    /// XORs the hash of the record in `slot` into the digest, if the member is live. The same call
+    /// adds and removes it.
     #[inline]
     fn toggle_digest(&mut self, slot: Slot) {
         let record = self.get(slot);
@@ -501,8 +512,8 @@ fn set_at(records: &mut Records, slot: Slot, at: u32) {
     }
 }
 
-/// The digest bucket of a member: the high bits of its mixed id, which the index does not use
-/// first.
+/// Returns the digest bucket of `id`: the high six bits of its hash. The table's index uses the low
+/// bits first.
 pub(crate) fn bucket_of(id: NodeId) -> usize {
     const _: () = assert!(BUCKETS == 64, "six bits pick a bucket");
     (mix(id.get()) >> 58) as usize
@@ -516,7 +527,7 @@ pub(crate) struct ShortAddr {
 }
 
 impl ShortAddr {
-    /// `addr`, if it is of this kind.
+    /// Converts `addr`. Returns `None` for an IPv6 address or port 0.
     pub(crate) fn of(addr: SocketAddr) -> Option<Self> {
         match addr {
             SocketAddr::V4(addr) => {

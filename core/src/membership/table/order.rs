@@ -1,20 +1,23 @@
-//! Whose turn it is to probe whom (`docs/protocol.md` §4.3).
+//! The probe schedule: which member each node probes in each *turn*, one probe interval of wall
+//! time (`docs/protocol.md` §4.3).
 //!
-//! The live members stand in one circle, in an order drawn by hash. In each turn every member
-//! probes the one that stands a certain distance after it, and the distance is the same for all:
+//! The live members form a circle, ordered by a hash of their ids. In each turn, every member
+//! probes the member at a certain distance after it. All members use the same distance:
 //!
 //! ```text
 //! turn 7, distance 2     A──┐B  C  D  E        A → C, B → D, C → E, D → A, E → B
 //!                        └─────>┘
 //! ```
 //!
-//! So in each turn every member is probed once, by another one than before, and over the turns
-//! every member probes every other one. Nobody says a word about it: all know the members and the
-//! time. Where views differ by a few members, a few are probed twice in a turn or not at all.
+//! So each member is probed once per turn, each time by a different member, and over time every
+//! member probes every other. This needs no messages, because all nodes know the members and the
+//! time. While views differ, a few members are probed twice in a turn or not at all.
 //!
-//! Rejected: random permutations, one for each node (a member waits for its next probe as chance
-//! has it, now and then for five turns); a few fixed observers for each member (a node would not
-//! learn how far away the others are).
+//! Rejected alternatives:
+//!
+//! - A random permutation per node. A member's wait for its next probe is then random, and
+//!   sometimes five turns long.
+//! - A few fixed observers per member. A node would not learn its round-trip time to the others.
 
 use alloc::vec::Vec;
 
@@ -22,31 +25,31 @@ use crate::id::NodeId;
 use crate::membership::table::ring::Slot;
 use crate::rng::mix;
 
-/// 2^64 over the golden ratio: its multiples, taken on the circle, are spread as evenly as can be,
-/// however many there are.
+/// 2^64 divided by the golden ratio. Any number of its consecutive multiples, modulo 2^64, are
+/// spread as evenly as possible.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The other live members in the order of the circle.
+/// The other live members, sorted by a hash of their ids into the circle that schedules probes.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     slots: Vec<Slot>,
-    /// Those from here on have come since it was last asked for.
+    /// The length of the sorted prefix of `slots`. The rest were added since the last sort.
     sorted: usize,
-    /// Where the first one stands that comes after the local node, as of then.
+    /// The index in `slots` of the first member after the local node, within the sorted prefix.
     after: usize,
 }
 
 impl Order {
-    /// A member has come into the view.
+    /// Adds the member in `slot` to the circle. Sorting is deferred to the next `probed`.
     pub(crate) fn insert(&mut self, slot: Slot) {
-        // By an eighth, as the records.
+        // Grow by an eighth instead of doubling, to save memory.
         if self.slots.len() == self.slots.capacity() {
             self.slots.reserve_exact(self.slots.len() / 8 + 16);
         }
         self.slots.push(slot);
     }
 
-    /// A member is no longer in the view.
+    /// Removes the member in `slot` from the circle, if it is there.
     pub(crate) fn remove(&mut self, slot: Slot) {
         if let Some(at) = self.slots.iter().position(|&other| other == slot) {
             self.slots.remove(at);
@@ -55,7 +58,8 @@ impl Order {
         }
     }
 
-    /// Whom `own` probes in `turn`. `id_of` gives who is in a slot.
+    /// Returns the member that the node `own` probes in `turn`; `None` if there are no members.
+    /// `id_of` maps a slot to its member's id.
     pub(crate) fn probed(
         &mut self,
         own: NodeId,
@@ -72,10 +76,10 @@ impl Order {
     }
 
     fn sort(&mut self, own: NodeId, id_of: impl Fn(Slot) -> NodeId) {
-        // Each place is worked out once: in a large table every look at a record misses the caches.
+        // Compute each position once: in a large table, every read of a record is a cache miss.
         let mut placed: Vec<(u64, Slot)> =
             self.slots.iter().map(|&slot| (place(id_of(slot)), slot)).collect();
-        // A stable sort merges what is in order already, so that one newcomer costs little.
+        // A stable sort merges runs that are already sorted, so one new member costs little.
         placed.sort_by_key(|&(place, _)| place);
         self.after = placed.partition_point(|&(there, _)| there < place(own));
         self.slots.clear();
@@ -84,7 +88,7 @@ impl Order {
     }
 }
 
-/// Where a member stands on the circle. No two stand in one place: `mix` is a bijection.
+/// Returns the position of `id` on the circle. Positions are unique, because `mix` is a bijection.
 fn place(id: NodeId) -> u64 {
     mix(id.get())
 }

@@ -6,12 +6,12 @@ use core::ops::{Index, IndexMut};
 use super::Record;
 use super::ring::Slot;
 
-/// A place for a record in each slot. Slot 0, the local node's, lies in the table itself: every
-/// datagram reads it, and on the heap it would cost a miss of the caches.
+/// The table's records, indexed by slot. Slot 0, the local node's, is stored inline: every datagram
+/// reads it, and on the heap it would cost a cache miss.
 #[derive(Debug, Default)]
 pub(super) struct Records {
     local: Option<Record>,
-    /// From slot 1 on.
+    /// The records of slots 1 and up; `None` marks a free slot.
     others: Vec<Option<Record>>,
 }
 
@@ -39,8 +39,8 @@ impl Records {
 
     /// Adds an empty slot, and returns it.
     pub(super) fn add_slot(&mut self) -> Slot {
-        // By an eighth, not by doubling: records are most of what a node holds, and half of them
-        // would be air.
+        // Grow by an eighth instead of doubling: records are most of a node's memory, and up to
+        // half of it would be unused.
         if self.others.len() == self.others.capacity() {
             self.others.reserve_exact(self.others.len() / 8 + 16);
         }
@@ -48,7 +48,7 @@ impl Records {
         self.end() - 1
     }
 
-    /// Returns the places of all slots, in order.
+    /// Returns the contents of all slots in order, with `None` for a free slot.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Option<Record>> {
         core::iter::once(&self.local).chain(&self.others)
     }

@@ -10,10 +10,11 @@ use alloc::vec::Vec;
 
 use crate::rng::Rng;
 
-/// The index of a record in the table.
+/// The index of a member's record in the member table.
 pub(crate) type Slot = u32;
 
-/// The live members but the local one, visited part first.
+/// The other live members, for random draws and round-robin probes. The members already visited in
+/// this round come first.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     slots: Vec<Slot>,
@@ -25,7 +26,8 @@ impl Ring {
         self.slots.len()
     }
 
-    /// The next member of the round.
+    /// Returns a random member not yet visited in this round, and starts a new round when all are
+    /// visited. Calls `moved` with the new index of each slot that moves.
     pub(crate) fn advance(&mut self, rng: &mut Rng, moved: impl FnMut(Slot, u32)) -> Option<Slot> {
         if self.visited >= self.slots.len() {
             self.visited = 0;
@@ -40,34 +42,35 @@ impl Ring {
         Some(self.slots[self.visited - 1])
     }
 
-    /// A member drawn uniformly, whether visited or not.
+    /// Returns a uniformly random member, visited or not; `None` if the ring is empty.
     pub(crate) fn random(&self, rng: &mut Rng) -> Option<Slot> {
         let at = rng.index(self.slots.len());
         self.slots.get(at).copied()
     }
 
-    /// Puts `slot` at a uniformly random position. `moved` is called with where each slot now
-    /// stands.
+    /// Inserts `slot` at a uniformly random position. Calls `moved` with the new index of each slot
+    /// that moves.
     pub(crate) fn insert(&mut self, slot: Slot, rng: &mut Rng, mut moved: impl FnMut(Slot, u32)) {
         let last = self.slots.len();
-        // By an eighth, as the records.
+        // Grow by an eighth instead of doubling, to save memory.
         if last == self.slots.capacity() {
             self.slots.reserve_exact(last / 8 + 16);
         }
         self.slots.push(slot);
         moved(slot, position(last));
-        // The order within each part is random already, so only the part is drawn.
+        // The order within the visited and unvisited parts is already random, so draw only the
+        // part.
         if rng.index(last + 1) < self.visited {
             self.swap(self.visited, last, moved);
             self.visited += 1;
         }
     }
 
-    /// Takes out the slot that stands at `at`.
+    /// Removes the slot at index `at`. Calls `moved` with the new index of each slot that moves.
     pub(crate) fn remove(&mut self, at: u32, mut moved: impl FnMut(Slot, u32)) {
         let mut at = at as usize;
-        // The hole wanders to the border of the visited part, so that no visited slot becomes
-        // unvisited or reverse.
+        // Swap the slot to the end of the visited part first, so that no other slot changes between
+        // visited and unvisited.
         if at < self.visited {
             self.visited -= 1;
             self.swap(at, self.visited, &mut moved);

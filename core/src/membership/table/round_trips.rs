@@ -1,5 +1,4 @@
-//! How far away each member is: the smoothed round trip of the probes that it answered
-//! (`docs/protocol.md` §4.3.5).
+//! The smoothed round-trip time to each member, measured by probes (`docs/protocol.md` §4.3.5).
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,40 +6,41 @@ use core::time::Duration;
 use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 
-/// A change that is smaller is no reason for a new view, however short the round trip: a busy host
-/// answers so much later.
+/// The change of a round-trip time, in microseconds, that is ignored as noise on top of a quarter
+/// of its value. A busy host delays its answers by this much.
 const NOISE_MICROS: u32 = 500;
 
-/// How long no new view is made for round trips alone, for each member: a view of 10,000 members is
-/// made every ten seconds at most, and one of three as soon as there is something new.
+/// The minimum time per member between two views published only for new round-trip times. That is
+/// ten seconds for 10,000 members, and almost nothing for three.
 const QUIET_PER_MEMBER: Duration = Duration::from_millis(1);
 
-/// The round trips to all members, by their slots: eight bytes a member.
+/// The smoothed round-trip times to all members, indexed by slot, at eight bytes per member.
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
     by_slot: Vec<RoundTrip>,
-    /// Some have changed noticeably since the last view that was made for them.
+    /// Whether a round-trip time has changed noticeably since `observe` last asked for a new view.
     has_news: bool,
-    /// Before this instant no view is made for them.
+    /// The earliest time at which changed round-trip times may cause another view.
     quiet_until: Option<Instant>,
 }
 
-/// Microseconds; 0 until there is a sample.
+/// One member's round-trip time, in microseconds; 0 until there is a sample.
 #[derive(Clone, Copy, Debug, Default)]
 struct RoundTrip {
     smoothed: u32,
-    /// As it was when it last was news.
+    /// The value of `smoothed` at its last noticeable change.
     reported: u32,
 }
 
 impl RoundTrips {
-    /// The smoothed round trip to the member in `slot`, if it has answered a probe.
+    /// Returns the smoothed round-trip time to the member in `slot`, if it has answered a probe.
     pub(crate) fn get(&self, slot: Slot) -> Option<Duration> {
         let smoothed = self.by_slot.get(slot as usize)?.smoothed;
         (smoothed > 0).then(|| Duration::from_micros(smoothed.into()))
     }
 
-    /// Takes a sample in. Returns whether it is time for a view with what has changed.
+    /// Records a round-trip `sample` for `slot`. Returns whether to publish a new view: some time
+    /// has changed noticeably, and the rate limit, which grows with `members`, allows it.
     pub(crate) fn observe(
         &mut self,
         slot: Slot,
@@ -50,7 +50,7 @@ impl RoundTrips {
     ) -> bool {
         let at = slot as usize;
         if self.by_slot.len() <= at {
-            // As the table's records: by an eighth, not by doubling.
+            // Grow by an eighth instead of doubling, to save memory.
             self.by_slot.reserve_exact(at + at / 8 + 16 - self.by_slot.len());
             self.by_slot.resize(at + 1, RoundTrip::default());
         }
@@ -64,7 +64,7 @@ impl RoundTrips {
         true
     }
 
-    /// The member in `slot` is another one, or elsewhere.
+    /// Clears the round-trip time in `slot`, after its member was removed or changed its address.
     pub(crate) fn forget(&mut self, slot: Slot) {
         if let Some(known) = self.by_slot.get_mut(slot as usize) {
             *known = RoundTrip::default();
@@ -73,9 +73,9 @@ impl RoundTrips {
 }
 
 impl RoundTrip {
-    /// Returns whether it is noticeably different from the value last reported. A sample counts for
-    /// a quarter, not for an eighth as in TCP: there is one in as many probe intervals as there are
-    /// members.
+    /// Adds `sample` to the average, and returns whether that now differs noticeably from the value
+    /// last reported. A sample weighs a quarter, not an eighth as in TCP, because n members yield
+    /// only one each per n probe intervals.
     fn observe(&mut self, sample: Duration) -> bool {
         let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
         self.smoothed = match self.smoothed {
