@@ -1,4 +1,4 @@
-//! [`Context`]: what every part of the machine works with.
+//! [`Context`]: the borrowed state that every part of the machine gets with an input.
 
 use crate::membership::Config;
 use crate::membership::claims::Claims;
@@ -10,8 +10,8 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// What a part is given with an input: it has no clock, configuration or chance of its own, reads
-/// what is believed of the members, writes into the outbox, and enters its pings.
+/// The state lent to a part of the machine for one input: the time, configuration and random
+/// generator, read access to the members, and write access to the outbox and the open pings.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
@@ -22,7 +22,8 @@ pub(crate) struct Context<'a> {
     pub(crate) pings: &'a mut Pings,
 }
 
-/// The [`Context`] of a machine at `now`. A method would borrow the parts too, hence a macro.
+/// Builds the [`Context`] of a machine at `now`. It is a macro because a method would borrow the
+/// whole machine, including the part that gets the context.
 macro_rules! context {
     ($machine:ident, $now:expr) => {
         $crate::membership::shared::context::Context {
@@ -39,14 +40,15 @@ macro_rules! context {
 pub(crate) use context;
 
 impl Context<'_> {
-    /// Sends `body` to the member in `slot`, without rumours: it is probably gone, and they would
-    /// count as sent.
+    /// Sends `body` to the member in `slot` without attaching rumours. The member is probably gone,
+    /// and the rumours would be wasted but count as sent.
     pub(crate) fn send_alone(&mut self, slot: Slot, body: Body) {
         let intent = Intent::to_member(self.table, slot, Plane::Datagram, body);
         self.out.send(Intent { carries_rumors: false, ..intent });
     }
 
-    /// Enters a ping that is sent now and waits until `ends`. Returns its number.
+    /// Registers a ping to `target` that awaits its ack until `ends`, and returns its new sequence
+    /// number. The caller sends the ping.
     pub(crate) fn expect_ack(&mut self, target: Run, purpose: Purpose, ends: Instant) -> u32 {
         let seq = self.out.next_seq();
         self.pings.insert(Ping { seq, target, purpose, sent: self.now, ends });

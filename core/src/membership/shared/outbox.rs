@@ -1,5 +1,5 @@
-//! What comes out of the machine: messages, events, and counts. Its parts fill it, and the driver
-//! empties it.
+//! The machine's output: queued messages, events and counters. The parts of the machine fill it,
+//! and the driver drains it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -20,36 +20,37 @@ use crate::wire::datagram::{Run, Vote};
 pub enum Plane {
     /// The message travels as one UDP datagram.
     Datagram,
-    /// As one gossip frame on a connection.
+    /// The message travels as one gossip frame on a connection.
     Stream,
 }
 
 /// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Destination {
-    /// The address of its datagram socket and listener.
+    /// The address of the recipient's datagram socket and listener.
     pub addr: SocketAddr,
-    /// Who is expected there; `None` for a seed that has not been met. On the stream plane, an
-    /// open connection to this node is used if there is one.
+    /// The id of the node expected at `addr`; `None` if it is unknown, as for a new seed. On the
+    /// stream plane, an open connection to this node is used if there is one.
     pub id: Option<NodeId>,
-    /// Of an answer on the stream plane, the run that has asked: the answer goes over the
-    /// connection with that run if it is still open (`docs/protocol.md` §4.9.5).
+    /// For a reply on the stream plane, the epoch of the run that sent the request. The reply uses
+    /// the connection to that run if it is still open (`docs/protocol.md` §4.9.5).
     pub epoch: Option<Epoch>,
 }
 
 impl Destination {
-    /// Whoever is at `addr`; `id`, if it is known who that is.
+    /// Creates a destination for the node at `addr`, with its `id` if that is known.
     pub const fn new(addr: SocketAddr, id: Option<NodeId>) -> Self {
         Self { addr, id, epoch: None }
     }
 
-    /// Whether both are one node at one address, whichever run of it is meant.
+    /// Returns whether both destinations have the same address and id, ignoring the epoch.
     pub(crate) fn is_place_of(&self, other: &Self) -> bool {
         (self.addr, self.id) == (other.addr, other.id)
     }
 }
 
-/// A message that `poll_transmit` has written into the caller's buffer.
+/// The recipient and transport of a payload that `poll_transmit` has written into the caller's
+/// buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transmit {
     /// The recipient of the payload.
@@ -58,23 +59,25 @@ pub struct Transmit {
     pub plane: Plane,
 }
 
-/// A message that is to be encoded when it is polled, so that it carries the freshest claims.
+/// A queued outgoing message. It is encoded only when polled, so that it carries the latest claims.
 #[derive(Clone, Debug)]
 pub(crate) struct Intent {
     pub(crate) to: Destination,
     pub(crate) plane: Plane,
     pub(crate) body: Body,
-    /// The member it goes to, when what we think of it is to be said if it is not good (Buddy).
+    /// The recipient's table slot. If that record is not alive it is attached, so that the
+    /// recipient can refute it (Lifeguard's buddy system).
     pub(crate) peer: Option<Slot>,
-    /// Whether the local node's own record goes along.
+    /// Whether to attach the local node's own record.
     pub(crate) has_own_claim: bool,
-    /// Whether waiting rumours may fill it up: only towards addresses that are known to be the
-    /// member's.
+    /// Whether to fill the remaining space with queued rumours. Set only for verified addresses of
+    /// members.
     pub(crate) carries_rumors: bool,
 }
 
 impl Intent {
-    /// A message to the member in `slot`, with rumours beside it; a suspect hears that it is one.
+    /// Builds a message to the member in `slot` that also carries rumours, and the member's own
+    /// record if that is not alive.
     pub(crate) fn to_member(table: &Table, slot: Slot, plane: Plane, body: Body) -> Self {
         Self {
             to: table.destination(slot),
@@ -86,8 +89,8 @@ impl Intent {
         }
     }
 
-    /// Whether it may go over a connection instead of a datagram (§4.19). An answer goes back the
-    /// way its question came, and a bare ping is sent to test a plane or an address.
+    /// Returns whether the message may use a connection when datagrams are blocked (§4.19). An ack
+    /// must return over the transport of its ping, and a bare ping tests one transport or address.
     fn may_change_plane(&self) -> bool {
         match self.body {
             Body::Ack { .. } => false,
@@ -103,8 +106,8 @@ pub(crate) enum Body {
         seq: u32,
         target: Run,
     },
-    /// A ping that says what is thought of its target whether or not Buddy is on: it is sent for
-    /// that.
+    /// A ping that carries the accusation against its target even if `Config::buddy` is off,
+    /// because delivering the accusation is its purpose.
     Warning {
         seq: u32,
         target: Run,
@@ -122,7 +125,7 @@ pub(crate) enum Body {
     Ack {
         seq: u32,
     },
-    /// An ack about another run: one that is passed on, or to a Leave.
+    /// An ack about `subject` instead of the sender: a relayed ack, or the ack of a Leave.
     AckFor {
         seq: u32,
         subject: Run,
@@ -132,11 +135,13 @@ pub(crate) enum Body {
         subject: Run,
     },
     Gossip,
-    /// Broadcasts for the successor, or of a leaving node (`docs/protocol.md` §4.10, §4.11.4).
+    /// User broadcasts, sent to the node's successor in the probe circle or handed over by a
+    /// leaving node (`docs/protocol.md` §4.10, §4.11.4).
     Broadcasts(Vec<Broadcast>),
-    /// What is known of this member.
+    /// The current record of this member.
     Claim(NodeId),
-    /// That a later run of the receiver's id is over (`docs/protocol.md` §4.9.2).
+    /// A claim that `run`, a later run of the receiver's id, has ended. It makes the receiver move
+    /// to an even later epoch (`docs/protocol.md` §4.9.2).
     Over {
         run: Run,
         incarnation: Incarnation,
@@ -162,7 +167,7 @@ pub(crate) enum Body {
     Leave {
         seq: u32,
     },
-    /// The ack of a Leave, with the recent departures of others.
+    /// The ack of a Leave. It also carries the records of other members that have left recently.
     LeaveAck {
         seq: u32,
         subject: Run,
@@ -170,7 +175,7 @@ pub(crate) enum Body {
     Conflict {
         rival: Run,
         addr: SocketAddr,
-        /// The rival is silent, and its end is waited for.
+        /// Whether the rival is silent, so that the receiver only has to wait for its death.
         is_awaited: bool,
     },
     Unreached {
@@ -178,7 +183,7 @@ pub(crate) enum Body {
     },
 }
 
-/// Events whose memory is kept when all have been taken: what one datagram makes.
+/// The capacity, in events, that the drained event queue may keep: as many as one datagram causes.
 const EVENTS_KEPT: usize = 64;
 
 #[derive(Debug)]
@@ -186,18 +191,18 @@ pub(crate) struct Outbox {
     intents: VecDeque<Intent>,
     events: VecDeque<Event>,
     lost: u64,
-    /// The members that get no datagrams.
+    /// The members that are reached over connections because datagrams fail.
     pub(crate) streams: Streams,
-    /// Which members prove over connections who they are (§4.9.12).
+    /// Which members prove their identity with a certificate (§4.9.12).
     pub(crate) certified: Certified,
-    /// The number of the last ping.
+    /// The sequence number of the last ping.
     seq: u32,
-    /// What has been counted since the start.
+    /// The counters since the node started.
     pub(crate) stats: Stats,
 }
 
 impl Outbox {
-    /// An empty one, whose pings are numbered from `seq` on.
+    /// Creates an empty outbox whose ping sequence numbers start after `seq`.
     pub(crate) fn new(planes: Planes, seq: u32) -> Self {
         Self {
             intents: VecDeque::new(),
@@ -210,13 +215,14 @@ impl Outbox {
         }
     }
 
-    /// A number for the next ping.
+    /// Returns a new sequence number for a ping.
     pub(crate) fn next_seq(&mut self) -> u32 {
         self.seq = self.seq.wrapping_add(1);
         self.seq
     }
 
-    /// Queues a message, on the plane that is in use.
+    /// Queues a message, and switches it to a stream if datagrams are off or blocked for its
+    /// recipient. Drops and counts it if `OUTBOX_MAX` messages are queued.
     pub(crate) fn send(&mut self, mut intent: Intent) {
         let falls_back = |id| self.streams.is_used(id) && intent.may_change_plane();
         if self.streams.is_configured() || intent.to.id.is_some_and(falls_back) {
@@ -229,7 +235,7 @@ impl Outbox {
         self.intents.push_back(intent);
     }
 
-    /// Queues a message with nothing beside it.
+    /// Queues `body` alone, without attached records or rumours.
     pub(crate) fn answer(&mut self, to: Destination, plane: Plane, body: Body) {
         self.send(Intent {
             to,
@@ -241,20 +247,22 @@ impl Outbox {
         });
     }
 
-    /// Pings the member in `slot`.
+    /// Queues a ping, with rumours attached, to the member in `slot`.
     pub(crate) fn ping(&mut self, table: &Table, slot: Slot, seq: u32, plane: Plane) {
         let body = Body::Ping { seq, target: table.run(slot) };
         self.send(Intent::to_member(table, slot, plane, body));
     }
 
-    /// Pings `run` at `addr`. By its address: an open connection to its id may lead elsewhere.
+    /// Queues a bare ping for `run` at `addr`. Over a stream it is routed by address only, because
+    /// an open connection to that id may lead to another address.
     pub(crate) fn ping_at(&mut self, addr: SocketAddr, run: Run, seq: u32, plane: Plane) {
         let is_datagram = plane == Plane::Datagram && !self.streams.is_configured();
         let to = Destination::new(addr, Some(run.id).filter(|_| is_datagram));
         self.answer(to, plane, Body::Ping { seq, target: run });
     }
 
-    /// Tells the member in `slot` what is said of it, so that it can refute.
+    /// Queues a ping to the member in `slot` that carries the accusation against it, so that it can
+    /// refute.
     pub(crate) fn warn(&mut self, table: &Table, slot: Slot, seq: u32, plane: Plane) {
         let body = Body::Warning { seq, target: table.run(slot) };
         self.send(Intent::to_member(table, slot, plane, body));
@@ -264,22 +272,22 @@ impl Outbox {
         self.intents.pop_front()
     }
 
-    /// Messages and events that wait.
+    /// Returns the numbers of queued messages and of queued events.
     pub(crate) fn lens(&self) -> (usize, usize) {
         (self.intents.len(), self.events.len())
     }
 
-    /// The last message queued, if it goes to `addr`.
+    /// Returns the most recently queued message, if it goes to `addr`.
     pub(crate) fn last_to(&mut self, addr: SocketAddr) -> Option<&mut Intent> {
         self.intents.back_mut().filter(|intent| intent.to.addr == addr)
     }
 
-    /// Queues an event for the user.
+    /// Queues an event for the user. A full queue is first discarded, and the loss reported as
+    /// `Event::Lost`.
     #[inline]
     pub(crate) fn emit(&mut self, event: Event) {
         if self.events.len() >= EVENTS_MAX {
-            // A gap in the middle would make what follows unreadable, so everything waiting is
-            // given up.
+            // Events after a gap cannot be interpreted, so all queued events are dropped.
             let shed = self.events.len() as u64;
             self.lost += shed;
             self.stats.events_shed += shed;

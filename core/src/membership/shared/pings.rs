@@ -1,8 +1,8 @@
 //! [`Pings`]: the one table of pings that wait for an ack.
 //!
-//! A part enters each ping that it sends, and keeps no list of its own. An ack is looked up once,
-//! and the purpose of its ping says which part gets it. A ping leaves the table when its purpose is
-//! served or its deadline has passed. Each purpose has a limit, so that none crowds out another.
+//! A part of the machine registers each ping here, and keeps no list of its own. An ack is looked
+//! up once, and its ping's purpose selects the part that handles it. A ping is removed when it has
+//! served its purpose or expired. Each purpose has its own limit, so that none crowds out another.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -20,60 +20,68 @@ use crate::membership::{ADDRESSES_ASKED_MAX, CHECKS_MAX, PINGS_MAX, RELAYS_MAX};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// Pings of observed members: eight for each of the crash checks that can run at once.
+/// The maximum number of open pings for crash detection: eight for each crash check that can run at
+/// once.
 const OBSERVING_MAX: usize = 512;
-/// Pings that ask for contact: all rounds before the verdict, and some after it.
+/// The maximum number of open pings that test whether the node is cut off: all rounds before the
+/// verdict, and some after it.
 const CONTACT_MAX: usize = 32;
 
-/// Why a ping was sent.
+/// The reason for a ping, which selects the part of the machine that handles its ack.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
-    /// The probe round that runs (§4.3). The time to the ack is a round trip, unless the ping may
-    /// have waited for a connection. Each ping has its own number, so that time is never in doubt.
+    /// The current probe (§4.3). With `is_timed`, the delay of the ack is a round-trip sample; it
+    /// is unset if the ping may have waited for a connection. Each ping has its own number, so
+    /// samples are unambiguous.
     Probe { is_timed: bool },
-    /// The probe of another member (§4.3.3).
+    /// A ping sent on behalf of another member's probe (§4.3.3).
     Relay(Box<Relay>),
-    /// A claim is kept aside (§4.9.1). It takes its pings out of the table when it is decided.
+    /// The address check of a claim that is set aside (§4.9.1). The check removes its pings when it
+    /// is decided.
     Check,
-    /// A member was heard from an address that is not known to be its own (§4.9.6).
+    /// Verifies an unadvertised address from which a member has sent a datagram (§4.9.6).
     Address(Box<Question>),
-    /// A dead member may be back (§4.8.2).
+    /// Tests whether a dead member is reachable again (§4.8.2).
     Reconnect,
-    /// The node measures its own link (§4.16.1).
+    /// Measures the quality of the local node's own link (§4.16.1).
     Link,
-    /// The node observes the member, or checks whether its process has ended (§4.15).
+    /// Keeps an observed member's datagrams coming, or checks whether it has crashed (§4.15).
     Observe,
-    /// No member has answered for long (§4.17).
+    /// Tests whether the node is cut off, after a long time without any answer (§4.17).
     Contact,
-    /// The node tests whether its datagrams get through (§4.19).
+    /// Tests whether the node's datagrams are blocked (§4.19).
     Datagrams,
 }
 
-/// Who has asked for a relayed ping.
+/// The state of a ping sent on behalf of another member: the requester, and its sequence number.
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     pub(crate) asker: Speaker,
     pub(crate) asker_seq: u32,
-    /// `None` once the nack is out, or if none is wanted.
+    /// The time at which to send the requester a nack; `None` once it is sent, or if none was
+    /// requested.
     pub(crate) nack_at: Option<Instant>,
 }
 
-/// An address that a member was heard from, and what it has said from there until that answers.
+/// A member's source address under verification, and the input from there that is buffered until
+/// the address answers.
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
     pub(crate) addr: SocketAddr,
-    /// Its messages for the user.
+    /// The buffered user messages.
     pub(crate) messages: Vec<Bytes>,
     pub(crate) broadcasts: Vec<Broadcast>,
-    /// It accused the local node.
+    /// Whether a payload from this address accused the local node, which replies after
+    /// verification.
     pub(crate) is_accuser: bool,
 }
 
 impl Purpose {
-    /// Pings of this purpose at once. One more takes the place of the oldest.
+    /// Returns the maximum number of open pings with this purpose. A further ping replaces the
+    /// oldest.
     const fn count_max(&self) -> usize {
         match self {
-            // The last one goes over a connection.
+            // The extra ping goes over a connection.
             Self::Probe { .. } => PINGS_MAX + 1,
             Self::Relay(_) => RELAYS_MAX,
             Self::Check => 2 * CHECKS_MAX,
@@ -98,13 +106,15 @@ pub(crate) struct Ping {
 }
 
 impl Ping {
-    /// When a relayed ping is nacked or given up. No other ping has a timer of its own.
+    /// Returns the time at which a relayed ping is nacked or expires. Returns `None` for all other
+    /// pings, which have no timer.
     pub(crate) fn due(&self) -> Option<Instant> {
         let Purpose::Relay(relay) = &self.purpose else { return None };
         relay.nack_at.or(Some(self.ends))
     }
 
-    /// Whether an ack with this number about `subject` is to this ping.
+    /// Returns whether an ack with the number `seq` about `subject` answers this ping. Some
+    /// purposes accept any epoch of the target's id.
     fn matches(&self, seq: u32, subject: Run) -> bool {
         let takes_any_run =
             matches!(self.purpose, Purpose::Reconnect | Purpose::Link | Purpose::Contact);
@@ -118,7 +128,7 @@ impl Ping {
 #[derive(Debug, Default)]
 pub(crate) struct Pings {
     open: Vec<Ping>,
-    /// The earliest [`Ping::due`], kept so that asking for it does not walk the table.
+    /// The earliest [`Ping::due`], cached to avoid scanning the table.
     due: Option<Instant>,
 }
 
@@ -138,13 +148,14 @@ impl Pings {
         self.refresh();
     }
 
-    /// The purpose of the ping that an ack with this number about `subject` would answer.
+    /// Returns the purpose of the open ping that an ack with the number `seq` about `subject` would
+    /// answer.
     pub(crate) fn find(&self, seq: u32, subject: Run) -> Option<&Purpose> {
         self.open.iter().rfind(|ping| ping.matches(seq, subject)).map(|ping| &ping.purpose)
     }
 
-    /// Takes an ack of `speaker`, and returns the ping that it answers. Only a probe may be
-    /// answered by a third member. A ping whose ack must count only once leaves the table.
+    /// Returns the open ping that an ack from `speaker` answers, and removes it if its ack may
+    /// count only once. Only a probe's ack may come from a node other than `subject`.
     pub(crate) fn answer(&mut self, speaker: &Speaker, seq: u32, subject: Run) -> Option<Ping> {
         let at = self.open.iter().rposition(|ping| ping.matches(seq, subject))?;
         let ping = &self.open[at];
@@ -161,9 +172,10 @@ impl Pings {
         }
     }
 
-    /// No probe round runs: drops the pings of the last one, and others that are past their
-    /// deadline. A relayed ping has its own timer, and an address may answer until the next one is
-    /// asked.
+    /// Drops all probe pings, and the expired pings of other purposes. Call it between probes.
+    ///
+    /// Relayed pings stay, because they have their own timer. Address verifications stay until the
+    /// next one begins.
     pub(crate) fn sweep(&mut self, now: Instant) {
         self.retain(|ping| match ping.purpose {
             Purpose::Probe { .. } => false,
@@ -177,7 +189,8 @@ impl Pings {
         self.refresh();
     }
 
-    /// Shows `keeps` each relayed ping, and takes out those for which it returns `false`.
+    /// Calls `keeps` with the state, target and deadline of each relayed ping, and removes the
+    /// pings for which it returns `false`.
     pub(crate) fn pass_relays(&mut self, mut keeps: impl FnMut(&mut Relay, Run, Instant) -> bool) {
         let mut at = 0;
         while let Some(Ping { purpose, target, ends, .. }) = self.open.get_mut(at) {
@@ -192,8 +205,9 @@ impl Pings {
         self.refresh();
     }
 
-    /// The last relayed ping takes the place of one that ends. That decides the order of nacks
-    /// that are due together, on which recorded runs depend.
+    /// Removes and returns the ping at index `at`. If it is a relayed ping, the last relayed ping
+    /// takes its place. That fixes the order of simultaneous nacks, on which recorded simulations
+    /// depend.
     fn take(&mut self, at: usize) -> Ping {
         let is_relay = |ping: &Ping| ping.due().is_some();
         let last = self.open.iter().rposition(is_relay).filter(|_| is_relay(&self.open[at]));
@@ -208,7 +222,7 @@ impl Pings {
         self.open.iter().filter_map(Ping::due).count()
     }
 
-    /// The addresses that are being asked.
+    /// Returns the source addresses that are being verified.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.open.iter().filter_map(|ping| match &ping.purpose {
             Purpose::Address(question) => Some(question.addr),
@@ -216,7 +230,7 @@ impl Pings {
         })
     }
 
-    /// The question at the address that the speaker speaks from, if it is open.
+    /// Returns the open verification of the source address of `speaker`, if there is one.
     pub(crate) fn question(&mut self, speaker: &Speaker) -> Option<&mut Question> {
         let mut of_run = self.open.iter_mut().filter(|ping| ping.target == speaker.run);
         of_run.find_map(|ping| match &mut ping.purpose {

@@ -1,4 +1,4 @@
-//! Who sent a payload, and how a claim came (`docs/protocol.md` §2.3, §4.2).
+//! The sender of a payload, and the route by which a claim arrived (`docs/protocol.md` §2.3, §4.2).
 
 use crate::membership::shared::outbox::{Destination, Plane};
 use crate::membership::table::Table;
@@ -7,56 +7,61 @@ use crate::membership::types::member::Rank;
 use crate::wire::datagram::Run;
 use crate::wire::update::Update;
 
-/// Who sent the payload that is being read.
+/// The sender of the payload that is being processed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Speaker {
     pub(crate) run: Run,
-    /// Where it can be answered: the source of its datagram, or its connection.
+    /// The destination for replies: the source of the datagram, or the sender's connection.
     pub(crate) reply: Destination,
     pub(crate) plane: Plane,
-    /// Its record, if it is a member or was one.
+    /// The table slot of the sender's id, if it is a member or has a tombstone.
     pub(crate) slot: Option<Slot>,
-    /// Whether the answer may be longer than the question: the payload came from the address that
-    /// its member record names, or over a connection.
+    /// Whether the source is verified: the payload came over a connection, from the member's
+    /// advertised address, or from one that has answered a ping. Only then may a reply be longer
+    /// than the request.
     pub(crate) is_proven: bool,
 }
 
 impl Speaker {
-    /// How claims beside other messages of the speaker come.
+    /// Returns the route of claims attached to this sender's messages: `Link` if they came over a
+    /// live member's connection, and otherwise `Gossip`.
     pub(crate) fn via(&self, table: &Table) -> Via {
         let is_link = self.plane == Plane::Stream && table.find_live(self.run).is_some();
         if is_link { Via::Link } else { Via::Gossip }
     }
 }
 
-/// How a claim came.
+/// The route by which a claim arrived. It decides how far the claim is trusted, and whether it is
+/// gossiped on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
-    /// Beside other messages: worth gossiping.
+    /// Attached to another message. The claim is gossiped on.
     Gossip,
-    /// The same, over the connection of a live member at its run: a death by refusal is believed
-    /// (§4.15.5).
+    /// Like `Gossip`, but over the connection of a live member's current run. A reported crash is
+    /// then accepted at once (§4.15.5).
     Link,
-    /// In a table transfer: gossiped only while few rumours wait (§4.7).
+    /// In a table transfer. The claim is gossiped on only while few rumours are queued (§4.7).
     Transfer,
-    /// In a table transfer, over the connection of a live member at its run (§4.9).
+    /// In a table transfer over the connection of a live member's current run (§4.9).
     MemberTransfer,
-    /// In the first table that a joiner gets: everybody else knows it already.
+    /// In the first table that a joiner receives. The claim is not gossiped on, because the cluster
+    /// knows it.
     FirstTransfer,
-    /// From the member itself, which asks for the table (§4.8).
+    /// From the claim's subject itself, in its request for the table (§4.8).
     FirstHand,
-    /// After the addresses that were asked have answered: it is taken (§4.9).
+    /// From a finished address check, which has accepted the claim (§4.9).
     Decided,
 }
 
 impl Via {
-    /// Whether it came in a table transfer, of whatever kind.
+    /// Returns whether the claim came in any kind of table transfer.
     pub(crate) const fn is_transfer(self) -> bool {
         matches!(self, Self::Transfer | Self::MemberTransfer | Self::FirstTransfer)
     }
 }
 
-/// The place of a claim in the order of claims (§4.2).
+/// Returns the rank of `update`: its epoch, incarnation and state, by which claims are ordered
+/// (§4.2).
 pub(crate) fn rank(update: &Update<'_>) -> Rank {
     Rank { epoch: update.epoch, incarnation: update.incarnation, state: update.state }
 }

@@ -1,4 +1,4 @@
-//! [`Streams`]: the members that get over connections what others get in datagrams
+//! [`Streams`] tracks the members that are reached over connections because datagrams are blocked
 //! (`docs/protocol.md` §4.19).
 
 use alloc::collections::BTreeSet;
@@ -6,20 +6,20 @@ use alloc::collections::BTreeSet;
 use crate::id::NodeId;
 use crate::membership::{Member, Metadata, Planes};
 
-/// The metadata entry by which a node asks the others to reach it over connections.
+/// The metadata key by which a node asks the others to reach it over connections.
 const KEY: &str = "chinwag.udp";
-/// Its value.
+/// The value of the metadata entry `KEY` while the node's datagrams are blocked.
 const BLOCKED: &str = "blocked";
 
-/// For whom datagrams are of no use.
+/// The state that decides, for each member, whether messages use a connection instead of datagrams.
 #[derive(Debug)]
 pub(crate) struct Streams {
     planes: Planes,
     /// Whether no member answers this node's datagrams, although connections work.
     pub(crate) is_blocked: bool,
-    /// Members that have answered over a connection, and not this node's datagrams.
+    /// The members that answered this node over a connection, but not by datagram.
     pub(crate) tested: BTreeSet<NodeId>,
-    /// Members that say that their datagrams are blocked.
+    /// The members whose metadata says that their datagrams are blocked.
     announced: BTreeSet<NodeId>,
 }
 
@@ -28,13 +28,13 @@ impl Streams {
         Self { planes, is_blocked: false, tested: BTreeSet::new(), announced: BTreeSet::new() }
     }
 
-    /// Whether the configuration rules datagrams out.
+    /// Returns whether the configuration disables datagrams altogether.
     #[inline]
     pub(crate) fn is_configured(&self) -> bool {
         self.planes == Planes::StreamOnly
     }
 
-    /// Whether messages to the member `id` go over a connection.
+    /// Returns whether messages to the member `id` use a connection instead of datagrams.
     #[inline]
     pub(crate) fn is_used(&self, id: NodeId) -> bool {
         self.is_configured()
@@ -43,7 +43,8 @@ impl Streams {
             || self.announced.contains(&id)
     }
 
-    /// The record of `member` has changed.
+    /// Updates, from the metadata of `member`, whether it announces blocked datagrams. A withdrawn
+    /// announcement also clears the local test result.
     #[inline]
     pub(crate) fn review(&mut self, member: &Member) {
         if member.has(KEY, BLOCKED) {
@@ -53,14 +54,14 @@ impl Streams {
         }
     }
 
-    /// The member is not remembered any more.
+    /// Removes all state about the member `id`.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.tested.remove(&id);
         self.announced.remove(&id);
     }
 
-    /// Returns `metadata` with the entry that says whether this node is blocked. If there is no
-    /// room for it, each member finds that out by its own probe.
+    /// Returns `metadata` with the "blocked" entry added or removed, to match this node's state. If
+    /// the entry does not fit, each member detects the block by its own probe.
     pub(crate) fn announce(&self, metadata: Metadata) -> Metadata {
         match (self.is_blocked, metadata.get(KEY)) {
             (true, _) => metadata.with(KEY, BLOCKED).unwrap_or(metadata),
