@@ -1,4 +1,4 @@
-//! The verbs of the machine: the commands of its user.
+//! The user's commands to the machine, such as join, leave and broadcast.
 
 use core::net::SocketAddr;
 
@@ -40,16 +40,17 @@ impl Membership {
         }
         self.out.stats.metadata_changes += 1;
         self.change_claims(now, |claims, inputs| claims.set_metadata(inputs, metadata));
-        // It may be in another data centre now.
+        // The new metadata may name another data centre, which changes the observers.
         let cx = context!(self, now);
         self.crashes.arm_walk(&cx);
         Ok(())
     }
 
-    /// Says that others reach this node at `addr` from now on, and notifies the cluster: for a host
-    /// whose address changes under a running process (§4.9.7). `is_own_host` says whether `addr`
-    /// is an address of this host, and not of a proxy or a translator: else a connection that is
-    /// refused there says nothing about this process (§4.15.7).
+    /// Changes the advertised address to `addr`, and notifies the cluster. Use it when the host's
+    /// address changes while the process runs (§4.9.7).
+    ///
+    /// `is_own_host` says whether `addr` belongs to this host, and not to a proxy or NAT. Only then
+    /// does a refused connection there show that this process has ended (§4.15.7).
     ///
     /// # Errors
     /// [`AdvertiseError`]; nothing changes.
@@ -74,9 +75,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Sends `payload` to every member, by rumour; each gives it out at most once. Members that
-    /// join later, and those that a partition hides for as long as the rumour lives, do not get
-    /// it.
+    /// Gossips `payload` to every member, each of which delivers it at most once. Members that join
+    /// later do not get it, nor do members that are partitioned away until the gossip ends.
     ///
     /// # Errors
     /// [`BroadcastError`]; nothing is sent.
@@ -125,24 +125,25 @@ impl Membership {
         Ok(())
     }
 
-    /// Says which members prove over their connections who they are: nobody does before the first
-    /// call. While it is [`Certified::All`], a datagram ends no run, and puts no other one in its
-    /// place (`docs/protocol.md` §4.9.12).
+    /// Sets which members prove their identity with certificates; by default none do. With
+    /// [`Certified::All`], a claim in a datagram cannot end or replace a member's run
+    /// (`docs/protocol.md` §4.9.12).
     pub fn set_certified(&mut self, certified: Certified) {
         self.out.certified = certified;
     }
 
-    /// Starts looking for a cluster through seeds: `poll_lookup` will ask for their addresses, now
-    /// and again later. Without this the node waits to be found. A further call begins the next
-    /// round at once.
+    /// Starts looking for a cluster through the seeds: `poll_lookup` asks for their addresses, now
+    /// and periodically. Without this call, the node waits for others to contact it. A further call
+    /// starts the next round at once.
     pub fn join(&mut self, now: Now) {
         if !self.has_left() {
             self.join.begin_now(now.mono, &self.config);
         }
     }
 
-    /// Leaves the cluster. [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted) says
-    /// when enough members know; a second call changes nothing.
+    /// Starts leaving the cluster.
+    /// [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted) follows when enough
+    /// members know. A second call changes nothing.
     pub fn leave(&mut self, now: Now) {
         if self.has_left() {
             return;
@@ -157,8 +158,8 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// Declares the present run of a member dead for good, whether it lives or not: it cannot
-    /// refute that, and comes back as a later run only, which is a process that was started anew.
+    /// Declares the current run of the member `id` permanently dead, even if it is running. The
+    /// member cannot refute this, and can return only by restarting.
     ///
     /// # Errors
     /// [`EvictError`]; nothing changes.
@@ -169,8 +170,8 @@ impl Membership {
         let slot = self.claims.table().find(id).filter(|&slot| slot != LOCAL);
         let slot = slot.ok_or(EvictError::UnknownMember(id))?;
         self.change_claims(now, |claims, inputs| claims.evict(inputs, slot));
-        // It hears of it at once, and not only if a rumour gets there. Its record may be forgotten
-        // already, if many members have gone at the same moment.
+        // Notify the evicted member directly, without relying on gossip. Its record may already be
+        // removed, if many members went at the same moment.
         let table = self.claims.table();
         if let Some(slot) = table.find(id) {
             let (seq, plane) = (self.out.next_seq(), self.out.certified.plane());
@@ -180,9 +181,9 @@ impl Membership {
         Ok(())
     }
 
-    /// Pings the live member that sealed a datagram which may be a replay, unless a ping is under
-    /// way: its ack proves the session (`docs/protocol.md` §2.9). To be called when
-    /// [`Membership::handle_unproven`] has returned false.
+    /// Pings the live member named as the sender of `bytes`, a datagram that may be a replay,
+    /// unless such a ping is open. Its ack proves that the session is current (`docs/protocol.md`
+    /// §2.9). Call this when [`Membership::handle_unproven`] has returned `false`.
     pub fn ask_for_proof(&mut self, now: Now, bytes: &[u8]) {
         let Ok(header) = Header::decode(&mut Reader::new(bytes)) else { return };
         let (run, table) = (Run { id: header.sender, epoch: header.epoch }, self.claims.table());
@@ -190,7 +191,7 @@ impl Membership {
         else {
             return;
         };
-        // At the member's own address, since whoever replays chooses the source.
+        // Ping the advertised address, because a replaying attacker chooses the source address.
         let reply = Destination::new(table.addr(slot), Some(run.id));
         let member =
             Speaker { run, reply, plane: Plane::Datagram, slot: Some(slot), is_proven: true };

@@ -1,4 +1,4 @@
-//! Applies claims, and carries out what a change in one feature asks of the others
+//! Applies claims, and carries out the effects of one part of the machine on the others
 //! (`docs/protocol.md` §4.2).
 
 use alloc::sync::Arc;
@@ -23,7 +23,8 @@ use crate::wire::datagram::Run;
 use crate::wire::update::Update;
 
 impl Membership {
-    /// Takes one claim in.
+    /// Applies one claim to the member table, emits its events, and carries out its effects.
+    /// Returns the outcome.
     #[inline]
     pub(super) fn apply(&mut self, now: Now, update: &Update<'_>, via: Via) -> ClaimOutcome {
         if !update.state.is_live() && is_of_the_future(self.claims.table(), now, update) {
@@ -51,7 +52,8 @@ impl Membership {
         outcome
     }
 
-    /// Does what a claim asks for. What it changed is emptied for the next one.
+    /// Emits the events and performs the actions that applying `update` left in `self.changed`, and
+    /// empties it for the next claim.
     fn carry_out_claim(&mut self, now: Now, update: &Update<'_>) {
         if let Some(ended) = self.changed.ended.take() {
             self.emit_change(now, Event::Died(ended));
@@ -59,7 +61,7 @@ impl Membership {
         if let Some(event) = self.changed.event.take() {
             self.emit_change(now, event);
         }
-        // By index: to carry one out borrows the whole machine.
+        // Iterate by index, because each action borrows the whole machine.
         for at in 0..self.changed.effects.len() {
             match self.changed.effects[at] {
                 Effect::Ask(via) => self.ask(now, update, via),
@@ -69,12 +71,14 @@ impl Membership {
         self.changed.effects.clear();
     }
 
-    /// The local node's own probe of a member went unanswered, and so did those of `witnesses`.
+    /// Accuses the member in `slot` in the name of the local node and `witnesses`, whose pings went
+    /// unanswered. Starts or confirms a suspicion.
     pub(super) fn accuse(&mut self, now: Now, slot: Slot, witnesses: &[NodeId]) {
         self.change_claims(now, |claims, inputs| claims.accuse(inputs, slot, witnesses));
     }
 
-    /// Changes the claims by `change`, and does what that asks for.
+    /// Runs `change` on the member state, then emits the event and performs the actions that it
+    /// returns.
     pub(super) fn change_claims(
         &mut self,
         now: Now,
@@ -85,7 +89,7 @@ impl Membership {
         self.carry_out(now, changed);
     }
 
-    /// Does what a change asks for.
+    /// Counts the outcome in `changed`, emits its event, and performs its actions.
     pub(super) fn carry_out(&mut self, now: Now, changed: Changed) {
         self.out.stats.count_claim(changed.outcome);
         debug_assert!(changed.ended.is_none(), "only a claim puts one run in the place of another");
@@ -97,7 +101,8 @@ impl Membership {
         }
     }
 
-    /// Emits a change of the view. A claim that waits for it is looked at again (§4.9.2).
+    /// Emits an event about a member, after notifying the parts that track members. Address checks
+    /// that wait for this member become due (§4.9.2), and urgent news is pushed.
     #[inline]
     fn emit_change(&mut self, now: Now, event: Event) {
         if let Some(member) = event.member() {
@@ -120,7 +125,7 @@ impl Membership {
         self.out.emit(event);
     }
 
-    /// Does one thing that a change asks for.
+    /// Performs one `effect` by calling the part of the machine that it concerns.
     #[inline]
     pub(crate) fn carry_out_one(&mut self, now: Now, effect: Effect) {
         let mut cx = context!(self, now);
@@ -140,14 +145,14 @@ impl Membership {
                 self.crashes.look_into(&cx, ping_wait, slot);
                 self.carry_out_refusals(now);
             }
-            // `carry_out_claim` has the claim, and asks.
+            // `carry_out_claim` handles this effect, because it needs the claim.
             Effect::Ask(_) => debug_assert!(false, "only a claim asks for its subject"),
             Effect::Refuted => {
                 self.out.stats.refutations += 1;
                 self.prober.awareness.worse();
                 self.push(now);
                 if self.claims.table().local().incarnation == Incarnation::ZERO {
-                    // Its epoch is a later one.
+                    // Incarnation 0 means that the refutation moved the node to a later epoch.
                     self.gossip_certified(now, self.local_id());
                 }
             }
@@ -175,10 +180,11 @@ impl Membership {
                 let is_stranger = self.claims.table().find(claim.run.id).is_none();
                 self.apply(now, &claim.update(), via);
                 if is_stranger && via == Via::Decided {
-                    // Others whom the same table named may have found no room among the checks.
+                    // Exchange tables soon: claims about other unknown members may have been
+                    // refused at `CHECKS_MAX`.
                     self.carry_out_one(now, Effect::SyncSoon(claim.run.id));
                 }
-                // The claim may have to wait for another decision.
+                // If applying the claim opened another check, the requester waits for that one.
                 if let Some(asker) = asker
                     && !self.checks.await_decision(claim.run, asker, &mut self.out)
                 {
@@ -213,15 +219,17 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// What ends a run, or puts it elsewhere, is known of `id`: the neighbours hear of it over
-    /// connections.
+    /// Sends the record of `id` to the ring neighbours over connections, if certificates are in
+    /// use. Call it when a run has ended or moved, because peers may refuse that claim in a
+    /// datagram.
     pub(super) fn gossip_certified(&mut self, now: Now, id: NodeId) {
         if self.out.certified != Certified::Nobody {
             self.crashes.pass_on(&mut context!(self, now), id, true);
         }
     }
 
-    /// Does what the evidence against members asks for.
+    /// Performs the crash detector's pending actions, and declares the runs dead that it has found
+    /// crashed.
     pub(super) fn carry_out_refusals(&mut self, now: Now) {
         while let Some((run, death)) = {
             let mut cx = context!(self, now);
@@ -231,7 +239,8 @@ impl Membership {
         }
     }
 
-    /// The process of `run` has ended (§4.15.4).
+    /// Declares `run` dead because its process has ended, and notifies the ring neighbours
+    /// (§4.15.4). Does nothing if the run is not live, or the rate limit on such deaths is reached.
     pub(super) fn declare_dead(&mut self, now: Now, run: Run, death: Arc<Death>) {
         let table = self.claims.table();
         let slot = table.find_live(run);
@@ -243,7 +252,8 @@ impl Membership {
         self.crashes.pass_on(&mut context!(self, now), run.id, is_own);
     }
 
-    /// The first other member has come into the view: what rested while there was none begins.
+    /// Starts probes and table exchanges if the member that was just added is the only other live
+    /// one.
     pub(super) fn end_solitude(&mut self, now: Now) {
         if self.live_count() == 1 {
             self.join.found();
@@ -253,7 +263,8 @@ impl Membership {
         }
     }
 
-    /// This run was evicted: it is silent from now on.
+    /// Stops the node after its eviction: ends probes and any leave, and emits `Evicted` and
+    /// `LeaveCompleted`.
     pub(super) fn end_evicted(&mut self) {
         self.leave.evicted();
         self.prober.probe.abandon(Instant::FAR_FUTURE);
@@ -261,8 +272,8 @@ impl Membership {
         self.out.emit(Event::LeaveCompleted { acked: 0, needed: 0 });
     }
 
-    /// This node is accused. Returns whether there is nothing to refute: because it goes into
-    /// quarantine over it, or hears more soon.
+    /// Passes an accusation of the local node to the quarantine logic. Returns `true` if the claim
+    /// must not be refuted, because the node has entered quarantine or waits for more information.
     pub(super) fn hear_accusation(&mut self, now: Now, update: &Update<'_>, via: Via) -> bool {
         let (own, claim) = (self.claims.table().local().rank(), rank(update));
         let is_of_this_run = claim.epoch == own.epoch
@@ -284,20 +295,21 @@ impl Membership {
             self.withdraw(now, claim, cause);
             return true;
         }
-        // §4.16.2: somebody who was silent as well has heard of this death, and doubts it. Whoever
-        // knows more says why it died, within a moment.
+        // §4.16.2: a suspicion without accusers comes from a node that only heard of this death. Do
+        // not refute yet: a claim with the cause of the death follows shortly.
         let is_doubt = update.accusers.iter().all(|&accuser| accuser == update.id);
         if claim.state == State::Suspect && is_doubt && self.fitness.was_silent(inputs) {
             return true;
         }
-        // What the node said of itself in an earlier quarantine accuses nobody.
+        // The node's own claim from an earlier quarantine is not an accusation.
         if via == Via::Gossip && !is_own_word(update.id, update.cause, &update.accusers) {
             self.fitness.accused(inputs, is_news, &update.accusers);
         }
         false
     }
 
-    /// The node holds itself dead from now on, in a life past `claim`.
+    /// Enters quarantine for `cause`: marks the local node as dead at a rank above `claim`,
+    /// notifies the cluster, and emits `Quarantined`.
     pub(super) fn withdraw(&mut self, now: Now, claim: Rank, cause: Cause) {
         self.roll_call.abandon();
         self.fitness.begin(FitnessInputs::of(now.mono, &self.config, &self.claims));
@@ -315,23 +327,24 @@ impl Membership {
         self.out.emit(Event::Readmitted);
     }
 
-    /// Datagrams have stopped or begun to work for this node: it tells the user, and the others
-    /// (§4.19.2).
+    /// Announces that the node's datagrams have become blocked or work again: to the user by an
+    /// event, and to the members by metadata (§4.19.2).
     pub(super) fn announce_planes(&mut self, now: Now) {
         let is_blocked = self.out.streams.is_blocked;
         self.out.emit(if is_blocked { Event::DatagramsBlocked } else { Event::DatagramsRestored });
-        // It fails only after a leave, and then nobody sends to this node.
+        // This fails only after a leave, when no member sends to this node any more.
         _ = self.set_metadata(now, self.claims.table().local().metadata.clone());
     }
 
-    /// A rumour waits, so the next tick is armed.
+    /// Arms the gossip timer if anything is queued and another member is live.
     pub(super) fn arm_gossip(&mut self, now: Now) {
         if self.claims.has_news() && self.is_joined() {
             self.gossip.arm(now.mono);
         }
     }
 
-    /// Sends the news that waits to many members at once (`docs/protocol.md` §4.6.1).
+    /// Schedules an immediate gossip round to `PUSH_FANOUT` members, for urgent news
+    /// (`docs/protocol.md` §4.6.1).
     pub(crate) fn push(&mut self, now: Now) {
         if !self.config.probes_as_published && self.is_joined() {
             self.gossip.push(now.mono);
@@ -339,8 +352,9 @@ impl Membership {
     }
 }
 
-/// Whether a run that is not held here would begin in a day or later (§4.9.10). Of its own runs a
-/// node with a clock that is behind must hear, to go past them.
+/// Returns whether `update` names an epoch over a day ahead of the wall clock, so it is probably
+/// forged (§4.9.10). Runs already in the table are exempt. So is the local id, because a node whose
+/// clock is behind must learn of its earlier runs to move past them.
 fn is_of_the_future(table: &Table, now: Now, update: &Update<'_>) -> bool {
     let is_held = |slot| table.get(slot).epoch == update.epoch;
     update.id != table.local().id

@@ -18,8 +18,9 @@ use crate::wire::Reader;
 use crate::wire::datagram::{self, HEADER_LEN, Header, Message, Next, Run};
 
 impl Membership {
-    /// A datagram came from `from`. Whatever it says, nothing but counters changes unless it is
-    /// whole, of a known version and of this cluster.
+    /// Handles a datagram received from `from`. One with a malformed header, an unknown version or
+    /// another cluster's fence is only counted or reported. A malformed message ends the reading,
+    /// and the messages before it still count.
     pub fn handle_datagram(&mut self, now: Now, from: impl Into<Address>, bytes: &[u8]) {
         self.out.stats.datagrams_in += 1;
         self.out.stats.datagram_bytes_in += bytes.len() as u64;
@@ -27,9 +28,11 @@ impl Membership {
         self.receive(now, reply, Plane::Datagram, bytes);
     }
 
-    /// A sealed datagram from `from` was opened, and may be a replay (`docs/protocol.md` §2.9):
-    /// its pings are answered, and nothing else of it is believed. True if it has an ack that the
-    /// machine waits for: then it is no replay, and for [`Membership::handle_datagram`].
+    /// Handles a decrypted datagram from `from` that may be a replay (`docs/protocol.md` §2.9).
+    /// Answers its ping, and ignores the rest.
+    ///
+    /// Returns `true` if it contains an ack that the machine awaits. It is then no replay, and the
+    /// caller passes it to [`Membership::handle_datagram`].
     pub fn handle_unproven(&mut self, from: impl Into<Address>, bytes: &[u8]) -> bool {
         let mut reader = Reader::new(bytes);
         let Ok(header) = Header::decode(&mut reader) else { return false };
@@ -41,7 +44,7 @@ impl Membership {
         }
         (speaker.slot, speaker.is_proven) = (None, false);
         let (sender, mut pinged) = (speaker.run, None);
-        // Only a ping that this node has sent for itself counts.
+        // Only the ack of the node's own ping counts, not that of a relayed ping.
         let awaits =
             |seq, subject| !matches!(self.pings.find(seq, subject), None | Some(Purpose::Relay(_)));
         loop {
@@ -66,8 +69,8 @@ impl Membership {
         false
     }
 
-    /// A gossip frame came over a connection from `peer`. A payload that claims another sender is
-    /// dropped.
+    /// Handles a gossip frame received over a connection from `peer`. Drops a payload whose header
+    /// names another sender.
     pub fn handle_stream(&mut self, now: Now, peer: StreamPeer, bytes: &[u8]) {
         self.out.stats.streams_in += 1;
         self.out.stats.stream_bytes_in += bytes.len() as u64;
@@ -75,14 +78,14 @@ impl Membership {
         self.receive(now, reply, Plane::Stream, bytes);
     }
 
-    /// The peer of a stream at `from` said in its hello that it is in another cluster, called
-    /// `cluster`. The connection has ended over it; this reports it.
+    /// Reports that the hello of the peer at `from` named another cluster, `cluster`. The caller
+    /// has already closed the connection.
     pub fn handle_foreign_hello(&mut self, now: Now, from: SocketAddr, cluster: &str) {
         self.foreign.hear(&mut context!(self, now), from, Some(cluster));
     }
 
-    /// A connection to `addr` was refused (ECONNREFUSED): nothing listens there. Every other
-    /// failure of a dial is no evidence, and is not to be reported here.
+    /// Handles a connection to `addr` that was refused (ECONNREFUSED), so no process listens there.
+    /// Do not report other dial failures here, because they are no evidence.
     pub fn handle_refused(&mut self, now: Now, addr: impl Into<Address>) {
         let addr = SocketAddr::from(addr.into());
         self.contact.refused();
@@ -90,8 +93,9 @@ impl Membership {
         self.leave.refused(&mut context!(self, now), addr);
     }
 
-    /// A connection with `peer` has ended although neither side had said that it goes away, and not
-    /// because this side gave up on it: the stream has ended, or was reset.
+    /// Handles a connection to `peer` that was closed or reset unexpectedly, which may mean a
+    /// crash. Do not call it if either side sent a go-away, or if this side gave up on the
+    /// connection.
     pub fn handle_lost(&mut self, now: Now, peer: StreamPeer) {
         let run = Run { id: peer.id, epoch: peer.epoch };
         let ping_wait = self.prober.round_trip.refusal_wait();
@@ -100,7 +104,7 @@ impl Membership {
         self.carry_out_refusals(now);
     }
 
-    /// What became of a dial that [`poll_dial`](Self::poll_dial) has asked for.
+    /// Handles the outcome of a dial that [`poll_dial`](Self::poll_dial) requested.
     pub fn handle_dialed(&mut self, now: Now, addr: SocketAddr, dialed: Dialed) {
         if dialed == Dialed::Refused {
             self.handle_refused(now, addr);
@@ -111,9 +115,12 @@ impl Membership {
         self.carry_out_refusals(now);
     }
 
-    /// The seeds have these addresses at this time, all together: of a name that could not be
-    /// looked up, those that it had before. To be called whenever an answer has come. Of more than
-    /// [`SEEDS_MAX`](crate::membership::SEEDS_MAX), each round takes the next ones.
+    /// Replaces the addresses of the seeds, and starts trying them. Call it after each finished
+    /// lookup with the addresses of all seeds, keeping the previous ones of a name whose lookup
+    /// failed.
+    ///
+    /// Of more than [`SEEDS_MAX`](crate::membership::SEEDS_MAX) addresses, each round takes the
+    /// next batch.
     pub fn handle_seeds(&mut self, now: Now, addrs: &[SocketAddr]) {
         if !self.has_left() {
             let mut cx = context!(self, now);
@@ -122,17 +129,17 @@ impl Membership {
         }
     }
 
-    /// Something has come from this run since it is [`on_trial`](Self::on_trial), of whatever kind:
-    /// a call, an answer, a keepalive. The round ends without a verdict (`docs/protocol.md`
-    /// §4.3.6).
+    /// Reports that the run being probed has sent any bytes, such as a call, reply or keepalive,
+    /// since the time that [`on_trial`](Self::on_trial) returns. The probe then ends without an
+    /// accusation (`docs/protocol.md` §4.3.6).
     pub fn handle_heard(&mut self, id: NodeId, epoch: Epoch) {
         if !self.config.probes_as_published {
             self.prober.probe.heard(Run { id, epoch });
         }
     }
 
-    /// A stream to `to` could not be opened, or broke before the frame was out: whatever waits for
-    /// it need not wait on.
+    /// Handles a stream to `to` that could not be opened, or broke before a frame was sent. Table
+    /// exchanges and transfers with `to` fail at once.
     pub fn handle_stream_failed(&mut self, now: Now, to: Destination) {
         let mut cx = context!(self, now);
         if self.sync.stream_failed(&mut cx, to) {
@@ -140,16 +147,16 @@ impl Membership {
         }
     }
 
-    /// Does everything that is due. An early call does nothing; a late one does each thing once.
+    /// Runs all timers that are due. An early call does nothing, and a late one runs each timer
+    /// once.
     pub fn handle_timeout(&mut self, now: Now) {
         let mut next = self.next_timeout();
         if let Some(late) = next.and_then(|(due, _)| self.lateness_of(due, now)) {
             self.excuse_pause(now, late);
             next = self.next_timeout();
         }
-        // Every handler moves its own deadline past `now`, or ends what it was for; one pass a
-        // reason is all there is to do, but for suspicions and tombstones, of which many
-        // may be due.
+        // Every handler moves its deadline past `now` or cancels it, so the loop ends. Each reason
+        // needs one pass, although many suspicions and tombstones may be due.
         while let Some((_, reason)) = next.filter(|&(at, _)| at <= now.mono) {
             let mut cx = context!(self, now);
             match reason {
@@ -180,8 +187,9 @@ impl Membership {
         }
     }
 
-    /// §4.4: a node whose own timers are this late was asleep. What it waited for may lie unread in
-    /// its sockets, so it passes no verdict for the time it slept.
+    /// Compensates for a pause of the local node that made its timers `late` (§4.4). Answers may be
+    /// waiting unread in its sockets, so deadlines are postponed, and running probes and tests end
+    /// without a verdict.
     fn excuse_pause(&mut self, now: Now, late: Duration) {
         self.out.stats.pauses += 1;
         self.prober.awareness.worse();
@@ -199,7 +207,8 @@ impl Membership {
         }
     }
 
-    /// How late the node's own timers are, if it was asleep.
+    /// Returns how overdue the earliest timer is, if that is enough to count as a pause of the
+    /// local node.
     pub(super) fn lateness(&self, now: Now) -> Option<Duration> {
         self.lateness_of(self.poll_timeout()?, now)
     }
@@ -217,14 +226,14 @@ impl Membership {
         for slot in table.draw_live(&mut self.rng, fanout, LOCAL) {
             self.out.send(Intent::to_member(table, slot, Plane::Datagram, Body::Gossip));
         }
-        // With nobody to gossip to, what waits is kept for whoever comes first, without ticking.
+        // Without other members, stop the timer. The rumours stay queued for the first member.
         if !self.is_joined() {
             self.gossip.rest();
         }
     }
 
-    /// Sends one datagram of broadcasts to the next member in the circle, so that none is left out
-    /// by chance (§4.10). Returns whether any waited.
+    /// Sends one datagram of pending broadcasts to the node's successor in the probe circle, so
+    /// that random gossip misses no member (§4.10). Returns whether any were pending.
     pub(super) fn forward_broadcasts(&mut self) -> bool {
         let some = self.broadcasts.take_forwarded(self.config.datagram_len_max - HEADER_LEN);
         let has_any = !some.is_empty();
@@ -267,7 +276,7 @@ impl Membership {
             Some(_) => None,
         };
         let mut cx = context!(self, now);
-        // §4.16.3: in quarantine the fault is the node's own.
+        // §4.16.3: a node in quarantine blames its own link, and accuses no member.
         let may_accuse = !self.fitness.is_in_quarantine();
         match self.prober.pass(&mut cx, next) {
             Some(ProbeStep::AskedHelpers { target, ends }) if may_accuse => {
@@ -280,7 +289,7 @@ impl Membership {
             Some(ProbeStep::Failed { slot, began, witnesses }) => {
                 self.fitness.probe_missed(&cx, began);
                 if self.roll_call.probe_failed(now.mono) {
-                    // All members that this node knows may have been replaced.
+                    // Try the seeds: all members that this node knows may have been replaced.
                     self.join.hurry(now.mono);
                 }
                 if may_accuse {
@@ -306,7 +315,7 @@ impl Membership {
             Some(Step::Ping) => {
                 let mut cx = context!(self, now);
                 let Some(&slot) = cx.table.draw_live(cx.rng, 1, LOCAL).first() else { return };
-                // Later than the end of its check.
+                // The ping must stay open until after the link check has ended.
                 let ends = cx.now + cx.config.suspicion_min() + cx.config.probe_timeout_max;
                 let seq = cx.expect_ack(cx.table.run(slot), Purpose::Link, ends);
                 cx.out.ping(cx.table, slot, seq, Plane::Datagram);

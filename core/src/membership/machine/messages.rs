@@ -1,5 +1,5 @@
-//! Taking messages in: who speaks, may it speak here, and which part of the machine it speaks to
-//! (`docs/protocol.md` §2.3).
+//! Incoming payloads: identifies the sender, checks what it may send, and routes each message to
+//! its part of the machine (`docs/protocol.md` §2.3).
 
 use core::mem::replace;
 
@@ -53,7 +53,7 @@ impl Membership {
         if self.clock.observe(now.wall, header.stamp).is_err() {
             self.out.stats.stamps_refused += 1;
         }
-        // On a quiet network every other datagram is the ack of whom the node has just pinged.
+        // On a quiet network, every second datagram is an ack from the current probe's target.
         let (table, guess) = (self.claims.table(), self.prober.probe.round().map(|it| it.slot));
         let speaker = self.addresses.speaker(table, guess, &header, reply, plane);
         if self.out.certified.shuts_out(table, &speaker) {
@@ -81,8 +81,8 @@ impl Membership {
         let mut via = speaker.via(self.claims.table());
         let lives = self.claims.table().local().rank().life();
         let (mut is_accused, mut has_voted) = (false, false);
-        // §4.9.9: claims about others that a stranger may still make; `None` for whoever is no
-        // stranger.
+        // §4.9.9: `hearsay` is the number of claims about third parties that a non-member may still
+        // make in this payload; `None` means no limit.
         let is_member = speaker.is_proven
             && self.claims.table().find_live_from(speaker.slot, speaker.run).is_some();
         let mut hearsay = (!is_member).then_some(HEARSAY_MAX);
@@ -118,14 +118,15 @@ impl Membership {
                         self.sync.ask_elsewhere(&mut context!(self, now));
                     }
                 }
-                // §4.6: an answer is as long as its question, so a stranger gets one and not one
-                // for each that a payload holds.
+                // §4.6: an unverified sender gets one reply per payload, however many requests it
+                // holds, so that replies are no longer than the payload.
                 Next::Message(
                     Message::Ping { .. } | Message::PingReq { .. } | Message::Leave { .. },
                 ) if !speaker.is_proven && self.addresses.answer_len_max == 0 => {
                     self.out.stats.misdirected += 1;
                 }
-                // §4.15.3: each costs a walk over the table.
+                // §4.15.3: only a payload's first vote counts, because each costs a scan of the
+                // table.
                 Next::Message(Message::Vote { .. }) if replace(&mut has_voted, true) => {
                     self.out.stats.misdirected += 1;
                 }
@@ -140,7 +141,7 @@ impl Membership {
         }
         let mut cx = context!(self, now);
         self.sync.end(&mut cx);
-        // Nearly all speakers are proven, and spare the node this calculation.
+        // Nearly all senders are verified, so this is usually skipped.
         if !speaker.is_proven {
             let wait = self.prober.answer_wait(cx.config);
             self.addresses.ask_unproven(&mut cx, wait, &self.checks, speaker);
@@ -154,7 +155,11 @@ impl Membership {
         }
     }
 
-    /// Takes a claim in. `hearsay` is how many about others a stranger's payload may still hold.
+    /// Handles one claim from `speaker`: refuses it, sets it aside for an address check, or applies
+    /// it.
+    ///
+    /// `hearsay` is the number of claims about third parties that a non-member may still make in
+    /// this payload; `None` means no limit. `guess` is the table slot to try first.
     fn hear_claim(
         &mut self,
         now: Now,
@@ -165,7 +170,7 @@ impl Membership {
         hearsay: &mut Option<usize>,
     ) {
         if let Some(left) = hearsay {
-            // §4.11.6: a member that has left passes the departures of others on.
+            // §4.11.6: a member that has left may still report that others have left.
             let is_handed_over = update.state == State::Left
                 && update.details.is_none()
                 && speaker.is_proven
@@ -176,7 +181,7 @@ impl Membership {
                 };
                 *left = fewer;
             }
-            // §4.9.9: somebody lives, as it says, of whom nothing is known here.
+            // §4.9.9: an unknown live member that a non-member reports must answer a ping first.
             if update.state.is_live() && self.claims.table().find(update.id).is_none() {
                 return self.ask(now, update, via);
             }
@@ -239,9 +244,9 @@ impl Membership {
             Message::Payload { payload, .. } if payload.len() > MESSAGE_LEN_MAX => {
                 self.out.stats.malformed += 1;
             }
-            // §4.10.1: it is given to the run that it was meant for, whoever has the address now,
-            // and the user is shown who sent it, so it must have come from there, as far as can be
-            // known without keys.
+            // §4.10.1: deliver a user message only to the run that it was meant for, not to a new
+            // owner of the address. The user sees the sender's id, so the source must be verified
+            // as far as possible without keys.
             Message::Payload { target, .. }
                 if target != cx.table.run(LOCAL) || speaker.slot.is_none() =>
             {
@@ -292,7 +297,7 @@ impl Membership {
         let own = Mark::from(self.claims.table().run(LOCAL));
         if target.id != own.id {
             self.out.stats.misdirected += 1;
-            // §4.9.1: the address has another node now. The header of the ack says which one.
+            // §4.9.1: ack anyway. The header shows the sender that this node now has the address.
             if speaker.plane == Plane::Stream {
                 self.out.answer(speaker.reply, Plane::Stream, Body::Ack { seq });
             }
@@ -306,22 +311,22 @@ impl Membership {
             plane: speaker.plane,
             body: Body::Ack { seq },
             peer: speaker.slot.filter(|_| speaker.is_proven),
-            // Whoever asks for an earlier run has missed the restart.
-            // In quarantine (§4.16), so has whoever takes the node for a member.
+            // Attach the local record if the sender has missed a restart (it pings an earlier run),
+            // or may have missed the quarantine (§4.16).
             has_own_claim: speaker.is_proven
                 && (target.epoch != own.epoch || self.fitness.is_in_quarantine()),
             carries_rumors: speaker.is_proven,
         });
     }
 
-    /// Whoever accuses the local node is answered with its own word: on the ack to the same
-    /// datagram if there is one.
+    /// Sends the local node's current record to `speaker`, which has accused it. Attaches the
+    /// record to the reply that was just queued, if there is one.
     fn answer_accuser(&mut self, now: Now, speaker: &Speaker) {
         if self.has_left() {
             return;
         }
         if !speaker.is_proven {
-            // It is answered once its address has.
+            // Defer the reply until the accuser's address is verified.
             if let Some(question) = self.pings.question(speaker) {
                 question.is_accuser = true;
             }
@@ -332,7 +337,7 @@ impl Membership {
         if let Some(intent) = last.filter(|intent| !matches!(intent.body, Body::Payload { .. })) {
             intent.has_own_claim = true;
         } else if let Some(slot) = table.find(speaker.run.id).filter(|&slot| slot != LOCAL) {
-            // Looked up afresh: the payload itself may have pushed the speaker's tombstone out of
+            // Look the slot up again: this payload may have pushed the sender's tombstone out of
             // the table.
             let gossip = Intent::to_member(table, slot, Plane::Datagram, Body::Gossip);
             self.out.send(Intent { has_own_claim: true, ..gossip });
@@ -340,7 +345,8 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// An ack about `subject`. What it says of an incarnation is the speaker's own.
+    /// Routes an ack about `subject` to the part of the machine that sent the ping `seq`.
+    /// `incarnation` is that of `speaker`, or zero in an ack about another run.
     pub(super) fn on_ack(
         &mut self,
         now: Now,
@@ -395,12 +401,13 @@ impl Membership {
                     self.announce_planes(now);
                 }
             }
-            // Any ack shows contact, and was counted for that.
+            // `on_message` has already recorded the ack as contact.
             Purpose::Contact => {}
         }
     }
 
-    /// A broadcast comes, from its origin or passed on (§4.10).
+    /// Handles a received broadcast, direct or relayed (§4.10). Accepts it from a member's verified
+    /// address, buffers it while that address is being verified, and otherwise drops it.
     pub(super) fn on_broadcast(
         &mut self,
         now: Now,
@@ -416,7 +423,7 @@ impl Membership {
         if speaker.is_proven && speaker.slot.is_some() {
             return self.take_broadcast(now, origin, number, stamp, payload);
         }
-        // A forged broadcast would use up the number of a true one.
+        // Verify the source first: a forged broadcast would use up the number of a real one.
         let wait = self.prober.answer_wait(&self.config);
         self.addresses.ask_unproven(&mut context!(self, now), wait, &self.checks, speaker);
         match self.pings.question(speaker).map(|question| &mut question.broadcasts) {
@@ -428,7 +435,8 @@ impl Membership {
         }
     }
 
-    /// Emits a broadcast that came from the proven address of a member, and passes it on.
+    /// Emits a broadcast from a verified source as an event, and queues it for relaying. Drops it
+    /// if it is a duplicate, too old, or from an unknown origin.
     pub(super) fn take_broadcast(
         &mut self,
         now: Now,
@@ -466,12 +474,11 @@ impl Membership {
         theirs: Theirs<'_>,
         own: &Update<'_>,
     ) {
-        // A whole table is never sent to an address that has not proved itself, and never as a
-        // datagram.
+        // A table is sent only over a connection, which verifies the requester's address.
         let Some(details) = own.details.as_ref().filter(|_| speaker.plane == Plane::Stream) else {
             return self.out.stats.malformed += 1;
         };
-        // §4.16: in quarantine it says that it is dead, and asks all the same.
+        // §4.16: a requester in quarantine claims to be dead, and is still served.
         let is_there = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
         let is_own_word = own.id == speaker.run.id && is_there;
         if !is_own_word || self.has_left() {
@@ -486,8 +493,9 @@ impl Membership {
             !case.is_same_address && decide(case, Answers::default()) == Decision::Ask;
         let outcome = self.apply(now, own, Via::FirstHand);
         if is_disputed {
-            // §4.9.1: it gets the table once its claim is decided, if there is room to decide it.
-            // One that is refused as it stands says nothing for an earlier one of its run.
+            // §4.9.1: the requester gets the table once its claim is decided, if a check could be
+            // opened. A refused claim must not attach itself to the check of an earlier claim of
+            // its run.
             if outcome != ClaimOutcome::Refused {
                 self.checks.await_decision(speaker.run, asker, &mut self.out);
             }
@@ -505,12 +513,13 @@ impl Membership {
         self.sync.reply(&mut context!(self, now), asker, parts);
     }
 
-    /// Somebody with the local node's own id asks for the table.
+    /// Handles a table request from a peer with the local node's own id. If the peer has another
+    /// address, reports the conflict and sends it a Conflict message.
     fn meet_rival(&mut self, now: Now, speaker: &Speaker, details: &Details<'_>) {
         let mut cx = context!(self, now);
         let (rival, addr) = (cx.table.run(LOCAL), cx.table.addr(LOCAL));
         if details.addr == addr {
-            // The node's own past: it dialled itself, or a packet was late.
+            // The address is the node's own: it dialled itself, or an old packet arrived late.
             return self.out.stats.misdirected += 1;
         }
         self.checks.reports.conflict(&mut cx, speaker.run, addr, details.addr);
@@ -519,7 +528,8 @@ impl Membership {
         self.arm_gossip(now);
     }
 
-    /// A chunk begins; the claims that follow it came the way this answers.
+    /// Handles the header of a table chunk, and advances the local exchange that it answers, if
+    /// any. Returns the route to assign to the claims that follow in the payload.
     pub(super) fn on_sync_chunk(
         &mut self,
         now: Now,
@@ -529,7 +539,7 @@ impl Membership {
         is_last: bool,
         parts: Parts,
     ) -> Via {
-        // §4.9: what a live member says over its own connection.
+        // §4.9: claims over a live member's own connection are trusted more.
         let is_member = speaker.via(self.claims.table()) == Via::Link;
         let via = if is_member { Via::MemberTransfer } else { Via::Transfer };
         let ours = if is_reply { self.take_exchange(now, speaker, exchange) } else { None };
@@ -543,7 +553,9 @@ impl Membership {
         if ours.is_joining { Via::FirstTransfer } else { via }
     }
 
-    /// The exchange of this node that the speaker answers, if there is one.
+    /// Removes and returns the local node's open table exchange number `exchange`, if `speaker` may
+    /// answer it. Also records which node answered at that seed address, and starts the regular
+    /// exchanges.
     pub(super) fn take_exchange(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! The membership machine itself: what it is made of, how it is made, and what can be asked of it.
+//! The `Membership` state machine: its parts, its constructor and its getters.
 
 mod commands;
 mod effects;
@@ -44,11 +44,11 @@ use crate::rpc::{self, Connection, Hello, Receiver, Side};
 use crate::time::Now;
 use crate::wire::{REFUSAL_COUNTS, VERSION_MAX, VERSION_MIN};
 
-/// The membership machine of one node. See the [module](crate::membership) for the loop that drives
-/// it.
+/// The membership state machine of one node. See the [module](crate::membership) for the loop that
+/// drives it.
 ///
-/// `handle_*` methods take the world in and never fail; `poll_*` methods give out what the machine
-/// wants; verbs are the user's commands; the rest are getters.
+/// `handle_*` methods take input and never fail. `poll_*` methods return output. Verbs are the
+/// user's commands, and the rest are getters.
 #[derive(Debug)]
 pub struct Membership {
     pub(super) config: Config,
@@ -58,7 +58,7 @@ pub struct Membership {
     pub(super) out: Outbox,
     pub(super) pings: Pings,
     pub(super) claims: Claims,
-    /// What the claim that is being applied asks for; empty between two.
+    /// A reused buffer for the result of the claim being applied; empty between claims.
     pub(super) changed: Changed,
     pub(super) checks: Checks,
     pub(super) addresses: Addresses,
@@ -77,13 +77,14 @@ pub struct Membership {
     pub(super) foreign: Foreigners,
 }
 
-/// What the local node says it speaks, and whether a refusal at its address says that it has ended.
+/// Returns the version byte of the local record: the supported protocol versions, and a flag if a
+/// refused connection at the node's address means that its process has ended.
 const fn versions(counts_refusals: bool) -> u8 {
     VERSION_MIN << 4 | VERSION_MAX | if counts_refusals { REFUSAL_COUNTS } else { 0 }
 }
 
 impl Membership {
-    /// A node that knows only itself. `seed` decides everything that is left to chance.
+    /// Creates a node that knows only itself. `seed` determines all its random choices.
     ///
     /// # Errors
     /// [`ConfigError`] if `config` breaks one of its rules or `local.addr` has port 0.
@@ -144,14 +145,14 @@ impl Membership {
         })
     }
 
-    /// The local node as it presents itself; its epoch moves if the cluster knows a later one.
+    /// Returns the local node's own record. Its epoch rises if the cluster knows a later run of its
+    /// id.
     pub fn local(&self) -> Member {
         self.claims.table().member(LOCAL)
     }
 
-    /// The machine of a stream that this node dials or takes now, and its receiver: with this
-    /// node's hello, and on its clock. To be made when the stream is there: the node's run is
-    /// another one once it has learned of a later run of its id.
+    /// Creates the RPC state machine and receiver for a new stream, with this node's hello and
+    /// clock. Call it only once the stream is open, because the node's epoch can change until then.
     pub fn connection(
         &self,
         side: Side,
@@ -165,14 +166,14 @@ impl Membership {
         Connection::new(side, config, hello, self.clock.clone(), now)
     }
 
-    /// Rises with every change of the view or of the local node.
+    /// Returns a counter that rises with every change of the view or of the local node.
     #[inline]
     pub fn version(&self) -> u64 {
         self.claims.table().version()
     }
 
-    /// The view as an immutable value: the one call, with a table transfer, whose cost follows the
-    /// size.
+    /// Returns an immutable copy of the view. Like a table transfer, and unlike other calls, its
+    /// cost grows with the cluster's size.
     pub fn snapshot(&self) -> Snapshot {
         let others =
             self.claims.table().iter().skip(1).filter(|(_, record)| record.state.is_live());
@@ -187,7 +188,7 @@ impl Membership {
         Snapshot { version: self.version(), local: self.local(), members, gone: gone.collect() }
     }
 
-    /// What is known of `id`, dead and left members included.
+    /// Returns the member `id` if it is in the table, even if it is dead or has left.
     pub fn get(&self, id: NodeId) -> Option<Member> {
         self.claims.table().find(id).map(|slot| self.claims.table().member(slot))
     }
@@ -198,42 +199,44 @@ impl Membership {
         self.claims.table().live_count()
     }
 
-    /// Whether there is another live member.
+    /// Returns whether the node knows at least one other live member.
     #[inline]
     pub fn is_joined(&self) -> bool {
         self.live_count() > 0
     }
 
-    /// Whether [`leave`](Self::leave) has been called, or the node was evicted.
+    /// Returns whether [`leave`](Self::leave) has been called, or the node was evicted.
     #[inline]
     pub fn has_left(&self) -> bool {
         self.claims.table().has_left()
     }
 
-    /// Whether this run was evicted: see [`Event::Evicted`](crate::membership::Event::Evicted).
+    /// Returns whether this node was evicted: see
+    /// [`Event::Evicted`](crate::membership::Event::Evicted).
     pub const fn is_evicted(&self) -> bool {
         self.leave.is_evicted
     }
 
-    /// Whether this node sends everything over connections because its datagrams get no answers:
-    /// true from [`Event::DatagramsBlocked`](crate::membership::Event::DatagramsBlocked) to
-    /// [`Event::DatagramsRestored`](crate::membership::Event::DatagramsRestored).
+    /// Returns whether this node sends everything over connections because its datagrams get no
+    /// answers. True from [`Event::DatagramsBlocked`](crate::membership::Event::DatagramsBlocked)
+    /// to [`Event::DatagramsRestored`](crate::membership::Event::DatagramsRestored).
     pub const fn are_datagrams_blocked(&self) -> bool {
         self.out.streams.is_blocked
     }
 
-    /// The awareness score: 0 is healthy, each point stretches probes by one interval.
+    /// Returns the awareness score, Lifeguard's measure of local health. 0 is healthy, and each
+    /// point adds one `probe_interval` between probes.
     pub fn awareness(&self) -> u8 {
         self.prober.awareness.score()
     }
 
-    /// What has been counted since the start.
+    /// Returns the counters since the node started.
     #[inline]
     pub fn stats(&self) -> Stats {
         self.out.stats
     }
 
-    /// What it holds at the moment.
+    /// Returns the current lengths of the machine's tables and queues.
     pub fn sizes(&self) -> Sizes {
         let (messages, events) = self.out.lens();
         Sizes {
@@ -256,7 +259,7 @@ impl Membership {
         }
     }
 
-    /// The configuration it was made with.
+    /// Returns the machine's configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -265,13 +268,14 @@ impl Membership {
         self.claims.table().local().id
     }
 
-    /// Whether the farewell is over: the node only answers the farewells of others.
+    /// Returns whether the node's leave is complete, or it was evicted. It then answers only the
+    /// Leave messages of other nodes.
     #[inline]
     pub(super) fn is_done(&self) -> bool {
         self.has_left() && !self.leave.is_running()
     }
 
-    /// Whether no member has answered this node for longer than the cluster forgives: true from
+    /// Returns whether no member has answered this node for longer than `pause_forgiven`. True from
     /// [`Event::CutOff`](crate::membership::Event::CutOff) to
     /// [`Event::Reconnected`](crate::membership::Event::Reconnected), or to
     /// [`Event::Isolated`](crate::membership::Event::Isolated) if the others are known to have

@@ -20,21 +20,21 @@ use crate::rng::Rng;
 use crate::time::{Instant, Now};
 use crate::wire::datagram::{Digest, Header, encode};
 
-/// Members named to an asker that is sent on.
+/// The number of other members suggested to a peer whose table request is declined as busy.
 const ALTERNATIVES: usize = 8;
 
-/// The length of the shortest claim that a member has left, in bytes.
+/// The minimum encoded length, in bytes, of a claim that a member has left.
 const DEPARTURE_LEN_MIN: usize = 22;
 
 impl Membership {
-    /// The next event, if there is one.
+    /// Returns the next event, if there is one.
     #[inline]
     pub fn poll_event(&mut self) -> Option<Event> {
         self.out.next_event()
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is wanted; `None`: never, until something else
-    /// happens.
+    /// Returns the time at which [`handle_timeout`](Self::handle_timeout) must next be called;
+    /// `None` if no timer is armed. Any input or command can change it.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.next_timeout().map(|(at, _)| at)
     }
@@ -44,7 +44,7 @@ impl Membership {
         self.next_timeout().map(|(_, reason)| reason)
     }
 
-    // Inlined, `poll_timeout` does not keep track of the reason.
+    // Inlining lets `poll_timeout` skip tracking the reason.
     #[inline(always)]
     pub(super) fn next_timeout(&self) -> Option<(Instant, TimeoutReason)> {
         let (has_left, farewell) = (self.has_left(), self.leave.due());
@@ -77,16 +77,18 @@ impl Membership {
         (first.at < Instant::from_nanos(u64::MAX)).then_some((first.at, first.reason))
     }
 
-    /// Writes the next message into `buf`, whose earlier contents are discarded, and says where it
-    /// goes. A datagram is never longer than the configured maximum; a stream payload never
-    /// longer than [`STREAM_LEN_MAX`].
+    /// Replaces the contents of `buf` with the next payload, and returns its recipient and
+    /// transport. Returns `None` if there is nothing to send.
+    ///
+    /// A datagram is at most `datagram_len_max` bytes long, and a stream payload at most
+    /// [`STREAM_LEN_MAX`].
     #[inline]
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
         self.poll_routed(now, buf).map(|(transmit, _)| transmit)
     }
 
-    /// [`poll_transmit`](Self::poll_transmit), and whether the payload wants a new connection
-    /// (§4.3.7).
+    /// Does the same as [`poll_transmit`](Self::poll_transmit), and also returns whether the
+    /// payload must go over a new connection (§4.3.7).
     #[inline]
     pub(crate) fn poll_routed(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<(Transmit, bool)> {
         // Most calls find nothing, and need no encoder.
@@ -117,44 +119,45 @@ impl Membership {
         Some((Transmit { to, plane: Plane::Stream }, false))
     }
 
-    /// An address to which a new connection is wanted for what becomes of it, and for nothing else:
-    /// dial it, drop the connection if there is one, and say so to
-    /// [`handle_dialed`](Self::handle_dialed). One that has come to nothing after 1.5 s, in which
-    /// a first packet that is lost is sent again, has failed.
+    /// Returns the next address to dial as a test for a crash. Dial it, drop any resulting
+    /// connection, and report the outcome to [`handle_dialed`](Self::handle_dialed).
+    ///
+    /// Report a dial as failed after 1.5 s, which leaves time to resend a lost first packet.
     #[inline]
     pub fn poll_dial(&mut self) -> Option<SocketAddr> {
         self.crashes.dials.pop()
     }
 
-    /// Whether the seeds are wanted: true once each time. Look their names up, afresh, and call
-    /// [`handle_seeds`](Self::handle_seeds).
+    /// Returns `true` once for each round of joining. The caller must then resolve the seeds' names
+    /// again, and call [`handle_seeds`](Self::handle_seeds).
     #[inline]
     pub fn poll_lookup(&mut self) -> bool {
         self.join.poll_lookup()
     }
 
-    /// The members to which this node keeps a connection, also while there is nothing to say: that
-    /// it ends is the first sign that the member's process has. Dial each that has none; keep all
-    /// of them; close others when they have been idle.
-    /// [`lifelines_version`](Self::lifelines_version) says when they are others.
+    /// Returns the members to which the driver must keep a connection open, even when idle. A
+    /// closed connection is the first sign that the member has crashed.
+    ///
+    /// Dial each one that has no connection. Other idle connections may be closed.
+    /// [`lifelines_version`](Self::lifelines_version) shows when the list changes.
     pub fn lifelines(&self) -> &[Destination] {
         &self.crashes.lifelines
     }
 
-    /// Rises when [`lifelines`](Self::lifelines) change.
+    /// Returns a counter that rises whenever [`lifelines`](Self::lifelines) changes.
     pub const fn lifelines_version(&self) -> u64 {
         self.crashes.version
     }
 
-    /// The run that is on trial, and since when: bytes that came from it since then over any
-    /// connection are for [`handle_heard`](Self::handle_heard), before the next
-    /// [`handle_timeout`](Self::handle_timeout).
+    /// Returns the id and epoch of the member being probed, and the probe's start time. If any
+    /// connection has received bytes from it since then, call [`handle_heard`](Self::handle_heard)
+    /// before the next [`handle_timeout`](Self::handle_timeout).
     pub fn on_trial(&self) -> Option<(NodeId, Epoch, Instant)> {
         let round = self.prober.probe.round()?;
         Some((round.target.id, round.target.epoch, round.began))
     }
 
-    /// The member on trial: its id, the life that is tried, and when the round ends.
+    /// Returns the id, epoch and incarnation of the member being probed, and the probe's deadline.
     #[cfg(feature = "fuzzing")]
     pub fn probed(&self) -> Option<(NodeId, (Epoch, Incarnation), Instant)> {
         let round = self.prober.probe.round()?;
@@ -162,7 +165,7 @@ impl Membership {
     }
 }
 
-/// Writes messages from what the node knows at this moment.
+/// Encodes queued messages with the node's current records, rumours and clock.
 struct Encoder<'a> {
     now: Now,
     config: &'a Config,
@@ -174,14 +177,15 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    /// Writes one message; false if there turned out to be nothing to say.
+    /// Encodes `intent` into `buf`: the header, the body, and the attached records and rumours.
+    /// Returns `false` if the payload has only a header, and should not be sent.
     #[inline(always)]
     fn write(&mut self, intent: &Intent, buf: &mut Vec<u8>) -> bool {
         let version = self.claims.table().version_of(intent.to.id, intent.peer);
         self.write_header(version, buf);
         let header_len = buf.len();
         self.write_body(intent, buf);
-        // A message of the user may leave no room for what goes along. A later one will have some.
+        // A user message may leave no space for attached records. A later payload carries them.
         let limit = match intent.plane {
             Plane::Datagram => self.config.datagram_len_max,
             Plane::Stream => STREAM_LEN_MAX,
@@ -193,7 +197,7 @@ impl Encoder<'_> {
                 buf.truncate(len);
             }
         };
-        // `docs/protocol.md` §4.5.2
+        // Attach the recipient's record if it is not alive (`docs/protocol.md` §4.5.2).
         if (self.config.buddy || matches!(intent.body, Body::Warning { .. }))
             && let Some(slot) = intent.peer
             && self.claims.table().try_get(slot).is_some_and(|record| {
@@ -212,7 +216,7 @@ impl Encoder<'_> {
             others.take(limit / DEPARTURE_LEN_MIN).for_each(|slot| write_fitting(slot, false));
         }
         if intent.carries_rumors {
-            // A stream payload takes no more of them than a datagram would: the rest go to others.
+            // A stream payload takes no more rumours than a datagram. The rest go to other members.
             let limit = limit.min(self.config.datagram_len_max);
             self.claims.write_rumors(self.now.mono, self.config, limit, buf);
         }
