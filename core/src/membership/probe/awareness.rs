@@ -1,13 +1,13 @@
-//! How much the node trusts itself (Lifeguard's local health multiplier), and how long answers
-//! take.
+//! The local node's health score (Lifeguard's local health multiplier), and its estimate of the
+//! round-trip time.
 
 use core::time::Duration;
 
 use crate::membership::REFUSAL_WAIT_MIN;
 use crate::time::nanos;
 
-/// A saturating score in `0..=max`: 0 is healthy. Interval and timeouts stretch by `score + 1`
-/// (`docs/protocol.md` §4.4).
+/// The local node's health score, saturating in `0..=max`; 0 is healthy. The probe interval and
+/// timeouts are multiplied by `score + 1` (`docs/protocol.md` §4.4).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Awareness {
     score: u8,
@@ -36,8 +36,8 @@ impl Awareness {
     }
 }
 
-/// Smoothed round-trip time and its deviation, as TCP keeps them (RFC 6298 §2: gains 1/8 and 1/4,
-/// four deviations).
+/// The smoothed round-trip time and its deviation in nanoseconds, computed as in TCP (RFC 6298 §2:
+/// gains 1/8 and 1/4, four deviations).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RoundTrip {
     smoothed: u64,
@@ -57,18 +57,19 @@ impl RoundTrip {
         self.smoothed = self.smoothed - self.smoothed / 8 + sample / 8;
     }
 
-    /// The smoothed round trip; zero until there is a sample.
+    /// Returns the smoothed round-trip time; zero until there is a sample.
     pub(crate) const fn smoothed(&self) -> Duration {
         Duration::from_nanos(self.smoothed)
     }
 
-    /// How long the host of a member that has refused a connection may take to answer a ping before
-    /// nothing is at its address.
+    /// Returns how long to wait for an ack after a refused connection, before concluding that the
+    /// process is gone: four round trips, and at least `REFUSAL_WAIT_MIN`.
     pub(crate) fn refusal_wait(&self) -> Duration {
         self.smoothed().saturating_mul(4).max(REFUSAL_WAIT_MIN)
     }
 
-    /// How long to wait for an answer, between `min` and `max`; `max` until there is a sample.
+    /// Returns the timeout for an ack: the round-trip time plus four deviations, clamped to
+    /// `min..=max`. Returns `max` until there is a sample.
     pub(crate) fn timeout(&self, min: Duration, max: Duration) -> Duration {
         if !self.is_known {
             return max;
@@ -84,7 +85,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// D3: the score reaches its maximum, so the stretch is max + 1 and not max.
+    /// The score reaches `max`, so timeouts stretch by `max + 1` (defect D3 of other
+    /// implementations).
     #[test]
     fn d3_the_score_saturates_at_its_maximum() {
         let mut awareness = Awareness::new(8);

@@ -1,4 +1,5 @@
-//! Whether any member still answers this node (`docs/protocol.md` §4.17).
+//! Detects that the local node is cut off: no member answers it any more (`docs/protocol.md`
+//! §4.17).
 //!
 //! ```text
 //! in contact ──no answer for long──> pinging ──no answer──> cut off
@@ -6,9 +7,9 @@
 //!      └─────────── an ack or a nack of any member ────────────┘
 //! ```
 //!
-//! A node that is cut off has no witness for a roll call (§4.18), so its view is full for minutes.
-//! This timer does not depend on the size of the cluster, and accuses nobody. Only answers count,
-//! because a node that hears others may still not be heard.
+//! A node that is cut off has no witness for a roll call (§4.18), so it keeps its members for
+//! minutes. This timer does not depend on the cluster's size, and accuses no member. Only acks and
+//! nacks count, because a node that hears others may still not be heard.
 
 use core::time::Duration;
 
@@ -22,10 +23,10 @@ use crate::membership::{Cause, Config, Event};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// Rounds of pings before the verdict. With half of all packets lost each way, the 20 pings of a
-/// cluster of five or more are all unanswered once in 300 times.
+/// The number of ping rounds before the node reports that it is cut off. At 50 % loss each way, all
+/// 20 pings in a cluster of five or more go unanswered once in 300 times.
 const ROUNDS: u32 = 4;
-/// Random members that a round pings, beside the one that answered last.
+/// The number of random members pinged per round, in addition to the member that answered last.
 const FANOUT: usize = 4;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,27 +34,32 @@ enum Stage {
     /// No answer is expected: the node has not joined, or the others are known to have ended.
     #[default]
     Alone,
-    /// Unless an answer comes, the next round or the verdict is `due`.
+    /// The node counts as connected. Unless an answer arrives by `due`, it sends another round of
+    /// pings, or is cut off if no rounds are left.
     InContact { due: Instant, rounds_left: u32 },
-    /// A member that is heard is pinged, from `ping_at` on.
+    /// The node is cut off. From `ping_at` on, it pings the next live member that it hears.
     CutOff { ping_at: Instant },
 }
 
-/// The time since the last answer of a member, and the pings that ask for one.
+/// Detects that the node is cut off: times the last answer from any member, and sends pings when
+/// one is overdue.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     stage: Stage,
     /// The member that answered last. In a small part of a split cluster, random pings miss it.
     last: Option<NodeId>,
-    /// The number of all pings since the last first round.
+    /// The sequence number shared by all pings of the latest series of rounds.
     seq: Option<u32>,
-    /// Whether a host has refused a connection since the last answer, so that the network works.
+    /// Whether a host has refused a connection since the last answer, which shows that the network
+    /// works.
     is_refused: bool,
 }
 
-/// Returns the time from the last answer to the first round. The verdict falls when the others
-/// declare this node dead, and within twice the forgiven pause. But two probes can be two intervals
-/// apart, and a node whose probes are answered sends no pings from here.
+/// Returns how long the node waits after the last answer before its first round of pings.
+///
+/// The node then reports being cut off about when the others declare it dead, and within twice
+/// `pause_forgiven`. The wait exceeds two probe intervals, the longest gap between probes, so a
+/// node whose probes are answered sends no extra pings.
 fn quiet(config: &Config) -> Duration {
     let Config { pause_forgiven: pause, probe_interval: interval, .. } = *config;
     let timeout = config.probe_timeout_max;
@@ -87,8 +93,9 @@ impl Contact {
         };
     }
 
-    /// The view has changed. After a last member that fell silent the timer runs on, because the
-    /// fault may be this node's.
+    /// Starts the timer when the first member joins, and stops it when the last one leaves or is
+    /// known to have ended. If the last member only fell silent, the timer keeps running, because
+    /// the fault may be local.
     pub(crate) fn review(&mut self, cx: &Context<'_>, event: &Event) {
         let is_new_start = match (event, cx.table.live_count()) {
             (Event::Left(_), 0) => true,
@@ -105,12 +112,13 @@ impl Contact {
         }
     }
 
-    /// A host has refused a connection.
+    /// Records that a host has refused a connection, which shows that the network works.
     pub(crate) const fn refused(&mut self) {
         self.is_refused = true;
     }
 
-    /// `speaker` has sent an ack or a nack.
+    /// Restarts the timer after an ack or nack from `speaker`, if that is a member at a verified
+    /// address. Emits `Reconnected` if the node was cut off.
     #[inline]
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
         if !speaker.is_proven || speaker.slot.is_none() || cx.table.has_left() {
@@ -123,8 +131,8 @@ impl Contact {
         self.restart(cx);
     }
 
-    /// A payload of `speaker` has been read. The probes of a node that is cut off are rare, so it
-    /// asks at once whether it is heard, too.
+    /// Pings `speaker`, a live member that was just heard, if the node is cut off; at most once per
+    /// `probe_timeout_max`. Probes are rare in that state, so this detects a reconnection sooner.
     #[inline(always)]
     pub(crate) fn heard(&mut self, cx: &mut Context<'_>, speaker: &Speaker) {
         if let (Stage::CutOff { ping_at }, Some(seq)) = (&mut self.stage, self.seq)
@@ -138,7 +146,7 @@ impl Contact {
         }
     }
 
-    /// Sends a round of pings, or passes the verdict.
+    /// Sends the next round of pings, or emits `CutOff` if all rounds went unanswered.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Stage::InContact { rounds_left, .. } = self.stage else { return };
         if rounds_left == 0 {
@@ -154,14 +162,15 @@ impl Contact {
         let mut asked = table.draw_live(cx.rng, FANOUT, LOCAL);
         let last = self.last.and_then(|id| table.find(id));
         asked.extend(last.filter(|last| table.get(*last).state.is_live() && !asked.contains(last)));
-        // Datagrams alone may be blocked.
+        // The second round uses connections, in case only datagrams are blocked.
         let plane = if rounds_left == ROUNDS - 1 { Plane::Stream } else { Plane::Datagram };
         for slot in asked {
             ping(cx, seq, table.run(slot), table.destination(slot), plane);
         }
     }
 
-    /// The node was asleep for so long, and could take no answer.
+    /// Postpones the deadline by `by`, the time for which the local node was paused, and restarts
+    /// the rounds.
     pub(crate) fn extend(&mut self, by: Duration) {
         if let Stage::InContact { due, .. } = self.stage {
             self.stage = Stage::InContact { due: due + by, rounds_left: ROUNDS };

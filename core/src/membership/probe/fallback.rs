@@ -1,4 +1,4 @@
-//! Finds out where datagrams are blocked, and when they work again (`docs/protocol.md` §4.19).
+//! Detects blocked datagrams, and when they work again (`docs/protocol.md` §4.19).
 //!
 //! ```text
 //! a probed member lives, and ──> datagrams to it ──no ack──> a ping over ──ack──> it gets streams;
@@ -6,7 +6,8 @@
 //!                                                                                 nobody has acked
 //! ```
 //!
-//! The last ping tells a blocked port from a partition that began during the test.
+//! The final ping over a connection distinguishes a blocked port from a partition that began during
+//! the test.
 
 use crate::id::NodeId;
 use crate::membership::shared::context::Context;
@@ -19,19 +20,22 @@ use crate::membership::table::ring::Slot;
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// Rounds of datagrams in a test, which takes twice `probe_timeout_max`.
+/// The number of rounds of datagram pings in one test. Together they take twice
+/// `probe_timeout_max`.
 const ROUNDS: u32 = 4;
-/// Datagrams of a round to the tested member, and as many to others. With half of all packets lost
-/// each way, 24 pings are all unanswered once in 1,000 times.
+/// The number of pings per round to the tested member. Other members get as many. At 50 % loss each
+/// way, all 24 pings go unanswered once in 1,000 times.
 const PINGS_PER_ROUND: usize = 3;
-/// Pings of this module that wait for an ack at one time.
+/// The maximum number of open pings that test for blocked datagrams.
 pub(crate) const PINGS_MAX: usize = 32;
 
-/// The test of datagrams that is under way, if there is one.
+/// Detects blocked datagrams, so that the node can fall back to connections. Runs one test at a
+/// time.
 #[derive(Debug, Default)]
 pub(crate) struct Fallback {
     test: Option<Test>,
-    /// The member that answered a datagram last. Where few do, random pings miss it.
+    /// The member that last answered by datagram. It is pinged first, because random pings miss it
+    /// if few members answer.
     last: Option<NodeId>,
 }
 
@@ -39,15 +43,16 @@ pub(crate) struct Fallback {
 struct Test {
     subject: Run,
     due: Instant,
-    /// The number of rounds that were sent.
+    /// The number of ping rounds sent so far.
     rounds: u32,
-    /// The number of the ping over a connection, once that is sent.
+    /// The sequence number of the final ping over a connection, once that is sent.
     by_stream: Option<u32>,
-    /// Whether another member has answered a datagram meanwhile.
+    /// Whether a member other than `subject` has answered by datagram during the test.
     has_answer: bool,
 }
 
-/// Sends a ping that stays on `plane`, and returns its number.
+/// Sends the member in `slot` a test ping over `plane`, exempt from the fallback to connections.
+/// Returns its sequence number.
 fn ping(cx: &mut Context<'_>, slot: Slot, plane: Plane) -> u32 {
     let (seq, target) = (cx.out.next_seq(), cx.table.run(slot));
     let (sent, ends) = (cx.now, cx.now + cx.config.verdict_after());
@@ -56,7 +61,8 @@ fn ping(cx: &mut Context<'_>, slot: Slot, plane: Plane) -> u32 {
     seq
 }
 
-/// Sends one datagram beside a probe that goes over a connection. Its ack ends the fallback.
+/// Sends the probed member in `slot` one extra ping by datagram, if a test found datagrams to it
+/// blocked. An ack ends the fallback to connections.
 #[inline]
 pub(super) fn retry_datagram(cx: &mut Context<'_>, slot: Slot) {
     let streams = &cx.out.streams;
@@ -71,8 +77,8 @@ impl Fallback {
         self.test.as_ref().map(|test| test.due)
     }
 
-    /// `subject` lives, and has answered no datagram of its probe: a test begins, unless its result
-    /// is known.
+    /// Starts a test for blocked datagrams, because `subject` is alive but answered no datagram of
+    /// its probe. Does nothing if a test is running or the result is already known.
     pub(crate) fn doubt(&mut self, cx: &Context<'_>, subject: Run) {
         let streams = &cx.out.streams;
         let is_known =
@@ -83,12 +89,13 @@ impl Fallback {
         }
     }
 
-    /// Ends the test without a result, because this node was asleep.
+    /// Cancels the running test without a result, as after a pause of the local node.
     pub(crate) fn abandon(&mut self) {
         self.test = None;
     }
 
-    /// Sends the next round, or the ping over a connection, or gives up waiting for its ack.
+    /// Advances the test: sends the next round of datagrams, then one ping over a connection, and
+    /// ends the test if that ping times out.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Some(test) = &mut self.test else { return };
         let slot = cx.table.find_live(test.subject).filter(|_| test.by_stream.is_none());
@@ -112,7 +119,9 @@ impl Fallback {
         }
     }
 
-    /// `speaker` has sent an ack or a nack. Returns whether this node is no longer blocked.
+    /// Handles an ack or nack from `speaker`. If it came by datagram, ends any test of that member
+    /// and the fallback to connections for it. Returns whether this ends a block of all the node's
+    /// datagrams.
     #[inline]
     pub(crate) fn answered(&mut self, streams: &mut Streams, speaker: &Speaker) -> bool {
         if speaker.plane != Plane::Datagram || speaker.slot.is_none() {
@@ -127,8 +136,9 @@ impl Fallback {
         core::mem::take(&mut streams.is_blocked)
     }
 
-    /// `speaker` has acked the ping `seq` of a test. Returns whether this node is blocked from now
-    /// on.
+    /// Finishes the test if `seq` is its final ping over a connection. Datagrams then count as
+    /// blocked for `speaker`, or for all members if none answered a datagram. Returns `true` in the
+    /// latter case.
     pub(crate) fn acked(&mut self, streams: &mut Streams, speaker: &Speaker, seq: u32) -> bool {
         let Some(test) = self.test.take_if(|test| test.by_stream == Some(seq)) else {
             return false;

@@ -1,5 +1,5 @@
-//! Is the member whose turn it is alive? (`docs/protocol.md` §4.3, §4.4; SWIM §3.1, Lifeguard
-//! §IV-A)
+//! Probes: tests one member at a time for whether it is alive (`docs/protocol.md` §4.3, §4.4; SWIM
+//! §3.1, Lifeguard §IV-A).
 //!
 //! ```text
 //!                ┌──timeout: repeat──┐
@@ -8,8 +8,9 @@
 //!   └─────────────┴───────────────────────────────────────────────┘
 //! ```
 //!
-//! One round runs at a time; [`roll_call`] takes over when many members are silent. The verdict
-//! falls when the helpers have had as long as the pings before them; a later answer changes nothing.
+//! One probe (a *round*) runs at a time, and [`roll_call`] takes over when many members are silent.
+//! *Helpers*, or relays, are other members asked to ping the target. The verdict comes when they
+//! have had as much time as the direct pings. A later answer changes nothing.
 
 pub(super) mod awareness;
 pub(super) mod contact;
@@ -36,22 +37,23 @@ use crate::rng::{Rng, mix};
 use crate::time::{Instant, Now, nanos};
 use crate::wire::datagram::Run;
 
-/// Members that have pinged one that is accused, too, and got no answer.
+/// The members that also pinged an accused member, and got no answer.
 pub(crate) type Witnesses = SmallVec<[NodeId; 4]>;
 
-/// What a step of a probe means for the rest of the machine.
+/// The result of a probe's step that the rest of the machine must act on.
 #[derive(Debug)]
 pub(crate) enum ProbeStep {
-    /// The target has not answered by itself, and the round goes on until `ends`.
+    /// The target did not answer the direct pings, so other members were asked to ping it. The
+    /// probe runs until `ends`.
     AskedHelpers { target: NodeId, ends: Instant },
-    /// The target was heard, but no ping was answered.
+    /// The probe ended without an ack, but other traffic from the target shows that it is alive.
     Heard(Run),
-    /// The round has ended without an answer.
+    /// The probe ended without any answer, so the member in `slot` should be accused.
     Failed { slot: Slot, began: Instant, witnesses: Witnesses },
 }
 
-/// Probes one member after the other, and learns from that how long answers take and how far the
-/// node can trust itself.
+/// Probes one member after another. From the results it tracks the round-trip time and the local
+/// node's health score.
 #[derive(Debug)]
 pub(crate) struct Prober {
     pub(crate) probe: Probe,
@@ -61,7 +63,7 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    /// The first round begins at `first`.
+    /// Creates an idle prober whose first probe begins at `first`.
     pub(crate) fn new(config: &Config, first: Instant) -> Self {
         Self {
             probe: Probe::Idle { due: first },
@@ -71,16 +73,18 @@ impl Prober {
         }
     }
 
-    /// How long an address that is asked has to answer.
+    /// Returns the time that a pinged address has to answer: `probe_timeout_max`, scaled by the
+    /// local health score.
     pub(crate) fn answer_wait(&self, config: &Config) -> Duration {
         self.awareness.scale(config.probe_timeout_max)
     }
 
-    /// Does what is due: a new round is about `next`.
+    /// Advances the probe when its timer is due: begins one with the target `next`, repeats the
+    /// ping, asks helpers, or ends it. Returns the result that the caller must act on, if any.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>, next: Option<Slot>) -> Option<ProbeStep> {
         match self.probe {
             Probe::Idle { .. } => self.begin(cx, next),
-            // §4.3.6: it lives, whatever became of the pings.
+            // §4.3.6: any traffic shows that the target is alive, even without an ack.
             Probe::Running(Round { is_heard: true, target, .. }) => {
                 cx.out.stats.probes_heard += 1;
                 self.rest(cx);
@@ -100,24 +104,25 @@ impl Prober {
         None
     }
 
-    /// Sets when the next round begins: the one in progress, if there is one, is over.
+    /// Ends the current probe, if any, drops its pings, and schedules the next probe.
     pub(crate) fn rest(&mut self, cx: &mut Context<'_>) {
         cx.pings.sweep(cx.now);
         let due = match &self.probe {
             Probe::Running(round) if cx.config.probes_as_published => round.ends,
             _ => self.pace.at,
         };
-        // A turn that has passed during the round is no sign of a pause (§4.4.1).
+        // Never schedule in the past: an overdue timer would look like a pause (§4.4.1).
         self.probe.abandon(due.max(cx.now));
     }
 
-    /// Sends the first ping of a round (`docs/protocol.md` §4.3.1).
+    /// Starts a probe of the member in `next` by sending the first ping (`docs/protocol.md`
+    /// §4.3.1). With `None`, waits one `probe_interval`.
     fn begin(&mut self, cx: &mut Context<'_>, next: Option<Slot>) {
         let (now, config, table) = (cx.now, cx.config, cx.table);
         cx.pings.sweep(now);
         let Some(slot) = next else { return self.probe.abandon(now + config.probe_interval) };
         let wait = self.ping_wait(config);
-        // A stream repeats by itself what is lost, so there is one ping, and helpers come next.
+        // A stream retransmits by itself, so it gets one ping before the helpers are asked.
         let direct = if cx.out.streams.is_used(table.get(slot).id) {
             wait
         } else {
@@ -143,20 +148,20 @@ impl Prober {
         cx.out.ping(table, slot, seq, Plane::Datagram);
     }
 
-    /// How long a ping waits for its ack before the next one (`docs/protocol.md` §4.3.1).
+    /// Returns how long to wait for an ack before the ping is repeated (`docs/protocol.md` §4.3.1).
     fn ping_wait(&self, config: &Config) -> Duration {
-        // A node that doubts its own health stretches the timeout too, not only the interval.
+        // A bad local health score stretches the timeout as well as the interval.
         self.awareness.scale(self.healthy_wait(config))
     }
 
-    /// [`ping_wait`](Self::ping_wait) at awareness 0.
+    /// Returns [`ping_wait`](Self::ping_wait) before it is scaled by the local health score.
     pub(crate) fn healthy_wait(&self, config: &Config) -> Duration {
         let (min, max) = (config.probe_timeout_min, config.probe_timeout_max);
         let pings = u32::try_from(PINGS_MAX).expect("a few");
         self.round_trip.timeout(min, max).max(max / pings)
     }
 
-    /// Pings the target once more: a lost datagram is no reason to ask others.
+    /// Pings the target again. One lost datagram is no reason to involve other members.
     fn repeat_ping(&mut self, cx: &mut Context<'_>) {
         let (slot, wait) = (self.target(cx.table), self.ping_wait(cx.config));
         let Probe::Running(round) = &mut self.probe else { return };
@@ -168,7 +173,8 @@ impl Prober {
         }
     }
 
-    /// Asks other members to ping the target (`docs/protocol.md` §4.3.2).
+    /// Asks random other members to ping the target, and pings it over a connection too
+    /// (`docs/protocol.md` §4.3.2).
     fn ask_helpers(&mut self, cx: &mut Context<'_>) {
         let (config, table, slot) = (cx.config, cx.table, self.target(cx.table));
         let drawn = match slot {
@@ -199,7 +205,8 @@ impl Prober {
         }
     }
 
-    /// Passes the verdict on a member that has not answered (`docs/protocol.md` §4.3.4).
+    /// Ends an unanswered probe, and updates the local health score (`docs/protocol.md` §4.3.4).
+    /// Returns `Failed`, unless the target has since gone, restarted or raised its incarnation.
     fn end(&mut self, cx: &mut Context<'_>) -> Option<ProbeStep> {
         let slot = self.target(cx.table);
         let Probe::Running(round) = &self.probe else { return None };
@@ -212,8 +219,9 @@ impl Prober {
         self.rest(cx);
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
-        // D4 of other implementations: a failed probe counts, and missing nacks count once more
-        // (Lifeguard §IV-A). A member that others have found silent says nothing about this node.
+        // A failed probe worsens the score, and missing nacks worsen it again (Lifeguard §IV-A;
+        // defect D4 of other implementations). A target that others also accuse says nothing about
+        // this node.
         if cx.config.probes_as_published || !is_witnessed(cx, slot) {
             self.awareness.worse();
             if misses_nacks {
@@ -224,7 +232,8 @@ impl Prober {
         is_same_life.then_some(ProbeStep::Failed { slot, began, witnesses })
     }
 
-    /// The member on trial, if it is still in the view under the same run.
+    /// Returns the slot of the current probe's target, if that member is still live with the same
+    /// epoch.
     fn target(&self, table: &Table) -> Option<Slot> {
         let Probe::Running(round) = &self.probe else { return None };
         let slot = table.find_from(Some(round.slot), round.target.id)?;
@@ -232,8 +241,8 @@ impl Prober {
         (record.epoch == round.target.epoch && record.state.is_live()).then_some(slot)
     }
 
-    /// The member whose turn it is, and sets the next turn. In the published order, which has no
-    /// turns, the next member.
+    /// Returns the member to probe now, and schedules the following probe. With
+    /// `probes_as_published`, only returns the next member in random round-robin order.
     pub(crate) fn next(
         &mut self,
         now: Now,
@@ -245,21 +254,22 @@ impl Prober {
             return claims.next_probe(rng);
         }
         let turn = self.pace.current(now, config.probe_interval);
-        // `docs/protocol.md` §4.4: whoever trusts itself less probes less often.
+        // `docs/protocol.md` §4.4: skip one turn per point of the local health score.
         let next = turn.saturating_add(1 + u64::from(self.awareness.score()));
         let after = claims.probed(next)?;
         self.pace.wait_for(now, config.probe_interval, next, claims.table().get(after).id);
         claims.probed(turn)
     }
 
-    /// Whether the round that runs takes an ack of `from`: its target, or a member that was asked.
+    /// Returns whether the current probe accepts an ack sent by `from`: its target, or a helper
+    /// that was asked.
     pub(crate) fn takes_ack(&self, from: Run) -> bool {
         let round = self.probe.round();
         round.is_some_and(|round| from == round.target || round.relays().contains(&from.id))
     }
 
-    /// The target has answered after `sample`. A late ack counts, too: without those the wait would
-    /// never grow to a round trip longer than itself.
+    /// Records `sample` as a round-trip time to the probe's target. Late acks count too, or the
+    /// timeout could never grow to cover a longer round trip.
     pub(crate) fn observe(&mut self, now: Instant, sample: Duration, claims: &mut Claims) {
         self.round_trip.observe(sample);
         if let Some(slot) = self.target(claims.table()) {
@@ -268,7 +278,7 @@ impl Prober {
     }
 }
 
-/// Whether at least two members accuse the member in `slot`.
+/// Returns whether at least two members accuse the member in `slot`.
 fn is_witnessed(cx: &Context<'_>, slot: Slot) -> bool {
     cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.accusers.len() > 1)
 }
@@ -277,53 +287,54 @@ fn whole_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Whether a round runs, and when something happens next.
+/// The prober's state: idle until the next probe, or probing one member.
 #[expect(clippy::large_enum_variant, reason = "a node has one, and it lives in place")]
 #[derive(Debug)]
 pub(crate) enum Probe {
-    /// No round runs.
+    /// No probe is running.
     Idle {
-        /// When the next round begins.
+        /// The start time of the next probe.
         due: Instant,
     },
-    /// A member is on trial.
+    /// A member is being probed.
     Running(Round),
 }
 
-/// The trial of one member.
+/// The state of one running probe of one member.
 #[derive(Debug)]
 pub(crate) struct Round {
-    /// When the ping is repeated, helpers are asked, or the verdict falls.
+    /// The time of the next step: repeating the ping, asking helpers, or the verdict.
     pub(crate) due: Instant,
-    /// When helpers are asked.
+    /// The time at which direct pings stop and other members are asked to ping the target.
     pub(crate) helped_at: Instant,
     pub(crate) ends: Instant,
     pub(crate) target: Run,
-    /// The place of the target's record when the round began. The record may have been forgotten
-    /// since, and the place given to another.
+    /// The target's table slot when the probe began. The slot may since have been reused for
+    /// another member.
     pub(crate) slot: Slot,
-    /// The life of the target that is on trial. A claim about a later life counts as an answer.
+    /// The target's epoch and incarnation when the probe began. A claim with later ones counts as
+    /// an answer.
     pub(crate) life: (Epoch, Incarnation),
-    /// The number of its first ping, which helpers answer to.
+    /// The sequence number of the first ping, which the helpers' replies also carry.
     pub(crate) seq: u32,
     pub(crate) began: Instant,
-    /// Something has come from the target's run since the round began.
+    /// Whether any traffic from the target has arrived since the probe began.
     pub(crate) is_heard: bool,
     pub(crate) stage: Stage,
 }
 
-/// How far a round has come.
+/// The phase of a running probe.
 #[derive(Debug)]
 pub(crate) enum Stage {
-    /// The target itself is pinged, and nobody else is asked.
+    /// Only the local node pings the target.
     Direct,
-    /// Others have been asked to ping it.
+    /// Other members have been asked to ping the target.
     Indirect {
-        /// Members that were asked.
+        /// The members that were asked to ping the target.
         relays: SmallVec<[NodeId; 4]>,
-        /// Those of them that have said that they have no answer.
+        /// The relays that have sent a nack, to report that they got no answer.
         nacks: SmallVec<[NodeId; 4]>,
-        /// Those of the latter that have waited for one.
+        /// The relays whose nack came late enough to show that they pinged the target and waited.
         witnesses: SmallVec<[NodeId; 4]>,
     },
 }
@@ -336,7 +347,7 @@ impl Probe {
         }
     }
 
-    /// The round in progress.
+    /// Returns the running probe, if there is one.
     pub(crate) fn round(&self) -> Option<&Round> {
         match self {
             Self::Idle { .. } => None,
@@ -344,28 +355,29 @@ impl Probe {
         }
     }
 
-    /// Ends the round with no verdict; the next begins at `due`.
+    /// Ends any running probe without a verdict, and schedules the next one for `due`.
     pub(crate) fn abandon(&mut self, due: Instant) {
         *self = Self::Idle { due };
     }
 
-    /// Goes on after a time with nobody to probe. A deadline left over from before would look like
-    /// a pause (§4.4.1).
+    /// Restarts probing after a time without members. Replaces a leftover probe or overdue deadline
+    /// with `now + wait`, because it would look like a pause (§4.4.1).
     pub(crate) fn resume(&mut self, now: Instant, wait: Duration) {
         if matches!(self, Self::Running(_)) || self.due() <= now {
             self.abandon(now + wait);
         }
     }
 
-    /// Counts the nack of a member that was asked. Answers whether it was one and is the first.
+    /// Records a nack from `relay` in the running probe. Returns `false` if that member was not
+    /// asked, or has already sent one.
     pub(crate) fn nacked(&mut self, now: Instant, relay: NodeId) -> bool {
         let Self::Running(Round { stage, helped_at, ends, .. }) = self else { return false };
         let Stage::Indirect { relays, nacks, witnesses } = stage else { return false };
         let is_first = relays.contains(&relay) && !nacks.contains(&relay);
         if is_first {
             nacks.push(relay);
-            // Whoever cannot ask says so at once; whoever has asked waits for most of the time
-            // that is left (§4.3.3).
+            // A relay that cannot ping nacks at once. One that has pinged waits for most of the
+            // remaining time, so only a late nack is evidence (§4.3.3).
             if now >= *helped_at + ends.since(*helped_at) / 2 {
                 witnesses.push(relay);
             }
@@ -373,7 +385,8 @@ impl Probe {
         is_first
     }
 
-    /// Something came from this run just now, on whatever plane (§4.3.6).
+    /// Records that traffic from `run` has arrived over any transport, if it is the probe's target
+    /// (§4.3.6).
     pub(crate) fn heard(&mut self, run: Run) {
         if let Self::Running(round) = self {
             round.is_heard |= round.target == run;
@@ -382,7 +395,7 @@ impl Probe {
 }
 
 impl Round {
-    /// Members that were asked to ping the target.
+    /// Returns the members that were asked to ping the target.
     pub(crate) fn relays(&self) -> &[NodeId] {
         match &self.stage {
             Stage::Direct => &[],
@@ -390,7 +403,7 @@ impl Round {
         }
     }
 
-    /// Members that have pinged the target, too, and got no answer.
+    /// Returns the members that also pinged the target, and got no answer.
     pub(crate) fn witnesses(&self) -> &[NodeId] {
         match &self.stage {
             Stage::Direct => &[],
@@ -398,7 +411,7 @@ impl Round {
         }
     }
 
-    /// Members that were asked and have not nacked.
+    /// Returns the number of members that were asked to ping the target and have sent no nack.
     pub(crate) fn missing_nacks(&self) -> usize {
         match &self.stage {
             Stage::Direct => 0,
@@ -407,7 +420,8 @@ impl Round {
     }
 }
 
-/// The next turn in which this node probes.
+/// The schedule of the next probe: its turn (the index of a probe interval on the wall clock), and
+/// its start on the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
     pub(crate) turn: u64,
@@ -415,19 +429,20 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Before the first turn.
+    /// Creates the schedule of a node that has not probed yet.
     pub(crate) const fn new() -> Self {
         Self { turn: 0, at: Instant::ZERO }
     }
 
-    /// The turn that it is now. The two clocks do not run alike, so a turn that was waited for may
-    /// seem not to have begun yet, or to be just over.
+    /// Returns the current turn: the wall time divided by `interval`. Returns the scheduled turn
+    /// instead if that is within one, because the wall clock and the timer's clock drift apart.
     pub(crate) fn current(&self, now: Now, interval: Duration) -> u64 {
         let turn = now.wall.as_nanos() / nanos(interval);
         if turn.abs_diff(self.turn) <= 1 { self.turn } else { turn }
     }
 
-    /// Waits for the moment of `probed` in `turn`.
+    /// Schedules the next probe in `turn`, at the offset within that turn that the id `probed`
+    /// hashes to.
     pub(crate) fn wait_for(&mut self, now: Now, interval: Duration, turn: u64, probed: NodeId) {
         let interval = nanos(interval);
         let moment = turn.saturating_mul(interval).saturating_add(mix(probed.get()) % interval);

@@ -1,8 +1,9 @@
-//! The probes that are relayed for others at this moment (`docs/protocol.md` §4.3).
+//! Indirect probes: pings that this node sends on behalf of other members (`docs/protocol.md`
+//! §4.3).
 //!
-//! The nack leaves at 80 % of the time that the asker has left, which the request says: it arrives
-//! before the asker's verdict (defect D1 of other implementations, whose nack always comes too
-//! late). An ack after the nack is still passed on, and counts.
+//! The request states the requester's remaining time. The nack is sent at 80 % of it, to arrive
+//! before the requester's verdict (defect D1 of other implementations, whose nack always comes too
+//! late). An ack after the nack is still forwarded, and counts.
 
 use core::time::Duration;
 
@@ -17,10 +18,12 @@ use crate::membership::{RELAYS_MAX, State};
 use crate::time::Instant;
 use crate::wire::datagram::{NACK_LEN, Run};
 
-/// Relays that are due so close together are handled at once. A roll call sends many in one burst.
+/// The window within which relay timers are handled together. A roll call sends many requests in
+/// one burst.
 const TOGETHER_WITHIN: Duration = Duration::from_millis(1);
 
-/// A member asks for a ping on its behalf (§4.3.3).
+/// Handles a PingReq: pings `target` on behalf of `speaker`, which has `budget_ms` left (§4.3.3).
+/// Nacks at once if either is unknown, or too many relays are open. A budget of 0 requests no nack.
 pub(crate) fn ask(
     cx: &mut Context<'_>,
     addresses: &mut Addresses,
@@ -31,8 +34,8 @@ pub(crate) fn ask(
     budget_ms: u32,
 ) {
     let table = cx.table;
-    // Only members may ask, and only about members: else anybody could make this node send
-    // anywhere.
+    // Serve only members, and ping only members. Otherwise anyone could make this node send to any
+    // address.
     let is_member =
         speaker.slot.is_some() && (speaker.is_proven || table.find_run(speaker.run).is_some());
     let known = table.find_run(target).filter(|&slot| slot != LOCAL && is_member);
@@ -47,7 +50,7 @@ pub(crate) fn ask(
         return;
     }
     if speaker.is_proven && table.get(slot).state == State::Left {
-        // §4.11.8: the asker has missed the departure.
+        // §4.11.8: the requester has missed that the target left, so send it the record.
         return cx.out.answer(speaker.reply, speaker.plane, Body::Claim(target.id));
     }
     let interval = cx.config.probe_interval;
@@ -59,12 +62,14 @@ pub(crate) fn ask(
     if speaker.is_proven {
         cx.out.ping(table, slot, seq, Plane::Datagram);
     } else {
-        // §4.6: no longer than what was sent here, also to a third one.
+        // §4.6: for an unverified requester, even the ping to the target is no longer than the
+        // request.
         cx.out.answer(table.destination(slot), Plane::Datagram, Body::Ping { seq, target });
     }
 }
 
-/// Passes the ack of `subject` on to whoever asked for the ping, unless it comes after `ends`.
+/// Forwards the ack of `subject` to the member that requested the ping, unless the deadline `ends`
+/// has passed.
 pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Instant) {
     if ends >= cx.now {
         let ack = Body::AckFor { seq: relay.asker_seq, subject };
@@ -72,7 +77,7 @@ pub(crate) fn acked(cx: &mut Context<'_>, relay: &Relay, subject: Run, ends: Ins
     }
 }
 
-/// Sends the nacks that are due, and ends what is over.
+/// Sends the due nacks of relayed pings, and removes the expired pings.
 pub(crate) fn pass(cx: &mut Context<'_>) {
     let soon = cx.now + TOGETHER_WITHIN;
     cx.pings.pass_relays(|relay, subject, ends| {
@@ -81,7 +86,7 @@ pub(crate) fn pass(cx: &mut Context<'_>) {
             let nack = Body::Nack { seq: relay.asker_seq, subject };
             cx.out.answer(relay.asker.reply, relay.asker.plane, nack);
         }
-        // §4.6: whose address is not known to be its own gets no ack after a nack.
+        // §4.6: an unverified requester gets one reply, so no ack after a nack.
         ends > soon && (relay.asker.is_proven || !is_nacked)
     });
 }

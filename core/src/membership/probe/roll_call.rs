@@ -1,4 +1,5 @@
-//! Probes of all members at once, after many have fallen silent (`docs/protocol.md` §4.18).
+//! The roll call: probes all members at once, after many have fallen silent (`docs/protocol.md`
+//! §4.18).
 //!
 //! ```text
 //! a probe asks helpers ──> sample ──the probe fails, and one of the sample is silent──> everybody
@@ -6,11 +7,13 @@
 //! one member:  pinged ──silent──> a member that has answered pings it ──nack──> accused
 //! ```
 //!
-//! Regular probes find one silent member in a second, so the few on one side of a split would need
-//! minutes. A roll call accuses only with a witness, so its suspicions are confirmed from the
-//! start, and a node that is cut off or slow accuses nobody by it.
+//! Regular probes find one silent member per second, so the small side of a partition would need
+//! minutes. A roll call accuses a member only with a *witness*: another member that also pinged it
+//! in vain. So its suspicions are confirmed from the start, and a node that is cut off or slow
+//! accuses no member.
 //!
-//! Rejected: to divide the members among the survivors. They do not know each other yet.
+//! Rejected alternative: dividing the members among the survivors, which do not know each other
+//! yet.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -26,53 +29,58 @@ use crate::membership::{Config, RELAYS_MAX};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
-/// Members in the sample. It shows a silent quarter of the cluster nine times in ten.
+/// The number of members pinged as a sample before a full roll call. If a quarter of the cluster is
+/// silent, the sample shows that nine times in ten.
 const SAMPLE: usize = 8;
-/// Pings of a silent member of the sample at most, one in each step.
+/// The maximum number of pings to a silent member of the sample, one per step, while no loss is
+/// seen.
 const SAMPLE_PINGS: u8 = 5;
-/// Steps in one `probe_timeout_max`.
+/// The number of roll call steps per `probe_timeout_max`.
 const STEPS: u32 = 5;
-/// Steps in which all members get their first ping, as far as [`CALLS_PER_STEP`] allows.
+/// The number of steps over which the first pings to all members are spread, as far as
+/// [`CALLS_PER_STEP`] allows.
 const CALLING_STEPS: usize = 15;
-/// The fewest and the most members that get their first ping in one step.
+/// The minimum and maximum number of members that get their first ping in one step.
 const CALLS_PER_STEP: (usize, usize) = (32, 256);
-/// Pings of a silent member while no loss is seen.
+/// The number of pings to a silent member while no packet loss is seen.
 const PINGS: u8 = 3;
-/// Pings of a silent member once another one has answered only a repeated ping. At a loss of 20 %
-/// each way, all eight fail once in 3,500 times.
+/// The number of pings to a silent member once loss is seen: another member answered only a
+/// repeated ping. At 20 % loss each way, all eight fail once in 3,500 times.
 const PINGS_WITH_LOSS: u8 = 8;
-/// Requests to witnesses for one member at most.
+/// The maximum number of PingReqs that a roll call sends about one silent member.
 const REQUESTS_MAX: u8 = 8;
-/// Requests that are open at one time. One witness may get them all, and has room for them.
+/// The maximum number of open PingReqs. One witness may get them all, so this stays below its relay
+/// limit.
 const REQUESTS_OPEN_MAX: usize = RELAYS_MAX * 3 / 4;
-/// Silent members that are also dialled, because datagrams alone may fail. More would cost a
-/// connection attempt for each member that is gone.
+/// The maximum number of silent members that are also pinged over a connection, in case only
+/// datagrams fail. Without a limit, each lost member would cost a connection attempt.
 const DIALS_MAX: u8 = 8;
-/// Members that have answered and are kept as witnesses.
+/// The maximum number of answering members that are kept as possible witnesses.
 const PRESENT_MAX: usize = 32;
-/// Those of them that are sent the accusations directly.
+/// The maximum number of answering members that are sent new accusations directly.
 const TOLD_MAX: usize = 8;
-/// Suspicions that fit the shortest datagram.
+/// The number of suspicions that fit into the smallest allowed datagram.
 const SUSPICIONS_PER_DATAGRAM: usize = 24;
-/// Reminders that are sent in one step at most.
+/// The maximum number of reminders (pings that carry the target's suspicion) sent in one step.
 const REMINDERS_PER_STEP: usize = 128;
 
-/// The roll call that runs, and the reminders that follow one.
+/// The running roll call (a probe of many members at once), and the reminders scheduled for the
+/// members that it has accused.
 #[derive(Debug, Default)]
 pub(crate) struct RollCall {
     running: Option<Roll>,
-    /// When suspects are sent their suspicion again. Gossip may have gone to the silent alone, and
-    /// a member that is back in time has to refute.
+    /// The times at which suspects are pinged with their suspicion, so that one that is back can
+    /// refute. Gossip alone may have reached only silent members.
     reminders: BTreeSet<(Instant, NodeId)>,
-    /// No reminder is sent before this instant.
+    /// The earliest time for the next reminder, which enforces `REMINDERS_PER_STEP`.
     reminds_at: Instant,
-    /// The reminders are not brought forward again before this instant.
+    /// The earliest time at which a refutation may again trigger all reminders at once.
     hurries_at: Instant,
 }
 
 #[derive(Debug)]
 struct Roll {
-    /// The number of all its pings and requests.
+    /// The one sequence number shared by all pings and PingReqs of this roll call.
     seq: u32,
     due: Instant,
     scope: Scope,
@@ -80,7 +88,7 @@ struct Roll {
     uncalled: Vec<NodeId>,
     /// Members that were pinged and have not answered.
     calls: BTreeMap<NodeId, Call>,
-    /// Members that have answered.
+    /// The members that have answered, and can serve as witnesses; at most `PRESENT_MAX`.
     present: Vec<NodeId>,
     has_loss: bool,
     dials: u8,
@@ -88,7 +96,7 @@ struct Roll {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// A few members, while the probe of `probed` runs until `ends`.
+    /// Only a few members are pinged, while the regular probe of `probed` runs until `ends`.
     Sample {
         probed: NodeId,
         ends: Instant,
@@ -96,10 +104,11 @@ enum Scope {
     Everybody,
 }
 
-/// One member that has not answered.
+/// The roll call's state for one member that has not answered yet.
 #[derive(Debug)]
 struct Call {
-    /// The life that is tried. A claim about a later one counts as an answer.
+    /// The member's epoch and incarnation when its call began. A claim with later ones counts as an
+    /// answer.
     life: (Epoch, Incarnation),
     began: Instant,
     pings: u8,
@@ -109,7 +118,7 @@ struct Call {
     witnesses: Witnesses,
 }
 
-/// A PingReq that waits for its nack.
+/// A PingReq sent to a possible witness, which awaits that member's nack.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     to: NodeId,
@@ -118,12 +127,14 @@ struct Request {
 }
 
 impl Request {
-    /// Whether the witness may still be pinging the member.
+    /// Returns whether the request's time budget is still running, so that the witness may still be
+    /// pinging.
     fn is_open(self, now: Instant) -> bool {
         now < self.sent + self.budget
     }
 
-    /// Whether a nack could still count. A later one shows that this node reads too slowly.
+    /// Returns whether a nack would still count: within twice the budget. A later one shows that
+    /// this node reads too slowly.
     fn is_awaited(self, now: Instant) -> bool {
         now < self.sent + 2 * self.budget
     }
@@ -138,7 +149,7 @@ fn find_live(table: &Table, id: NodeId) -> Option<Slot> {
     table.find(id).filter(|&slot| table.get(slot).state.is_live())
 }
 
-/// Whether the member in `slot` is suspected, and no further accuser would shorten that.
+/// Returns whether the member in `slot` has a suspicion that is already at its minimum length.
 fn is_confirmed(cx: &Context<'_>, slot: Slot) -> bool {
     cx.claims.suspicions().get(slot).is_some_and(|suspicion| suspicion.is_shortest())
 }
@@ -150,7 +161,9 @@ impl RollCall {
         self.running.as_ref().map(|roll| roll.due).into_iter().chain(reminder).min()
     }
 
-    /// The probe of `probed`, which runs until `ends`, has to ask helpers: a sample is pinged.
+    /// Starts pinging a sample of other members, because the probe of `probed`, which runs until
+    /// `ends`, got no direct answer. Does nothing during a full roll call, or if witnesses are
+    /// impossible.
     pub(crate) fn sample(&mut self, cx: &mut Context<'_>, probed: NodeId, ends: Instant) {
         let config = cx.config;
         let has_witnesses = config.nacks && config.indirect_probes > 0 && cx.table.live_count() > 1;
@@ -160,7 +173,7 @@ impl RollCall {
         let live = cx.table.iter().filter(|&(slot, it)| slot != LOCAL && it.state.is_live());
         self.running = Some(Roll {
             seq: cx.out.next_seq(),
-            // A helper usually brings an ack sooner, and ends the sample before its first ping.
+            // Wait one step: a helper usually brings an ack sooner, which cancels the sample.
             due: cx.now + step(config),
             scope: Scope::Sample { probed, ends },
             uncalled: live.map(|(_, record)| record.id).filter(|&id| id != probed).collect(),
@@ -171,12 +184,13 @@ impl RollCall {
         });
     }
 
-    /// Whether more than a sample is being called.
+    /// Returns whether a full roll call is running, and not just a sample.
     pub(super) fn calls_everybody(&self) -> bool {
         self.running.as_ref().is_some_and(|roll| roll.scope == Scope::Everybody)
     }
 
-    /// The probe has ended with an answer, so its sample is of no use.
+    /// Cancels a running sample, because the probe that started it was answered. A full roll call
+    /// continues.
     #[inline]
     pub(crate) fn probe_answered(&mut self) {
         if self.running.is_some() && !self.calls_everybody() {
@@ -184,8 +198,9 @@ impl RollCall {
         }
     }
 
-    /// The probe has failed. If a member of the sample is silent, too, everybody is called. Returns
-    /// whether the whole sample is silent.
+    /// Handles the failure of the probe that started the sample. Widens the sample to all members
+    /// if one of it is silent too, and otherwise ends it. Returns whether the whole sample is
+    /// silent.
     pub(crate) fn probe_failed(&mut self, now: Instant) -> bool {
         let Some(roll) = &mut self.running else { return false };
         let Scope::Sample { probed, .. } = roll.scope else { return false };
@@ -199,12 +214,12 @@ impl RollCall {
         roll.present.is_empty()
     }
 
-    /// Ends the roll call without a verdict, because this node was asleep or leaves.
+    /// Ends the roll call without accusing any member, as after a pause or on entering quarantine.
     pub(crate) fn abandon(&mut self) {
         self.running = None;
     }
 
-    /// A payload of `run` has come.
+    /// Records that a payload from `run` has arrived, which counts as its answer.
     #[inline]
     pub(crate) fn heard(&mut self, run: Run) {
         if let Some(roll) = &mut self.running {
@@ -212,7 +227,8 @@ impl RollCall {
         }
     }
 
-    /// `from` has sent an ack about `subject`. Returns whether it belongs to the roll call.
+    /// Handles an ack about `subject`, direct or relayed by `from`, and stops calling that member.
+    /// Returns whether `seq` belongs to the running roll call.
     pub(crate) fn acked(&mut self, from: Run, seq: u32, subject: Run) -> bool {
         let Some(roll) = self.running.as_mut().filter(|roll| roll.seq == seq) else { return false };
         if from == subject {
@@ -223,13 +239,14 @@ impl RollCall {
         true
     }
 
-    /// `from` has sent a nack about `subject`. Returns whether that makes it a witness.
+    /// Handles a nack from `from` about `subject`. Returns whether it answers a PingReq with the
+    /// right timing, which makes `from` a witness of the silence.
     pub(crate) fn nacked(&mut self, now: Instant, from: NodeId, seq: u32, subject: Run) -> bool {
         let roll = self.running.as_mut().filter(|roll| roll.seq == seq);
         let Some(call) = roll.and_then(|roll| roll.calls.get_mut(&subject.id)) else {
             return false;
         };
-        // A member that cannot ask nacks at once, and one that has asked waits first (§4.3.3).
+        // A member that cannot ping nacks at once, and one that has pinged waits first (§4.3.3).
         let has_waited = |request: &mut Request| {
             request.to == from
                 && now >= request.sent + request.budget / 2
@@ -240,8 +257,8 @@ impl RollCall {
         is_witness
     }
 
-    /// Takes the step that is due. A ping is repeated after `wait`. Returns the members to accuse,
-    /// each with its witnesses.
+    /// Sends the due reminders, and runs the roll call's next step if it is due. Unanswered pings
+    /// are repeated after `wait`. Returns the members to accuse, each with its witnesses.
     pub(crate) fn pass(
         &mut self,
         cx: &mut Context<'_>,
@@ -268,7 +285,8 @@ impl RollCall {
         accused
     }
 
-    /// The member in `slot` was accused. It is sent its suspicion now, and shortly before the end.
+    /// Schedules two pings that carry the suspicion to the newly accused member in `slot`: one now,
+    /// and one shortly before the suspicion expires.
     pub(crate) fn accused(&mut self, cx: &Context<'_>, slot: Slot) {
         self.reminders.insert((cx.now, cx.table.get(slot).id));
         self.remind_last(cx, slot);
@@ -282,7 +300,8 @@ impl RollCall {
         }
     }
 
-    /// A suspect has refuted. The other suspects may be back as well, so all are reminded now.
+    /// Schedules an immediate reminder for every suspect that has one pending, at most once per
+    /// `probe_interval`. Call it when a suspect refutes, because the others may be back too.
     pub(crate) fn recovered(&mut self, cx: &Context<'_>) {
         if !self.reminders.is_empty() && cx.now >= self.hurries_at {
             self.hurries_at = cx.now + cx.config.probe_interval;
@@ -291,7 +310,7 @@ impl RollCall {
         }
     }
 
-    /// Sends the reminders that are due, to those members that are still suspected.
+    /// Sends the due reminders: pings that carry the suspicion to members that are still suspected.
     fn remind(&mut self, cx: &mut Context<'_>) {
         let mut sent = 0;
         while self.reminds_at <= cx.now
@@ -323,8 +342,8 @@ impl Roll {
         }
     }
 
-    /// Begins the calls of this step, in random order. Returns the members that are passed over,
-    /// because their suspicions are confirmed already.
+    /// Picks the next random members to ping in this step. Returns the members that were skipped
+    /// because their suspicions are already at the minimum length.
     fn call_more(&mut self, cx: &mut Context<'_>) -> Vec<Slot> {
         let (least, most) = CALLS_PER_STEP;
         let mut wanted = match self.scope {
@@ -354,8 +373,9 @@ impl Roll {
         }
     }
 
-    /// Pings the silent, and asks witnesses about them. Returns the members that have stayed silent.
-    /// One without witnesses was confirmed by others meanwhile.
+    /// Pings the silent members again, and asks witnesses to ping them. Returns the members whose
+    /// silence is now established, with their witnesses. An empty witness list means that other
+    /// nodes confirmed the suspicion meanwhile.
     fn step(&mut self, cx: &mut Context<'_>, wait: Duration) -> Vec<(NodeId, Witnesses)> {
         let (now, config, table) = (cx.now, cx.config, cx.table);
         let (seq, pings_wanted) = (self.seq, self.pings_wanted());
@@ -400,8 +420,9 @@ impl Roll {
         accused
     }
 
-    /// Gossips `count` new accusations to members that have answered, because random members are
-    /// mostly gone. The payloads are written later, when the accusations are in the queue.
+    /// Queues enough gossip datagrams for `count` new accusations to members that have answered,
+    /// because random members are mostly gone. The datagrams are encoded later, when the
+    /// accusations are queued.
     fn spread(&self, cx: &mut Context<'_>, count: usize) {
         for slot in self.present.iter().take(TOLD_MAX).filter_map(|&id| cx.table.find(id)) {
             for _ in 0..count.div_ceil(SUSPICIONS_PER_DATAGRAM) {
@@ -410,7 +431,8 @@ impl Roll {
         }
     }
 
-    /// Whether all members are decided, or nobody has answered who could be a witness.
+    /// Returns whether the roll call is finished: every member is decided, or all calls have timed
+    /// out and no member has answered that could be a witness.
     fn is_over(&self, cx: &Context<'_>) -> bool {
         let is_silent = |call: &Call| cx.now >= call.began + cx.config.verdict_after();
         self.uncalled.is_empty()
@@ -438,8 +460,8 @@ impl Call {
         self.ping_at = cx.now + wait;
     }
 
-    /// Asks one of `present` that is no witness yet to ping the member in `slot`. Returns whether
-    /// there was one.
+    /// Sends a PingReq for the member in `slot` to a random member of `present` that is not yet its
+    /// witness. Returns `false` if there is no such member.
     fn ask(
         &mut self,
         cx: &mut Context<'_>,
