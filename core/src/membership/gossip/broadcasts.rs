@@ -1,4 +1,5 @@
-//! Which broadcasts have been sent and seen (`docs/protocol.md` §4.10).
+//! User broadcasts: their numbering, the detection of duplicates, and their errors
+//! (`docs/protocol.md` §4.10).
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -11,7 +12,7 @@ use crate::membership::{
 use crate::seal::window;
 use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
 
-/// Why a broadcast was not taken; nothing was sent.
+/// The reason why a broadcast was rejected. Nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
@@ -21,7 +22,7 @@ pub enum BroadcastError {
         /// The length of the payload, in bytes.
         len: usize,
     },
-    /// [`BROADCASTS_MAX`] broadcasts wait already; later ones have room.
+    /// [`BROADCASTS_MAX`] of this node's broadcasts are already queued. Try again later.
     #[error("{BROADCASTS_MAX} broadcasts wait already")]
     Full,
     /// The node has left the cluster, or has ended.
@@ -29,7 +30,7 @@ pub enum BroadcastError {
     HasLeft,
 }
 
-/// Why a message was not sent; nothing was.
+/// The reason why a direct message was rejected. Nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
@@ -53,7 +54,7 @@ const _: () = assert!(
     "a receiver tells apart more numbers than an origin can have on the way at once"
 );
 
-/// Which broadcasts of one origin have been seen: the newest number and those within
+/// The broadcast numbers already received from one run of an origin: the highest, and those within
 /// [`BROADCAST_WINDOW`] of it.
 #[derive(Debug)]
 pub(crate) struct Window {
@@ -61,14 +62,14 @@ pub(crate) struct Window {
     numbers: window::Window,
 }
 
-/// What becomes of a broadcast.
+/// The result of checking a received broadcast for being a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It has not been seen.
+    /// The broadcast has not been received before.
     New,
-    /// It has been seen.
+    /// The broadcast is a duplicate.
     Seen,
-    /// It is older than the window.
+    /// The broadcast is older than the window, so it may or may not be a duplicate.
     Unknown,
 }
 
@@ -77,7 +78,8 @@ impl Window {
         Self { epoch, numbers: window::Window::new() }
     }
 
-    /// Counts `number` in. Numbers begin at 1.
+    /// Returns whether `number` is new, a duplicate or too old, and marks a new one as received.
+    /// Numbers begin at 1.
     fn admit(&mut self, number: u32) -> Verdict {
         if self.numbers.is_new(number.into()) {
             self.numbers.take(number.into());
@@ -90,28 +92,31 @@ impl Window {
     }
 }
 
-/// What has been broadcast and seen. Windows are kept for members and tombstones only, so they are
-/// as bounded.
+/// The state of user broadcasts: the number sent, a duplicate filter per origin, and the queue for
+/// the successor. Filters exist only for members in the table, which bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     pub(crate) sent: u32,
     pub(crate) windows: BTreeMap<NodeId, Window>,
-    /// Broadcasts that this node's successor has not been sent yet, the oldest first.
+    /// The broadcasts not yet sent to this node's successor in the probe circle, oldest first.
     for_successor: VecDeque<Broadcast>,
 }
 
-/// Bytes of a broadcast's message beside its payload: origin, number, stamp and length.
+/// The maximum bytes that an encoded broadcast adds to its payload: origin, number, stamp and
+/// length.
 const OVERHEAD_MAX: usize = MESSAGE_HEADER_LEN_MAX + RUN_LEN + 4 + 8 + 2;
 
 impl Broadcasts {
-    /// Keeps a broadcast for the successor, if there is room.
+    /// Queues `broadcast` for the node's successor in the probe circle. Drops it if that queue is
+    /// full.
     pub(crate) fn forward(&mut self, broadcast: Broadcast) {
         if self.for_successor.len() < BROADCASTS_MAX + RELAYED_BROADCASTS_MAX {
             self.for_successor.push_back(broadcast);
         }
     }
 
-    /// Takes the next broadcasts for the successor that fit into `room` bytes.
+    /// Removes and returns the oldest broadcasts queued for the successor, as many as fit into
+    /// `room` encoded bytes.
     pub(crate) fn take_forwarded(&mut self, room: usize) -> Vec<Broadcast> {
         let mut len = 0;
         let fitting = self.for_successor.iter().take_while(|broadcast| {
@@ -122,7 +127,7 @@ impl Broadcasts {
         self.for_successor.drain(..count).collect()
     }
 
-    /// Origins whose numbers are remembered.
+    /// Returns the number of origins that have a duplicate filter.
     pub(crate) fn origins_len(&self) -> usize {
         self.windows.len()
     }
@@ -131,7 +136,8 @@ impl Broadcasts {
         self.windows.remove(&origin);
     }
 
-    /// Counts broadcast `number` of the run that is held as `origin`.
+    /// Returns whether broadcast `number` of `origin` is new, a duplicate or too old, and marks a
+    /// new one as received. Another epoch of the origin resets its filter.
     pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
         let fresh = || Window::new(origin.epoch);
         let window = self.windows.entry(origin.id).or_insert_with(fresh);

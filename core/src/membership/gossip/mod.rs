@@ -1,5 +1,5 @@
-//! Rumours and broadcasts, and when they go out: at every tick while something waits, and at once if
-//! the news cannot wait for the next one (`docs/protocol.md` §4.6.1).
+//! Rumours, broadcasts, and the gossip timer. Queued gossip is sent at every tick, and urgent news
+//! at once in a *push* (`docs/protocol.md` §4.6.1).
 
 pub(super) mod broadcasts;
 pub(super) mod rumors;
@@ -9,18 +9,19 @@ mod tests;
 use crate::membership::{Config, PUSH_AGAIN, PUSH_FANOUT};
 use crate::time::Instant;
 
-/// How often news is pushed: all of a cluster of 1,000 have it after the first time, but for those
-/// that lost a datagram.
+/// The number of rounds in a push of urgent news. The first reaches a whole cluster of 1,000,
+/// except for members that lost a datagram.
 const TIMES: u8 = 2;
 
-/// When the next gossip tick is, and whether it is a push.
+/// The gossip timer: the time of the next tick, and whether that tick is a push (an early, wider
+/// round for urgent news).
 #[derive(Debug, Default)]
 pub(crate) struct Ticks {
-    /// `None` while nothing waits.
+    /// The time of the next tick; `None` while there is nothing to gossip.
     at: Option<Instant>,
-    /// Pushes that are left.
+    /// The number of rounds left in the current push.
     left: u8,
-    /// No push begins earlier, so that much news at once makes no storm.
+    /// The earliest start of the next push, so that a burst of news causes no storm.
     not_before: Instant,
 }
 
@@ -29,12 +30,13 @@ impl Ticks {
         self.at
     }
 
-    /// A rumour waits: the next tick is now, but no sooner than the interval after the last.
+    /// Schedules a tick for `now`, unless one is already scheduled.
     pub(crate) fn arm(&mut self, now: Instant) {
         self.at = self.at.or(Some(now));
     }
 
-    /// There is news that cannot wait. A push that is under way takes it along.
+    /// Schedules a push of urgent news as early as the rate limit allows. Does nothing during a
+    /// push, which carries the news too.
     pub(crate) fn push(&mut self, now: Instant) {
         if self.left == 0 {
             self.left = TIMES;
@@ -43,13 +45,14 @@ impl Ticks {
         }
     }
 
-    /// Nothing waits any more, or nobody is left to send it to: there are no further ticks, and the
-    /// next news begins a push of its own.
+    /// Stops the timer and cancels any push, because there is nothing to send or no member to send
+    /// it to.
     pub(crate) fn rest(&mut self) {
         (self.at, self.left) = (None, 0);
     }
 
-    /// The tick at `now`. Returns to how many members it goes.
+    /// Runs the tick at `now`, and schedules the next one. Returns the number of members to gossip
+    /// to.
     pub(crate) fn tick(&mut self, now: Instant, config: &Config) -> usize {
         let (mut fanout, mut next) = (config.gossip_fanout, config.gossip_interval);
         if self.left > 0 {

@@ -1,10 +1,11 @@
-//! What is to be gossiped: the rumour queue (`docs/protocol.md` §4.6).
+//! The gossip queue, whose entries are called *rumours* (`docs/protocol.md` §4.6).
 //!
-//! One entry a member, which stands for whatever the table says of it when it is sent, so the
-//! newest claim replaces older ones by construction; and one a user broadcast. Entries are kept by
-//! how often they have been sent, in linked lists over one slab: taking, promoting, replacing and
-//! removing an entry cost the same at any length. When a large cluster starts, everybody has a
-//! rumour about everybody, so an entry is small and the slab is given up when all is gossiped.
+//! It has one entry per user broadcast, and at most one per member. A member's entry is sent as its
+//! current record, so the newest claim always replaces older ones.
+//!
+//! Entries are in one linked list per send count, over a single slab, so every operation takes
+//! constant time. When a large cluster starts, each node has a rumour about every member. So
+//! entries are small, and the slab is freed when the queue is empty.
 
 use alloc::vec::Vec;
 
@@ -17,19 +18,19 @@ use crate::wire::datagram::Run;
 
 const NIL: u32 = u32::MAX;
 
-/// Entries whose memory is kept while nothing waits.
+/// The capacity, in entries, that an empty queue may keep allocated.
 const ENTRIES_KEPT: usize = 64;
 
-/// What an entry stands for.
+/// An item in the gossip queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Rumor {
-    /// The member in this slot.
+    /// The current record of the member in this slot.
     Member(Slot),
     /// A user broadcast.
     Broadcast(Broadcast),
 }
 
-/// A payload of the user on its way.
+/// A user's broadcast payload, with its origin, sequence number and timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Broadcast {
     pub(crate) origin: Run,
@@ -38,13 +39,13 @@ pub(crate) struct Broadcast {
     pub(crate) payload: Bytes,
 }
 
-/// What an entry stands for, in a word: payloads stand elsewhere.
+/// The compact form of a `Rumor` in a queue entry. Broadcast payloads are stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RumorKey {
-    /// Nothing: it is on the free list, which runs through `next`.
+    /// The entry is unused, and on the free list, which is linked through `next`.
     Free,
     Member(Slot),
-    /// The index of a broadcast.
+    /// The index of a broadcast in `Rumors::broadcasts`.
     Broadcast(u32),
 }
 
@@ -64,13 +65,13 @@ struct List {
     last: u32,
 }
 
-/// The queue, fewest-sent first, and first-in first among equals.
+/// The gossip queue, ordered by send count (lowest first), and then first in, first out.
 #[derive(Debug)]
 pub(crate) struct Rumors {
     entries: Vec<Entry>,
-    /// The first free entry.
+    /// The index of the first entry on the free list, or `NIL`.
     free: u32,
-    /// By sent count.
+    /// One linked list of entries per send count, indexed by that count.
     tiers: Vec<List>,
     len: usize,
     broadcasts: Slots<Broadcast>,
@@ -92,7 +93,8 @@ impl Rumors {
         self.len
     }
 
-    /// Adds a rumour that has not been sent. The entry's number stays valid until it is removed.
+    /// Adds `rumor` with a send count of zero. Returns its entry's index, which stays valid until
+    /// the entry is removed.
     pub(crate) fn push(&mut self, rumor: Rumor) -> u32 {
         self.len += 1;
         let what = match rumor {
@@ -105,7 +107,7 @@ impl Rumors {
             self.free = core::mem::replace(free, entry).next;
             at
         } else {
-            // By an eighth, as the records that most entries are about.
+            // Grow by an eighth instead of doubling, to save memory.
             if self.entries.len() == self.entries.capacity() {
                 self.entries.reserve_exact(self.entries.len() / 8 + 16);
             }
@@ -116,7 +118,7 @@ impl Rumors {
         at
     }
 
-    /// Makes an entry as new: what it stands for has changed.
+    /// Resets the send count of the entry `at` to zero, because its member's record has changed.
     pub(crate) fn renew(&mut self, at: u32) {
         self.unlink(at);
         self.entries[at as usize].sent_count = 0;
@@ -127,7 +129,7 @@ impl Rumors {
         self.take(at);
     }
 
-    /// Removes an entry and answers what it stood for.
+    /// Removes the entry `at`, and returns its rumour.
     fn take(&mut self, at: u32) -> Option<Rumor> {
         self.unlink(at);
         let entry = &mut self.entries[at as usize];
@@ -146,7 +148,7 @@ impl Rumors {
         }
     }
 
-    /// The member that an entry stands for, if it is one.
+    /// Returns the table slot of the entry `at`, if it is a rumour about a member.
     pub(crate) fn member(&self, at: u32) -> Option<Slot> {
         match self.entries.get(at as usize)?.what {
             RumorKey::Member(slot) => Some(slot),
@@ -154,7 +156,7 @@ impl Rumors {
         }
     }
 
-    /// The broadcast that an entry stands for, if it is one.
+    /// Returns the broadcast in the entry `at`, if it holds one.
     pub(crate) fn broadcast(&self, at: u32) -> Option<&Broadcast> {
         match self.entries.get(at as usize)?.what {
             RumorKey::Broadcast(index) => self.broadcasts.get(index as usize),
@@ -162,8 +164,8 @@ impl Rumors {
         }
     }
 
-    /// Counts one transmission of an entry. Gives the rumour back when it has been sent `limit`
-    /// times and is done.
+    /// Counts one transmission of the entry `at`. Removes and returns the rumour once it has been
+    /// sent `limit` times.
     pub(crate) fn sent(&mut self, at: u32, limit: u32) -> Option<Rumor> {
         if self.entries[at as usize].sent_count + 1 >= limit {
             return self.take(at);
@@ -181,12 +183,12 @@ impl Rumors {
             .filter_map(|at| self.broadcast(at))
     }
 
-    /// The first entry, fewest-sent first.
+    /// Returns the index of the next entry to send: the oldest with the lowest send count.
     pub(crate) fn first(&self) -> Option<u32> {
         self.first_from(0)
     }
 
-    /// The entry after `at` in the same order.
+    /// Returns the index of the entry that follows `at` in sending order.
     pub(crate) fn after(&self, at: u32) -> Option<u32> {
         let entry = &self.entries[at as usize];
         if entry.next != NIL {
@@ -196,7 +198,7 @@ impl Rumors {
         }
     }
 
-    /// The first entry that has been sent at least so many times.
+    /// Returns the index of the first entry that has been sent at least `tier` times.
     pub(crate) fn first_from(&self, tier: usize) -> Option<u32> {
         let waiting = self.tiers.get(tier..)?;
         waiting.iter().map(|list| list.first).find(|&first| first != NIL)
