@@ -1,4 +1,5 @@
-//! Anti-entropy: two tables become one (`docs/protocol.md` §4.7).
+//! Anti-entropy: two nodes compare their member tables and send each other the differences
+//! (`docs/protocol.md` §4.7). One such comparison is an *exchange*.
 //!
 //! ```text
 //! asker                                   answerer
@@ -7,11 +8,12 @@
 //!   SyncChunk { same mask } + records the asker had before, …, last ──>      (not from a joiner)
 //! ```
 //!
-//! While a large cluster forms, digest and masks go along in a finer form, too (§4.7.1). A small
-//! cluster at rest sends a short digest (§4.7.3). Equal digests end the exchange after one answer.
-//! A chunk stands alone: nothing is reassembled, so a node keeps nothing for a peer but a cursor.
-//! An answerer that has sent its share says so and names a few members to ask instead, so a
-//! thousand joiners do not all take the table from their one seed.
+//! While a large cluster forms, finer digests and masks are sent too (§4.7.1). A small, stable
+//! cluster sends a short digest (§4.7.3). Equal digests end the exchange after one answer.
+//!
+//! Each chunk is applied on its own, so a node keeps only a cursor per peer. An answerer that has
+//! reached its rate limit names a few other members to ask instead. So a thousand joiners do not
+//! all fetch the table from one seed.
 
 pub(super) mod parts;
 #[cfg(test)]
@@ -36,37 +38,43 @@ use crate::membership::{EXCHANGES_MAX, TRANSFERS_MAX};
 use crate::time::{Instant, nanos};
 use crate::wire::datagram::{BUCKETS, encode};
 
-/// Exchanges in which a new node asks for the whole table (§4.7.2). One is not enough, because the
-/// first answerer may be new itself, or of a release that gives joiners no tombstones.
+/// The number of initial exchanges in which a new node asks for the whole table (§4.7.2). One is
+/// not enough: the first answerer may be new itself, or of a release that gives joiners no
+/// tombstones.
 const WHOLE_EXCHANGES: u8 = 2;
 
-/// How much older than this node a run has to be, for its absence from the first table to count
-/// against it (§4.9.13). Nodes that start together do not ask each other.
+/// How much earlier than the local node an unknown member must have started, to need an address
+/// check before it is admitted (§4.9.13). Nodes that start together do not check each other.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
-/// Exchanges, transfers, and when the next exchange begins.
+/// The state of table synchronisation: the node's open requests (exchanges), the tables that it is
+/// sending (transfers), and the schedule.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     due: Option<Instant>,
     pub(crate) interval: Duration,
-    /// Whom to ask next, if not somebody at random.
+    /// The member to ask in the next exchange, instead of a random one.
     hint: Option<NodeId>,
     exchanges: SmallVec<[Exchange; 4]>,
     transfers: VecDeque<Transfer>,
     /// The number of the last exchange that this node began.
     last_number: u32,
-    /// The count of claims before the exchange whose last chunk is being read.
+    /// Set while the payload with an exchange's last chunk is read: `Stats::updates_applied` when
+    /// that exchange began.
     ending: Option<u64>,
-    /// Own exchanges that were answered to their end, up to [`WHOLE_EXCHANGES`].
+    /// The number of this node's exchanges that were answered completely, capped at
+    /// [`WHOLE_EXCHANGES`].
     completed: u8,
-    /// The wait after the next failure.
+    /// The backoff delay before the next exchange if one fails.
     retry: Duration,
-    /// Bytes that may be sent now; below zero they are owed.
+    /// The token bucket for table transfers: the bytes that may be sent now. Negative after an
+    /// overdraft.
     allowance: i64,
     refilled: Instant,
 }
 
-/// The longest time between exchanges: grows with log2 n past 32 members.
+/// Returns the longest interval between exchanges: `sync_interval`, which grows with log2 of the
+/// cluster's size beyond 32 members.
 fn interval_max(cx: &Context<'_>) -> Duration {
     let members = u32::try_from(cx.claims.cluster_size()).unwrap_or(u32::MAX);
     let log2_up = members.next_power_of_two().ilog2();
@@ -80,33 +88,33 @@ impl AntiEntropy {
         Self { interval, retry, allowance, refilled: now, ..Self::default() }
     }
 
-    /// Own exchanges that are open.
+    /// Returns the number of open exchanges that this node began.
     pub(crate) fn exchanges_len(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// Those of them with seeds where nobody has answered yet.
+    /// Returns the number of open exchanges with seeds that have not answered yet.
     pub(crate) fn seeds_asked(&self) -> usize {
         self.exchanges.iter().filter(|exchange| exchange.to.id.is_none()).count()
     }
 
-    /// Tables that are being sent.
+    /// Returns the number of table transfers that this node is sending.
     pub(crate) fn transfers_len(&self) -> usize {
         self.transfers.len()
     }
 
-    /// When something happens next: an exchange begins or fails.
+    /// Returns the next time at which an exchange begins or times out.
     pub(crate) fn due(&self) -> Option<Instant> {
         let failing = self.exchanges.iter().map(|exchange| exchange.ends).min();
         failing.into_iter().chain(self.due).min()
     }
 
-    /// The next exchange begins after `interval`, give or take a quarter.
+    /// Schedules the next exchange after `interval`, with up to 25 % of jitter either way.
     fn schedule(&mut self, cx: &mut Context<'_>, interval: Duration) {
         self.due = Some(cx.now + interval / 4 * 3 + jitter(cx.rng, interval / 2));
     }
 
-    /// Starts the exchanges of a node that has just met another member.
+    /// Starts the regular exchanges at the shortest interval, unless one is already scheduled.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         if self.due.is_none() {
             self.interval = cx.config.sync_interval_min;
@@ -114,7 +122,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Brings the next exchange near, with a member that is back: both sides have much news.
+    /// Schedules an exchange with the member `id` within `sync_interval_min`, because their tables
+    /// probably differ. Does nothing if a member is already chosen.
     pub(crate) fn soon_with(&mut self, cx: &mut Context<'_>, id: NodeId) {
         if self.hint.is_none() {
             self.hint = Some(id);
@@ -123,11 +132,11 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends what has taken too long, and begins the next exchange if it is time. Returns whether a
-    /// seed has not answered.
+    /// Fails the exchanges that have timed out, and begins the next regular one if it is due.
+    /// Returns whether an exchange with a seed timed out unanswered.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) -> bool {
         let (now, table) = (cx.now, cx.table);
-        // Older releases skip a short request, so its silence is no failure yet.
+        // Older releases ignore a short request, so repeat it in full before counting a failure.
         for unanswered in self.exchanges.iter_mut().filter(|it| it.is_short && it.ends <= now) {
             unanswered.is_short = false;
             unanswered.ask(cx);
@@ -147,7 +156,8 @@ impl AntiEntropy {
         has_seed_failed
     }
 
-    /// Whether the table is small, and the last exchanges have neither failed nor taught anything.
+    /// Returns whether a short digest is enough: the table is small, and recent exchanges have
+    /// neither failed nor changed it.
     fn is_at_rest(&self, cx: &Context<'_>) -> bool {
         self.interval == interval_max(cx)
             && self.retry == cx.config.sync_interval_min
@@ -155,7 +165,8 @@ impl AntiEntropy {
             && !is_large(cx.table)
     }
 
-    /// Asks `to` for what differs; a node that has no members yet, for everything.
+    /// Begins an exchange with `to`: requests the records that differ, or all if the node has no
+    /// members. Does nothing if one with that address is open, too many are, or the node has left.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, to: Destination) {
         self.begin_as(cx, to, false);
     }
@@ -180,23 +191,26 @@ impl AntiEntropy {
         cx.out.stats.syncs += 1;
     }
 
-    /// A dead member has answered a ping (§4.8.2). It may not have been able to say more: to one
-    /// that has moved since it last heard of it, an answer is no longer than the question (§4.6).
-    /// So the two exchange tables, over a stream, which proves where both are.
+    /// Begins an exchange with the member `id`, which is recorded as gone but has answered a ping
+    /// (§4.8.2).
+    ///
+    /// Its ack may have carried no refutation, because replies to an unverified address are limited
+    /// in length (§4.6). An exchange uses a stream, which verifies both addresses.
     pub(crate) fn begin_with_dead(&mut self, cx: &mut Context<'_>, id: NodeId) {
         if let Some(slot) = cx.table.find(id).filter(|&slot| !cx.table.get(slot).state.is_live()) {
             self.begin(cx, cx.table.destination(slot));
         }
     }
 
-    /// The answerer has sent its share. It has named members, which the same payload brings.
+    /// Schedules a new exchange with a random member within one `gossip_interval`, after a peer
+    /// answered that it is busy. The same payload names other members.
     pub(crate) fn ask_elsewhere(&mut self, cx: &mut Context<'_>) {
         self.interval = cx.config.sync_interval_min;
         self.due = Some(cx.now + jitter(cx.rng, cx.config.gossip_interval));
     }
 
-    /// Ends the exchanges that have failed. Returns whether one was with a seed where nobody has
-    /// answered.
+    /// Removes the exchanges for which `has_failed` holds, and schedules a retry if the peer is a
+    /// live member. Returns whether one was with a seed that never answered.
     fn fail(&mut self, cx: &mut Context<'_>, has_failed: impl Fn(&Exchange) -> bool) -> bool {
         let (mut is_seed, table) = (false, cx.table);
         while let Some(at) = self.exchanges.iter().position(&has_failed) {
@@ -205,11 +219,10 @@ impl AntiEntropy {
             is_seed |= failed.to.id.is_none();
             let peer = failed.to.id.and_then(|id| table.find(id));
             let is_in_view = peer.is_some_and(|slot| table.get(slot).state.is_live());
-            // An exchange with a seed that is away, or a dead member, was none of the regular ones:
-            // if its failure moved the next of those away, and seeds are tried more often than
-            // that is far, there would never be another.
+            // A failure with an absent seed or a dead member must not reschedule the regular
+            // exchange. Frequent tries of seeds would otherwise postpone it for ever.
             if is_in_view && !failed.is_joining && table.live_count() > 0 {
-                // Soon, but not again and again at a peer that never answers, as one that disputes
+                // Retry soon, but back off: a peer may never answer, for example if it disputes
                 // this node's id.
                 self.schedule(cx, self.retry);
                 self.retry = self.retry.saturating_mul(2).min(interval_max(cx));
@@ -218,25 +231,26 @@ impl AntiEntropy {
         is_seed
     }
 
-    /// Ends everything that waits for a stream to `to`. Returns whether `to` is a seed where nobody
-    /// has answered.
+    /// Cancels the transfers and fails the exchanges with `to`, whose stream has failed. Returns
+    /// whether `to` is a seed that never answered.
     pub(crate) fn stream_failed(&mut self, cx: &mut Context<'_>, to: Destination) -> bool {
         self.transfers.retain(|transfer| !transfer.to.is_place_of(&to));
         self.fail(cx, |exchange| exchange.to.is_place_of(&to))
     }
 
-    /// Removes and returns the exchange that `peer` answers, if there is one.
+    /// Removes and returns the open exchange `number`, if it was sent to `peer` or to an
+    /// unidentified seed.
     pub(crate) fn take(&mut self, number: u32, peer: NodeId) -> Option<Exchange> {
         Some(self.exchanges.swap_remove(self.find(number, peer)?))
     }
 
-    /// Gives up all exchanges. Returns with whom they were.
+    /// Cancels all open exchanges, and returns their peers.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = Destination> {
         self.exchanges.drain(..).map(|exchange| exchange.to)
     }
 
-    /// Whether `speaker` answers an exchange of this node: over a connection, as all answers come,
-    /// for in a datagram anybody can say so.
+    /// Returns whether `speaker` is answering this node's open exchange `number` over a connection.
+    /// A datagram does not count, because it can be forged.
     pub(crate) fn is_asked(&self, speaker: &Speaker, number: u32) -> bool {
         speaker.plane == Plane::Stream && self.find(number, speaker.run.id).is_some()
     }
@@ -247,7 +261,9 @@ impl AntiEntropy {
         })
     }
 
-    /// A chunk of the answer to `ours` has come, with records of `parts`.
+    /// Handles one chunk of the answer to the exchange `ours`, where `parts` are the differing
+    /// parts of the table. Awaits the next chunk, or after the last one queues the local records of
+    /// `parts` in return.
     pub(crate) fn answered(
         &mut self,
         cx: &mut Context<'_>,
@@ -257,13 +273,13 @@ impl AntiEntropy {
         is_last: bool,
     ) {
         if !is_last && !parts.is_empty() {
-            // More chunks come: they are awaited afresh, from the peer that is now known.
+            // More chunks follow: restart the timeout, and accept them only from this peer.
             let to = Destination { id: Some(speaker.run.id), ..ours.to };
             let ends = cx.now + cx.config.sync_timeout;
             return self.exchanges.push(Exchange { to, ends, is_short: false, ..ours });
         }
         self.ending = Some(ours.applied);
-        // The asker's side goes out once, when the answer is whole.
+        // The local records are sent once, when the answer is complete.
         if !parts.is_empty() && !ours.is_joining {
             let to = Asker { to: speaker.reply, exchange: ours.number };
             let (transfer, version_max) = (Transfer::reply(to, parts), ours.version);
@@ -271,10 +287,12 @@ impl AntiEntropy {
         }
     }
 
-    /// The payload has been read, and with it the end of an exchange, if it held one. What it
-    /// taught brings the next exchange near; one that taught nothing moves it away, up to the
-    /// scaled interval: the tables are equal, or differ in what no exchange settles (a rival, a
-    /// member that one of the two cannot reach).
+    /// Schedules the next exchange if the payload just read completed one; call it after every
+    /// payload.
+    ///
+    /// If the table changed during the exchange, the interval drops to its minimum. Otherwise it
+    /// doubles, up to `interval_max`: the tables are equal, or differ in a way that no exchange
+    /// settles, such as a rival or a member that only one side reaches.
     #[inline]
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
         let Some(applied) = self.ending.take() else { return };
@@ -289,29 +307,31 @@ impl AntiEntropy {
         }
     }
 
-    /// Returns the digest for the next question. Digests cover only live members, so a new node
-    /// sends one that differs in every bucket, and gets all tombstones (§4.7.2). A joiner gets them
-    /// anyway, and every bucket of a large table has live members.
+    /// Returns the bucket digests for the next request. Digests cover only live members, so a new
+    /// node inverts them to receive every bucket with its tombstones (§4.7.2). A joiner gets all
+    /// buckets anyway, and every bucket of a large table has live members.
     pub(crate) fn digest(&self, table: &Table, is_joining: bool) -> [u64; BUCKETS] {
         let wants_all = self.completed < WHOLE_EXCHANGES && !is_joining && !is_large(table);
         table.digest().map(|bucket| if wants_all { !bucket } else { bucket })
     }
 
-    /// Whether an unknown run is so old that the table which this node was given should have held
-    /// it. A host that was away may still report such a run long after its end (§4.9.13).
+    /// Returns whether a run that began at `epoch` is old enough that a completed exchange should
+    /// have listed it. If it is unknown, the claim may come from a suspended host long after the
+    /// run's end (§4.9.13).
     pub(crate) fn should_know(&self, table: &Table, epoch: Epoch) -> bool {
         let age = table.local().epoch.get().saturating_sub(epoch.get());
         self.completed > 0 && Duration::from_millis(age) > STALE_AFTER
     }
 
-    /// The finer digest that goes along with the next question, if differences are expected: the
-    /// last exchange has found some, or there was none yet.
+    /// Returns the finer digest to send with the next request. Returns `None` if the table is
+    /// small, or if the last exchange found no differences.
     pub(crate) fn finer_digest(&self, config: &Config, table: &Table) -> Option<Vec<u8>> {
         let is_wanted = self.interval == config.sync_interval_min;
         is_wanted.then(|| finer_digest(table)).flatten()
     }
 
-    /// Answers an asker, or sends it on to others if the node has sent its share.
+    /// Queues a transfer of `parts` of the table to `asker`. Replies SyncBusy instead if there are
+    /// records to send and the rate limit or `TRANSFERS_MAX` is reached.
     pub(crate) fn reply(&mut self, cx: &mut Context<'_>, asker: Asker, parts: Parts) {
         self.refill(cx.now, cx.config.sync_rate_max);
         let is_over = self.allowance <= 0 || self.transfers.len() >= TRANSFERS_MAX;
@@ -323,8 +343,9 @@ impl AntiEntropy {
         self.queue(Transfer::reply(asker, parts), cx.table);
     }
 
-    /// Sends everything to a claimant whose claim is decided. If `is_passed`, the run of its id
-    /// that is held here is over, and it learns which epoch it has to pass (§4.9.2).
+    /// Queues the whole table for `asker`, whose claim to its id has been decided, unless
+    /// `TRANSFERS_MAX` is reached. With `is_passed`, the recorded run of that id is sent as dead,
+    /// so that the asker moves to a later epoch (§4.9.2).
     pub(crate) fn reply_all(&mut self, asker: Asker, is_passed: bool, table: &Table) {
         if self.transfers.len() < TRANSFERS_MAX {
             let transfer = Transfer::reply(asker, Parts::ALL);
@@ -339,12 +360,13 @@ impl AntiEntropy {
         self.transfers.push_back(transfer);
     }
 
-    /// Whom the next chunk is for, if there is one.
+    /// Returns the recipient of the next table chunk, if a transfer is queued.
     pub(crate) fn next_receiver(&self) -> Option<Destination> {
         self.transfers.front().map(|transfer| transfer.to)
     }
 
-    /// Writes the next chunk of the first transfer behind the header in `buf`.
+    /// Appends the next chunk of the first queued transfer to the header in `buf`, and charges it
+    /// to the rate limit. An unfinished transfer moves to the back of the queue.
     pub(crate) fn write_chunk(&mut self, cx: &Context<'_>, buf: &mut Vec<u8>) {
         let Some(mut transfer) = self.transfers.pop_front() else { return };
         let Transfer { exchange, is_reply, .. } = transfer;
@@ -379,7 +401,7 @@ impl AntiEntropy {
     fn refill(&mut self, now: Instant, rate: u32) {
         let burst = i64::from(rate) * 2;
         let earned = u128::from(nanos(now.since(self.refilled))) * u128::from(rate) / 1_000_000_000;
-        // Fractions of a byte are not lost: time is only taken when it has earned something.
+        // Advance `refilled` only once a whole byte is earned, so that frequent calls still add up.
         if earned > 0 {
             self.allowance =
                 self.allowance.saturating_add(i64::try_from(earned).unwrap_or(burst)).min(burst);
@@ -388,23 +410,23 @@ impl AntiEntropy {
     }
 }
 
-/// An exchange this node began.
+/// An open table exchange that this node began.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Exchange {
     pub(crate) number: u32,
     pub(crate) to: Destination,
     pub(crate) ends: Instant,
-    /// The table version when it began: what was learnt since is not sent back.
+    /// The table version when the exchange began. Records changed since then are not sent back.
     pub(crate) version: u64,
-    /// Claims taken before it began, to find out whether it has taught anything.
+    /// `Stats::updates_applied` when the exchange began. A rise means that the table has changed.
     pub(crate) applied: u64,
     pub(crate) is_joining: bool,
-    /// Whether it waits for the first answer to a short digest (§4.7.3).
+    /// Whether the request carried only a short digest, and is still unanswered (§4.7.3).
     is_short: bool,
 }
 
 impl Exchange {
-    /// Sends the request, and starts the wait for its answer.
+    /// Sends the exchange's request, and starts its timeout.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let Self { number: exchange, is_joining, .. } = *self;
         let body = match self.is_short {
@@ -416,14 +438,14 @@ impl Exchange {
     }
 }
 
-/// Who asks for the table, and in which exchange of its own.
+/// A peer that has requested the member table: its reply address, and its number for the exchange.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker {
     pub(crate) to: Destination,
     pub(crate) exchange: u32,
 }
 
-/// A part of the table on its way to a peer.
+/// An outgoing transfer of table records to one peer, sent chunk by chunk.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: Destination,
@@ -433,12 +455,13 @@ pub(crate) struct Transfer {
     pub(crate) is_reply: bool,
     /// Records changed after this table version are left out.
     pub(crate) version_max: u64,
-    /// Whether the receiver has to pass the run of its id that is held here (§4.9.2).
+    /// Whether to send the recorded run of the receiver's id as dead, so that the receiver moves to
+    /// a later epoch (§4.9.2).
     pub(crate) is_passed: bool,
 }
 
 impl Transfer {
-    /// All that is in `parts`, for an asker.
+    /// Creates a transfer that answers `asker` with all records in `parts`.
     pub(crate) const fn reply(asker: Asker, parts: Parts) -> Self {
         Self {
             to: asker.to,
@@ -451,9 +474,8 @@ impl Transfer {
         }
     }
 
-    /// Writes the record under the cursor, if it is part of the transfer. If the held run of the
-    /// receiver's id is over, and the receiver has to pass it, the claim is that the run is dead
-    /// (§4.9.2).
+    /// Appends the record at the cursor to `buf`, if it belongs to the transfer. With `is_passed`,
+    /// the record of the receiver's own id is written as dead (§4.9.2).
     pub(crate) fn write_record(&self, cx: &Context<'_>, buf: &mut Vec<u8>) {
         let Some(record) = cx.table.try_get(self.cursor) else { return };
         let is_receiver = self.to.id == Some(record.id);

@@ -1,4 +1,5 @@
-//! Which parts of two tables differ, and so have to travel (`docs/protocol.md` §4.7.1).
+//! Finds the parts in which two member tables differ, and which must be sent (`docs/protocol.md`
+//! §4.7.1).
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -9,41 +10,44 @@ use crate::membership::table::{Table, bucket_of};
 use crate::rng::mix;
 use crate::wire::datagram::{BUCKETS, Digest};
 
-/// Members from which on a finer digest is worth its bytes: a bucket has two of them.
+/// The number of live members from which a finer digest is worth its bytes: two per bucket.
 const MEMBERS_MIN: usize = 2 * BUCKETS;
-/// Parts of a table at most: their digest takes half of a stream payload.
+/// The maximum number of finer parts of a table. Their digests then fill half a stream payload.
 const PARTS_MAX: usize = 4_096;
-/// Bytes of the digest of one part. Two that are equal by chance make no two tables equal: the
-/// bucket has a digest of its own.
+/// The length of one finer part's digest, in bytes. A collision hides no difference between tables,
+/// because the bucket has its own digest.
 const PART_LEN: usize = 4;
 
-/// The digest of another table: of its buckets, and of finer parts if the asker sent them.
+/// The digests of a peer's table: of its buckets, and of its finer parts (empty if the peer sent
+/// none).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Theirs<'a> {
     pub(crate) digest: Digest<'a>,
     pub(crate) finer: &'a [u8],
 }
 
-/// A share of the table: buckets, and of each of them only those finer parts that are named, if any
-/// are.
+/// A subset of the member table: a set of hash buckets, optionally narrowed to some of their finer
+/// parts.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts {
     buckets: u64,
-    /// One bit for each finer part.
+    /// A bit mask of the selected finer parts; `None` selects whole buckets.
     finer: Option<Arc<[u8]>>,
 }
 
 impl Parts {
-    /// The whole table.
+    /// The subset that selects the whole table.
     pub(crate) const ALL: Self = Self { buckets: u64::MAX, finer: None };
 
-    /// What a chunk names: a mask of buckets, and one of finer parts or nothing.
+    /// Builds the subset from the masks in a received chunk. Ignores a `finer` mask of invalid
+    /// length, such as an empty one.
     pub(crate) fn named(buckets: u64, finer: &[u8]) -> Self {
         let is_mask = is_count(finer.len() * 8);
         Self { buckets, finer: is_mask.then(|| finer.into()) }
     }
 
-    /// Where `table` and another one differ.
+    /// Returns the buckets and finer parts in which `table` differs from the peer's digests,
+    /// `theirs`.
     pub(crate) fn differing(theirs: Theirs<'_>, table: &Table) -> Self {
         let buckets = theirs.digest.differing(table.digest());
         let (digests, rest) = theirs.finer.as_chunks::<PART_LEN>();
@@ -58,7 +62,7 @@ impl Parts {
         let each = digests.len() / BUCKETS;
         for bucket in (0..BUCKETS).filter(|bucket| buckets >> bucket & 1 == 1) {
             let parts = bucket * each..(bucket + 1) * each;
-            // Equal by chance, but the bucket is not.
+            // The bucket differs, but the digests of its parts collide: select all its parts.
             if !parts.clone().any(|at| has_bit(&finer, at)) {
                 parts.for_each(|at| finer[at / 8] |= 1 << (at % 8));
             }
@@ -66,32 +70,33 @@ impl Parts {
         Self { buckets, finer: Some(finer.into()) }
     }
 
-    /// Whether nothing is in it.
+    /// Returns whether no bucket is selected.
     pub(crate) const fn is_empty(&self) -> bool {
         self.buckets == 0
     }
 
-    /// Whether the record of `id` is in it.
+    /// Returns whether the member `id` falls into the selected buckets and parts.
     pub(crate) fn has(&self, id: NodeId) -> bool {
         let is_in = |finer: &Arc<[u8]>| has_bit(finer, part_of(id, finer.len() * 8));
         self.buckets >> bucket_of(id) & 1 == 1 && self.finer.as_ref().is_none_or(is_in)
     }
 
-    /// The mask of buckets, and that of finer parts, empty if there is none.
+    /// Returns the bit masks of the buckets and of the finer parts. The second is empty if whole
+    /// buckets are selected.
     pub(crate) fn masks(&self) -> (u64, &[u8]) {
         (self.buckets, self.finer.as_deref().unwrap_or_default())
     }
 }
 
-/// The digest of finer parts of `table`, as it travels: about one part for each live member. `None`
-/// if the buckets are fine enough.
+/// Returns the encoded digests of the finer parts of `table`, about one part per live member.
+/// Returns `None` if the table is small enough for buckets alone.
 pub(crate) fn finer_digest(table: &Table) -> Option<Vec<u8>> {
     let count = (table.live_count() + 1).next_power_of_two().min(PARTS_MAX);
     let digests = is_large(table).then(|| digests_of(table, count))?;
     Some(digests.into_iter().flat_map(u32::to_le_bytes).collect())
 }
 
-/// Whether `table` has so many live members that a finer digest is worth its bytes.
+/// Returns whether `table` has enough live members that a finer digest is worth its bytes.
 pub(crate) fn is_large(table: &Table) -> bool {
     table.live_count() >= MEMBERS_MIN
 }
@@ -105,12 +110,14 @@ fn digests_of(table: &Table, count: usize) -> Vec<u32> {
     digests
 }
 
-/// Whether a table is cut into so many finer parts: each bucket into as many as any other.
+/// Returns whether `parts` is a valid number of finer parts: a power of two above `BUCKETS` and up
+/// to `PARTS_MAX`, so that all buckets divide equally.
 const fn is_count(parts: usize) -> bool {
     parts.is_power_of_two() && parts > BUCKETS && parts <= PARTS_MAX
 }
 
-/// The part of a member, of `count`: the bits behind those that pick its bucket pick a part of it.
+/// Returns the index of the finer part of `id`, among `count` parts. It is the high bits of the
+/// id's hash, so each part lies within one bucket.
 #[expect(clippy::cast_possible_truncation, reason = "it is less than `count`")]
 fn part_of(id: NodeId, count: usize) -> usize {
     (mix(id.get()) >> (u64::BITS - count.ilog2())) as usize
