@@ -1,9 +1,11 @@
-//! Whether this node's own link is bad (`docs/protocol.md` §4.16.1).
+//! The link check: measures whether the local node's own network link is bad (`docs/protocol.md`
+//! §4.16.1).
 //!
-//! An accusation says that one member did not get an answer. It does not say whose fault that is.
-//! So the node measures: it pings many members, and counts the answers. Rejected: to count
-//! accusations. In a network that loses two packets in five everywhere, members that are as well as
-//! all others are accused as often as one with a bad link in a good network.
+//! An accusation shows that one member got no answer, but not whose link is at fault. So the node
+//! pings many members, and counts the answers.
+//!
+//! Rejected alternative: counting accusations. With 40 % loss everywhere, an ordinary member is
+//! accused as often as a member with a bad link in a good network.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -14,43 +16,47 @@ use crate::id::NodeId;
 use crate::membership::Cause;
 use crate::time::Instant;
 
-/// Pings that are sent evenly, over the span of a check.
+/// The number of pings that are spread evenly over a link check.
 const EVEN: u32 = 80;
-/// Pings that are sent together at its end: if the link has become good a moment ago, they are
-/// answered.
+/// The number of pings sent together at the end of a link check. They detect a link that has just
+/// recovered.
 const LAST: u32 = 16;
-/// Pings of a check. A round trip succeeds once in 25 times where 80 % are lost each way, once in 4
-/// where half are, and once in 3 where 40 % are.
+/// The total number of pings in a link check. One in 25 is answered at 80 % loss each way, one in 4
+/// at 50 %, and one in 3 at 40 %.
 pub(crate) const PINGS: u32 = EVEN + LAST;
-/// Answers that show a good link: more than a tenth. Where 80 % are lost, a bad link passes once in
-/// 200 checks. Where half are, a good one fails once in 5,000, and where 40 % are, never.
+/// The number of acks that show a good link: over a tenth of the pings. At 80 % loss, a bad link
+/// passes once in 200 checks. A good one fails once in 5,000 at 50 % loss, and never at 40 %.
 pub(crate) const ANSWERS_GOOD: u32 = 10;
-/// Members that have to accuse the node. With fewer, the other one's link may be the bad one.
+/// The number of distinct accusers needed to judge the local link bad. A single accuser's own link
+/// may be the bad one.
 const ACCUSERS: usize = 2;
-/// Of so many others, at most one may have been accused by somebody else meanwhile. Where half of
-/// all packets are lost everywhere, four in five have been.
+/// The local link is judged bad only if at most one in this many other members was accused during
+/// the check. With 50 % loss everywhere, four in five are accused.
 const OTHERS_SHARE: usize = 4;
 
-/// A check that is under way.
+/// A running measurement of the local node's own link: it pings random members and counts their
+/// acks.
 #[derive(Debug)]
 pub(crate) struct LinkCheck {
     began: Instant,
     interval: Duration,
-    /// For how long the last pings may take to be answered.
+    /// The time to wait for acks after the last ping.
     wait: Duration,
     next_at: Instant,
     sent: u32,
     answered: u32,
-    /// The first members that accuse the node.
+    /// The first distinct members that accused the local node during the check, up to `ACCUSERS`.
     accusers: SmallVec<[NodeId; ACCUSERS]>,
-    /// Others that are accused, and not by this node.
+    /// The other members that third nodes accused during the check.
     others: BTreeSet<NodeId>,
-    /// Whether a datagram has come from a member in the middle of the check.
+    /// Whether a member's datagram arrived in the middle half of the check, so the node is not
+    /// simply cut off.
     is_in_touch: bool,
 }
 
 impl LinkCheck {
-    /// A check that begins at `now`, takes `span`, and waits for so long for the last answers.
+    /// Creates a check that spreads its pings over `span` from `now`, and then allows `wait` for
+    /// the last acks.
     pub(crate) fn new(now: Instant, span: Duration, wait: Duration) -> Self {
         Self {
             began: now,
@@ -65,12 +71,13 @@ impl LinkCheck {
         }
     }
 
-    /// When the next ping is sent, or the check ends.
+    /// Returns the time of the next ping, or of the check's end.
     pub(crate) const fn due(&self) -> Instant {
         self.next_at
     }
 
-    /// Whether another ping is to be sent now. If not, the check is over.
+    /// Counts one more ping, schedules the next, and returns `true`: the caller sends the ping.
+    /// Returns `false` if all pings have been sent, so the check is over.
     pub(crate) fn goes_on(&mut self, now: Instant) -> bool {
         if self.sent == PINGS {
             return false;
@@ -84,19 +91,19 @@ impl LinkCheck {
         true
     }
 
-    /// A ping was answered. It counts if it was `sent` for this check, and not for an earlier one.
-    /// Returns whether the link is good.
+    /// Counts the ack of a ping sent at `sent`, unless that was before this check began. Returns
+    /// whether enough acks have arrived to show a good link.
     pub(crate) fn answered(&mut self, sent: Instant) -> bool {
         self.answered += u32::from(sent >= self.began);
         self.answered >= ANSWERS_GOOD
     }
 
-    /// A datagram has come from a member.
+    /// Records a datagram from a member, if it arrives in the middle half of the check.
     pub(crate) const fn heard(&mut self) {
         self.is_in_touch |= self.sent > EVEN / 4 && self.sent <= EVEN / 4 * 3;
     }
 
-    /// These members accuse the node.
+    /// Records `accusers` as accusing the local node, up to `ACCUSERS` distinct members.
     pub(crate) fn accused(&mut self, accusers: &[NodeId]) {
         for &accuser in accusers {
             if self.accusers.len() < ACCUSERS && !self.accusers.contains(&accuser) {
@@ -105,15 +112,17 @@ impl LinkCheck {
         }
     }
 
-    /// Somebody else accuses `id`, another one of `members`.
+    /// Records that a third node accuses the member `id`. `members` is the cluster's size, which
+    /// bounds the set.
     pub(crate) fn other_accused(&mut self, id: NodeId, members: usize) {
-        // One more than are allowed says enough.
+        // One entry over the limit is enough to decide the verdict.
         if self.others.len() <= others_max(members) {
             self.others.insert(id);
         }
     }
 
-    /// What is wrong with the link, now that the check is over; `None` if that is not certain.
+    /// Returns the fault of the local link after the check: `OneWay` without any ack, and otherwise
+    /// `Lossy`. Returns `None` if the link is good or the fault may lie elsewhere.
     pub(crate) fn verdict(&self, members: usize) -> Option<Cause> {
         let is_certain = self.answered < ANSWERS_GOOD
             && self.accusers.len() == ACCUSERS
@@ -124,7 +133,8 @@ impl LinkCheck {
     }
 }
 
-/// How many others may be accused at most, in a cluster of `members`.
+/// Returns how many other members may be accused, in a cluster of `members`, before the fault
+/// counts as network-wide.
 const fn others_max(members: usize) -> usize {
     members.saturating_sub(1) / OTHERS_SHARE
 }

@@ -1,4 +1,5 @@
-//! Whether this node's link is good enough for a member (`docs/protocol.md` §4.16).
+//! Quarantine: a node with a bad network link declares itself dead until the link is good again
+//! (`docs/protocol.md` §4.16).
 //!
 //! ```text
 //!          accused, and few pings answered; dead after silence, again
@@ -7,9 +8,11 @@
 //!    └────── 30 probes in a row answered, after each time twice as many ─────┘
 //! ```
 //!
-//! The node judges itself: it alone can measure its link to everybody. Rejected: the others count
-//! its refutations, and keep it out. They miss different ones, so their views would differ, and a
-//! claim that holds against the member's own word is none that can be merged.
+//! The node judges itself, because only it can measure its link to all members.
+//!
+//! Rejected alternative: the others count its refutations, and keep it out. Each would miss
+//! different ones, so their views would differ. And a claim that overrides the member's own could
+//! not be merged.
 
 pub(super) mod link;
 #[cfg(test)]
@@ -28,83 +31,90 @@ use crate::membership::{Cause, Config, Planes};
 use crate::time::Instant;
 use crate::wire::update::Update;
 
-/// Members without which nobody can say whose link is bad.
+/// The smallest cluster in which a node can tell whether its own link or a peer's is bad.
 const MEMBERS_MIN: usize = 3;
-/// Members that have to agree that the node is dead. In a network that has fallen apart into single
-/// nodes no death has two observers.
+/// The number of observers that the node's reported death must name to cause a quarantine. If the
+/// network has split into single nodes, no death has two.
 const WITNESSES: usize = 2;
-/// A node that dies twice within so many probe intervals is flapping.
+/// The window, in probe intervals, within which a second death of the node counts as flapping.
 const FLAPS_WITHIN: u32 = 300;
-/// Probes in a row that have to be answered before a node comes back. More than fit into the good
-/// half of a link that is bad for 20 s in every 40.
+/// The number of consecutive answered probes that end a first quarantine. It is more than fit into
+/// the good half of a link that is bad for 20 s in every 40.
 const ANSWERS: u32 = 30;
-/// How often that number is doubled at most: 960 probes are 16 minutes in the preset `lan`.
+/// The maximum number of times that repeated quarantines double `ANSWERS`. The resulting 960 probes
+/// take 16 minutes in the preset `lan`.
 const DOUBLINGS_MAX: u32 = 5;
-/// A node that has heard nobody for so many probe intervals tries whether its link is good again.
+/// The number of probe intervals without hearing any member after which a node ends its quarantine,
+/// to try its link again.
 const SILENCE_MAX: u32 = ANSWERS << DOUBLINGS_MAX;
-/// After so many probe intervals as a member the number is the first one again.
+/// The number of probe intervals outside quarantine after which the required answers reset to
+/// `ANSWERS`.
 const FORGIVEN_AFTER: u32 = 3_600;
 
-/// What the time is, how large the cluster, and how long things take in it.
+/// The current time, cluster size and timeouts, passed with each input to `Fitness`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FitnessInputs {
     pub(crate) now: Instant,
-    /// Live members, the node itself included.
+    /// The number of live members, including the local node.
     pub(crate) members: usize,
     pub(crate) probe_interval: Duration,
-    /// The shortest suspicion.
+    /// The minimum duration of a suspicion.
     pub(crate) suspicion_min: Duration,
     pub(crate) probe_timeout_min: Duration,
     pub(crate) pause_forgiven: Duration,
 }
 
-/// What is to be done now.
+/// The action that `Fitness` requests when its timer is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Ping a random member.
+    /// Ping a random member, as part of the link check.
     Ping,
-    /// The node's link is bad: it goes into quarantine.
+    /// Enter quarantine for this cause, because the node's link is bad.
     Withdraw(Cause),
-    /// There is no cluster left to stay out of.
+    /// End the quarantine, because no member is left that could answer the node's probes.
     ComeBack,
 }
 
-/// What a node knows of its link, and its quarantine.
+/// The local node's judgement of its own network link, and the state of its quarantine (a voluntary
+/// absence from the cluster).
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     check: Option<Box<LinkCheck>>,
-    /// When a payload of a member came last.
+    /// The arrival time of the last payload from any known member, live or not.
     heard: Option<Instant>,
-    /// When the last long silence was over.
+    /// The time at which the last silence of at least `pause_forgiven` ended.
     silent_until: Option<Instant>,
-    /// When the node has last heard that it had died in silence.
+    /// The last time that the node learnt, after a silence, that others had declared it dead.
     died: Option<Instant>,
-    /// Probes that are still to be answered in a row.
+    /// The number of consecutive answered probes still needed to end the quarantine; `None` outside
+    /// quarantine.
     missing: Option<u32>,
-    /// How many probes they are in this quarantine, or were in the last one.
+    /// The total number of consecutive answered probes that the current or last quarantine
+    /// requires.
     wanted: u32,
-    /// When the last quarantine ended.
+    /// The time at which the last quarantine ended.
     ended: Option<Instant>,
-    /// When a payload of a member that is alive came last; without one, since when the node waits
-    /// for it.
+    /// The arrival time of the last payload from a live member. If none has arrived, the time at
+    /// which the node began to wait for one.
     heard_live: Option<Instant>,
-    /// When a quarantine may end because no live member has been heard.
+    /// The next time to check whether the quarantine should end because no live member is heard.
     missed_at: Option<Instant>,
 }
 
 impl Fitness {
-    /// Whether the node is in quarantine.
+    /// Returns whether the node is in quarantine.
     pub(crate) const fn is_in_quarantine(&self) -> bool {
         self.missing.is_some()
     }
 
-    /// When [`next`](Self::next) is wanted.
+    /// Returns the time at which [`next`](Self::next) must be called.
     #[inline]
     pub(crate) fn due(&self) -> Option<Instant> {
         self.check.as_ref().map(|check| check.due()).or(self.missed_at)
     }
 
-    /// What is due now.
+    /// Handles the due timer: advances or finishes the link check, or tests whether the quarantine
+    /// should end. Returns the action to take, if any.
     pub(crate) fn next(&mut self, inputs: FitnessInputs) -> Option<Step> {
         if let Some(check) = &mut self.check {
             if inputs.members >= MEMBERS_MIN && check.goes_on(inputs.now) {
@@ -117,8 +127,8 @@ impl Fitness {
         self.is_left_alone(inputs).then_some(Step::ComeBack)
     }
 
-    /// Whether there is no cluster left whose members could answer (§4.16.3). If not, it is asked
-    /// again later.
+    /// Returns whether the quarantine should end because no live member is left to answer probes
+    /// (§4.16.3). If the test was due, schedules the next one.
     fn is_left_alone(&mut self, inputs: FitnessInputs) -> bool {
         if self.missed_at.is_none_or(|at| inputs.now < at) {
             return false;
@@ -134,7 +144,8 @@ impl Fitness {
         inputs.members == 1 || self.heard > self.heard_live || silence >= long
     }
 
-    /// A payload of a member has been read; `is_live` says whether the member is alive.
+    /// Records that a payload from a known member has arrived. `is_live` says whether the table has
+    /// that member as alive or suspect.
     #[inline]
     pub(crate) fn heard(
         &mut self,
@@ -159,14 +170,15 @@ impl Fitness {
         self.heard.is_some_and(|heard| now.since(heard) >= pause_forgiven)
     }
 
-    /// Whether the node had heard nothing for a long time until a moment ago: it may hear of others
-    /// before it hears of itself.
+    /// Returns whether the node is in a long silence, or one ended within the last probe interval.
+    /// That margin is needed because other payloads may arrive before the news of its own death.
     pub(crate) fn was_silent(&self, inputs: FitnessInputs) -> bool {
         self.is_silent(inputs.now, inputs.pause_forgiven)
             || self.silent_until.is_some_and(|at| inputs.now.since(at) < inputs.probe_interval)
     }
 
-    /// These members accuse the node, and `is_news` says whether it has to refute that.
+    /// Records that `accusers` accuse the local node. Starts a link check if `is_news`, which means
+    /// that the node must refute the accusation.
     pub(crate) fn accused(&mut self, inputs: FitnessInputs, is_news: bool, accusers: &[NodeId]) {
         if is_news {
             self.check_link(inputs);
@@ -184,24 +196,29 @@ impl Fitness {
         }
     }
 
-    /// Somebody else accuses `id`, another one of `members`.
+    /// Records in the running link check that a third node accuses the member `id`. `members` is
+    /// the cluster's size.
     pub(crate) fn other_accused(&mut self, id: NodeId, members: usize) {
         if let Some(check) = &mut self.check {
             check.other_accused(id, members);
         }
     }
 
-    /// A ping of a check was answered, which was `sent` then.
+    /// Counts the ack of a link check's ping that was sent at `sent`. Ends the check once enough
+    /// acks show a good link.
     pub(crate) fn acked(&mut self, sent: Instant) {
         self.check.take_if(|check| check.answered(sent));
     }
 
-    /// The node was asleep: neither silence nor missing answers say anything about its link.
+    /// Discards the link check and the record of silence after a pause of the local node, because
+    /// they say nothing about its link.
     pub(crate) fn excuse(&mut self) {
         (self.check, self.silent_until, self.heard, self.heard_live) = (None, None, None, None);
     }
 
-    /// Why the node goes into quarantine when it hears that it has died, if it does (§4.16.2).
+    /// Handles the news that `observers` have declared the local node dead. Returns the cause for a
+    /// quarantine if the death followed a silence and was one-way or repeated, and otherwise `None`
+    /// (§4.16.2).
     pub(crate) fn judge_death(
         &mut self,
         inputs: FitnessInputs,
@@ -219,7 +236,8 @@ impl Fitness {
         before.filter(|&at| inputs.now.since(at) < within).map(|_| Cause::Flapping)
     }
 
-    /// A quarantine begins (§4.16.3).
+    /// Starts a quarantine, and sets the number of answered probes that end it. The number doubles
+    /// if the last quarantine was recent (§4.16.3).
     pub(crate) fn begin(&mut self, inputs: FitnessInputs) {
         let forgiven = inputs.probe_interval * FORGIVEN_AFTER;
         let is_again = self.ended.is_some_and(|ended| inputs.now.since(ended) < forgiven);
@@ -230,16 +248,18 @@ impl Fitness {
         self.missed_at = Some(inputs.now + inputs.probe_interval * ANSWERS);
     }
 
-    /// A probe of this node was answered. Whether its quarantine is over with that.
+    /// Counts an answered probe. Returns whether it was the last one needed to end the quarantine.
     pub(crate) fn answered(&mut self) -> bool {
         let Some(missing) = &mut self.missing else { return false };
         *missing -= 1;
         *missing == 0
     }
 
-    /// A probe of this node was not answered, which began at `since`. In quarantine the count
-    /// begins anew. Else the link is checked, unless the node has heard nothing meanwhile: its
-    /// pings would keep others from accusing it, who alone know that it is heard (§4.3.6).
+    /// Handles a failed probe that began at `since`. In quarantine, restarts the count of answered
+    /// probes. Otherwise starts a link check, if a member was heard since then.
+    ///
+    /// A node that hears nothing must not check: its pings would keep the others from accusing it,
+    /// and only they know that it is heard (§4.3.6).
     pub(crate) fn missed(&mut self, inputs: FitnessInputs, since: Instant) {
         if let Some(missing) = &mut self.missing {
             *missing = self.wanted;
@@ -248,7 +268,7 @@ impl Fitness {
         }
     }
 
-    /// The quarantine is over.
+    /// Ends the quarantine, and records when.
     pub(crate) fn end(&mut self, now: Instant) {
         (self.missing, self.missed_at, self.ended) = (None, None, Some(now));
     }
@@ -267,13 +287,15 @@ impl FitnessInputs {
     }
 }
 
-/// Whether this node may go into quarantine at all (§4.16.4).
+/// Returns whether the node may enter quarantine: the option is on, datagrams are enabled, and the
+/// node has not left (§4.16.4).
 pub(crate) fn judges_itself(config: &Config, claims: &Claims) -> bool {
     config.quarantine && config.planes == Planes::Both && !claims.table().has_left()
 }
 
 impl Fitness {
-    /// Another member is accused, so this node is not the only one with trouble.
+    /// Records in the link check that `update` accuses another member, unless the local node is
+    /// among the accusers. Many such claims show that the fault is not local.
     pub(crate) fn hear_of_suspect(&mut self, claims: &Claims, update: &Update<'_>) {
         let own = claims.table().local().id;
         if update.id != own && !update.accusers.is_empty() && !update.accusers.contains(&own) {
@@ -281,10 +303,11 @@ impl Fitness {
         }
     }
 
-    /// A payload has been read.
+    /// Records a payload from `speaker` as a sign that the link works, if it is a known member at a
+    /// verified address.
     #[inline]
     pub(crate) fn hear_of_member(&mut self, cx: &Context<'_>, speaker: &Speaker) {
-        // It may have made its own record forgotten.
+        // Look the slot up again: the payload may have removed the sender's record.
         if speaker.is_proven
             && speaker.slot.is_some()
             && let Some(slot) = cx.table.find_from(speaker.slot, speaker.run.id)
@@ -294,7 +317,7 @@ impl Fitness {
         }
     }
 
-    /// A probe of this node that began at `since` was not answered.
+    /// Passes a failed probe that began at `since` to `missed`, if quarantine is enabled.
     pub(crate) fn probe_missed(&mut self, cx: &Context<'_>, since: Instant) {
         if judges_itself(cx.config, cx.claims) {
             self.missed(FitnessInputs::of(cx.now, cx.config, cx.claims), since);
