@@ -1,9 +1,11 @@
-//! Going in good order (`docs/protocol.md` §4.11).
+//! Leaving the cluster gracefully (`docs/protocol.md` §4.11).
 //!
-//! The node says that it has left, to more members in each round, until enough members that stay
-//! have acknowledged: each of them notifies the rest. A member that leaves later passes the recent
-//! departures on with its own. The node answers pings meanwhile, so nobody suspects it, and
-//! afterwards only the farewells of others.
+//! The node sends Leave messages, to more members in each round, until enough staying members have
+//! acknowledged. Those gossip the news to the rest. A member that leaves later forwards the recent
+//! departures with its own.
+//!
+//! During this *farewell* the node answers pings, so that it is not suspected. Afterwards it
+//! answers only the Leave messages of others.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +31,7 @@ use crate::time::Instant;
 use crate::wire::Reader;
 use crate::wire::datagram::{self, Message, NACK_LEN, Next, Run};
 
-/// Why a member was not evicted; nothing has changed.
+/// The reason why a member was not evicted. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvictError {
@@ -41,24 +43,26 @@ pub enum EvictError {
     HasLeft,
 }
 
-/// The farewell that is under way.
+/// The state of a running leave: the rounds of Leave messages sent, and the acks received.
 #[derive(Debug, Default)]
 struct Farewell {
     seq: u32,
-    /// Acknowledgements that are enough, however many members are there.
+    /// The number of acks that completes the leave. Fewer are needed if fewer members remain.
     needed_max: usize,
-    /// Members that have acknowledged, and are not known to leave themselves.
+    /// The members that have acknowledged the leave, and are not known to be leaving too.
     acked: SmallVec<[NodeId; 4]>,
-    /// Members to which the farewell has gone over a connection, too, and that have not answered.
+    /// The members that were also sent the Leave over a connection, and whose hosts have not
+    /// refused it.
     dialled: BTreeSet<NodeId>,
-    /// Members whose hosts refuse connections: their processes have ended.
+    /// The members whose hosts refused a connection. Their processes have ended, so they are not
+    /// awaited.
     refused: BTreeSet<NodeId>,
-    /// Where the search for the next member to dial goes on.
+    /// The table slot after which the search for the next member to dial resumes.
     cursor: Slot,
-    /// Nodes whose acks are awaited in any case, each with the number of the farewell to it: seeds
-    /// that may let the node in yet, or members that take over its broadcasts.
+    /// The nodes whose acks are required in any case, each with the sequence number of its Leave.
+    /// They are seeds that may still admit this node, or members that take over its broadcasts.
     awaited: Vec<(u32, Destination)>,
-    /// The number of rounds that were sent.
+    /// The number of rounds of Leave messages sent so far.
     rounds: u32,
     next_at: Instant,
     ends: Instant,
@@ -69,16 +73,17 @@ fn send_leave(to: Destination, plane: Plane, seq: u32, out: &mut Outbox) {
     out.send(Intent { to, plane, body, peer: None, has_own_claim: true, carries_rumors: true });
 }
 
-/// Members that one round goes to at most. The rounds within `leave_timeout` then find the few that
-/// stay among 1,000 that leave.
+/// The maximum number of members that one round of Leave messages goes to. The rounds within
+/// `leave_timeout` then find the few staying members among 1,000 that leave.
 const ROUND_MAX: usize = 64;
 
-/// Departures that fit one datagram beside a Leave and the longest own record.
+/// The number of records of left members that fit into one datagram, after a Leave and the longest
+/// local record.
 const DEPARTURES_PER_DATAGRAM: usize = 16;
 
-/// Returns the members that have left a moment ago, the latest first. Their departures go along
-/// with a Leave and its ack, because this node may be the only one that knows of them
-/// (`docs/protocol.md` §4.11.6).
+/// Returns the members that left within the last `leave_timeout`, latest first. Their records are
+/// attached to each Leave and its ack, because no other node may know of them (`docs/protocol.md`
+/// §4.11.6).
 pub(crate) fn departures<'a>(
     table: &'a Table,
     now: Instant,
@@ -89,14 +94,16 @@ pub(crate) fn departures<'a>(
     recent.map(|(_, slot)| slot).filter(|&slot| table.get(slot).state == State::Left)
 }
 
-/// Members that take over the broadcasts of a leaving node: one of them may be gone or leave, too.
+/// The number of members that take over a leaving node's unsent broadcasts. One alone may be gone
+/// or leaving too.
 const HEIRS: usize = 2;
 
-/// Broadcasts in one payload of a hand-over. The factor leaves room for their headers.
+/// The number of broadcasts per payload when a leaving node hands them over. The factor 2 leaves
+/// space for their headers.
 const BROADCASTS_PER_PAYLOAD: usize = STREAM_LEN_MAX / (2 * BROADCAST_LEN_MAX);
 
-/// Sends the broadcasts that have not been sent yet over connections, and returns to whom
-/// (`docs/protocol.md` §4.11.4).
+/// Sends the node's unsent broadcasts over connections to up to `HEIRS` random members, which relay
+/// them. Returns those members (`docs/protocol.md` §4.11.4).
 fn hand_over(cx: &mut Context<'_>) -> Vec<Destination> {
     let unsent: Vec<_> = cx.claims.unsent_broadcasts().take(BROADCASTS_MAX).cloned().collect();
     if unsent.is_empty() {
@@ -117,12 +124,14 @@ fn is_live(table: &Table, id: NodeId) -> bool {
 }
 
 impl Farewell {
-    /// Whether the member needs no further farewell.
+    /// Returns whether the member `id` has acknowledged the leave or refused a connection, so it
+    /// needs no further Leave.
     fn is_settled(&self, id: NodeId) -> bool {
         self.acked.contains(&id) || self.refused.contains(&id)
     }
 
-    /// Whether an awaited node may still answer. One that has left or died meanwhile will not.
+    /// Returns whether any node in `awaited` may still acknowledge: it is not known to have left or
+    /// died.
     fn awaits_anybody(&self, table: &Table) -> bool {
         self.awaited.iter().any(|(_, awaited)| {
             let slot = awaited.id.and_then(|id| table.find(id));
@@ -130,8 +139,8 @@ impl Farewell {
         })
     }
 
-    /// Acknowledgements that are wanted: of as many as are still there, and no more than are
-    /// enough.
+    /// Returns the total number of acks that complete the leave: `needed_max`, or fewer if not
+    /// enough live members remain to answer.
     fn needed(&self, table: &Table) -> usize {
         let settled =
             self.acked.iter().chain(&self.refused).filter(|&&id| is_live(table, id)).count();
@@ -139,8 +148,9 @@ impl Farewell {
         self.needed_max.min(self.acked.len() + unsettled)
     }
 
-    /// Notifies the next member over a connection (`docs/protocol.md` §4.11.1). A host that refuses
-    /// it says that its process has ended, and that nobody is there to be waited for.
+    /// Sends the Leave over a connection to the next live member that has neither answered nor been
+    /// dialled (`docs/protocol.md` §4.11.1). A refused connection shows that the member has ended,
+    /// and need not be awaited.
     fn dial(&mut self, cx: &mut Context<'_>) {
         let (table, end) = (cx.table, cx.table.slots_end());
         for _ in LOCAL..end {
@@ -155,10 +165,11 @@ impl Farewell {
     }
 }
 
-/// How a node leaves: the farewell, while one is under way.
+/// The local node's departure from the cluster: the running leave, if any, and whether the node was
+/// evicted.
 #[derive(Debug, Default)]
 pub(crate) struct Leave {
-    /// Whether the run has ended because it was evicted.
+    /// Whether the local node was evicted.
     pub(crate) is_evicted: bool,
     running: Option<Farewell>,
 }
@@ -168,21 +179,23 @@ impl Leave {
         self.running.as_ref().map(|farewell| farewell.next_at.min(farewell.ends))
     }
 
-    /// Whether a farewell is under way.
+    /// Returns whether the node is still announcing its leave and waiting for acks.
     #[inline]
     pub(crate) const fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
-    /// The run was evicted, so it says no farewell.
+    /// Records that the node was evicted, and cancels any running leave.
     pub(crate) fn evicted(&mut self) {
         self.running = None;
         self.is_evicted = true;
     }
 
-    /// Begins the farewell. A node that has no members yet says goodbye to the seeds that it has
-    /// asked for the table: they may have let it in (`docs/protocol.md` §4.11.3).
-    /// One that is cut off sends a single round and waits for nobody (§4.11.7).
+    /// Starts the leave, and sends the first Leave messages.
+    ///
+    /// A node without members sends them to the seeds that it has asked for the table, which may
+    /// have admitted it (`docs/protocol.md` §4.11.3). A node that is cut off sends one round, and
+    /// completes at once (§4.11.7).
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy, is_cut_off: bool) {
         let (config, is_joined) = (cx.config, cx.table.live_count() > 0);
         let seq = cx.out.next_seq();
@@ -193,8 +206,8 @@ impl Leave {
             (seq, to)
         };
         let awaited = awaited.into_iter().map(part).collect();
-        // Whoever takes as long to answer as one to be suspected is not waited for: what was asked
-        // of it and the farewell go over one connection, so it gets both or neither.
+        // Wait for a seed only as long as a probe would. The table request and the Leave share one
+        // connection, so the seed gets both or neither.
         let wait = if is_joined { config.leave_timeout } else { config.probe_interval };
         self.running = Some(Farewell {
             seq,
@@ -213,7 +226,7 @@ impl Leave {
         }
     }
 
-    /// Notifies some more members, or ends the farewell.
+    /// Sends the next round of Leave messages, or completes the leave if its deadline has passed.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         let Some(farewell) = &mut self.running else { return };
         if farewell.ends <= cx.now {
@@ -228,8 +241,8 @@ impl Leave {
         let wanted = farewell.needed_max.saturating_sub(farewell.acked.len());
         let departed = departures(cx.table, cx.now, cx.config).nth(DEPARTURES_PER_DATAGRAM);
         let plane = if departed.is_some() { Plane::Stream } else { cx.out.certified.plane() };
-        // Each round is twice as wide as the last, because most members may be leaving, too. Those
-        // that have acknowledged are asked again, and name the departures that they know by now.
+        // Each round goes to twice as many members, because most may be leaving too. Members that
+        // have acknowledged are asked again, and report the departures that they have learnt since.
         let count = ((wanted + cx.config.gossip_fanout) << round.min(6)).min(ROUND_MAX);
         for slot in cx.table.draw_live(cx.rng, count, LOCAL) {
             if !farewell.refused.contains(&cx.table.get(slot).id) {
@@ -241,7 +254,8 @@ impl Leave {
         }
     }
 
-    /// The host at `addr` refuses connections: a farewell to whoever was there is settled.
+    /// Stops waiting for an ack from `addr`, whose host refused a connection, and dials another
+    /// member instead. Completes the leave if nothing else is awaited.
     pub(crate) fn refused(&mut self, cx: &mut Context<'_>, addr: SocketAddr) {
         let (Some(farewell), table) = (&mut self.running, cx.table) else { return };
         farewell.awaited.retain(|(_, awaited)| awaited.addr != addr);
@@ -254,8 +268,9 @@ impl Leave {
         self.review(cx);
     }
 
-    /// Counts an acknowledgement of the farewell, and returns whether it was one. The rest of its
-    /// payload may say that the sender leaves, so [`review`](Self::review) follows that.
+    /// Records an ack if it answers this node's Leave, and returns whether it does. Call
+    /// [`review`](Self::review) only after the whole payload, which may show that the sender is
+    /// leaving too.
     pub(crate) fn acked(&mut self, cx: &Context<'_>, from: NodeId, seq: u32, subject: Run) -> bool {
         let Some(farewell) = &mut self.running else { return false };
         let awaited = farewell.awaited.iter().position(|&(number, _)| number == seq);
@@ -270,11 +285,12 @@ impl Leave {
         true
     }
 
-    /// Ends the farewell if nobody is left who has to be notified.
+    /// Completes the leave if enough staying members have acknowledged it, and no required ack is
+    /// outstanding.
     #[inline(always)]
     pub(crate) fn review(&mut self, cx: &mut Context<'_>) {
         let Some(farewell) = &mut self.running else { return };
-        // A member that leaves may end before it has passed the news on (§4.11.2).
+        // Discard the acks of leaving members, which may end before they gossip the news (§4.11.2).
         farewell.acked.retain(|id| is_live(cx.table, *id));
         if !farewell.awaits_anybody(cx.table) && farewell.acked.len() >= farewell.needed(cx.table) {
             self.end(cx);
@@ -292,16 +308,18 @@ impl Leave {
     }
 }
 
-/// A member says goodbye; its departure stands beside this message in the same payload.
+/// Acknowledges the Leave `seq` of `speaker`, or counts it as misdirected if the sender is not
+/// trusted. The claim that the sender has left is a separate message in the same payload.
 pub(crate) fn acknowledge(
     cx: &mut Context<'_>,
     addresses: &mut Addresses,
     speaker: &Speaker,
     seq: u32,
 ) {
-    // A stranger has nothing to leave, unless it is a member that is not known here yet.
+    // A non-member cannot leave. But a sender over a connection may be a member not yet known here.
     let is_member = speaker.plane == Plane::Stream || cx.table.find_run(speaker.run).is_some();
-    // §4.9.12: a departure in a datagram was not believed, and comes again over a connection.
+    // §4.9.12: with certificates, a departure in a datagram is refused and resent over a
+    // connection.
     let is_heard = speaker.plane == Plane::Stream || cx.out.certified != Certified::All;
     if !is_member || !is_heard || !addresses.take_answer(speaker, NACK_LEN) {
         cx.out.stats.misdirected += 1;
@@ -317,13 +335,14 @@ pub(crate) fn acknowledge(
             Body::AckFor { seq, subject }
         },
         peer: None,
-        // `docs/protocol.md` §4.11.2: of two that leave together none waits for the other.
+        // `docs/protocol.md` §4.11.2: two nodes that leave together must not wait for each other.
         has_own_claim: cx.table.has_left() && speaker.is_proven,
         carries_rumors: false,
     });
 }
 
-/// Reads a payload after this node has left. Others that leave as well may wait for its word.
+/// Handles a payload after this node's leave is complete: acknowledges its first Leave message, and
+/// ignores the rest. Other leaving nodes may be waiting for that ack.
 pub(crate) fn answer_farewells(
     cx: &mut Context<'_>,
     addresses: &mut Addresses,
