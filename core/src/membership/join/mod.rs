@@ -1,12 +1,12 @@
-//! Finding the cluster, and finding it again (`docs/protocol.md` §4.8).
+//! Joining the cluster through seeds, and rejoining it after a partition (`docs/protocol.md` §4.8).
 //!
 //! ```text
 //! round ──> names are looked up ──> addresses ──> tries, a few at once ──> the next round
 //! ```
 //!
-//! Rounds go on for as long as the node runs: with a growing wait while it is alone, at a slow and
-//! steady rate afterwards. Dead members are pinged, ever more rarely. So the sides of a partition find
-//! each other with no help.
+//! Rounds repeat for as long as the node runs: with backoff while it is alone, and at a slow,
+//! steady rate afterwards. Dead members are pinged too, less and less often. So the sides of a
+//! partition find each other without help.
 
 pub(super) mod reconnect;
 #[cfg(test)]
@@ -28,48 +28,51 @@ use crate::membership::types::config::{Config, SEED_TRIES_MAX, SEED_TRY_INTERVAL
 use crate::membership::types::since::jitter;
 use crate::time::Instant;
 
-/// Members of a cluster that share one look-up in each `seed_interval`.
+/// The approximate number of seed lookups that a whole cluster makes per `seed_interval`. In a
+/// cluster with more members than this, each node looks up less often.
 const LOOKUP_SHARERS: u32 = 8;
 
-/// What is known of the address of a seed.
+/// The state of the join attempts at one seed address.
 #[derive(Clone, Copy, Debug)]
 struct Seed {
-    /// Who answered there last.
+    /// The id of the node that last answered at this address.
     id: Option<NodeId>,
-    /// Which of the node's tries was the last one when it was tried, or seen in the view; 0: it was
-    /// neither yet.
+    /// The count of the node's tries when this address was last tried or found to be a live
+    /// member's; 0 if never. The lowest goes next.
     tried: u64,
-    /// The round in which it was tried, or seen in the view.
+    /// The last round in which this address was tried or found to be a live member's.
     round: u64,
-    /// Its place among those that were not tried yet.
+    /// A random tie-breaker, so that each node orders untried addresses differently.
     order: u64,
 }
 
-/// The search for seeds.
+/// The state of joining: the seed addresses, and the schedule of the rounds in which they are
+/// looked up and tried.
 #[derive(Debug, Default)]
 pub(crate) struct Join {
-    /// When the next round begins; `None` until the user has the node join.
+    /// The start time of the next round; `None` until the user calls `join`.
     due: Option<Instant>,
-    /// The wait after the next round that finds nobody.
+    /// The backoff delay after the next round, if the node is still alone.
     wait: Duration,
     is_lookup_wanted: bool,
-    /// Whether the user has asked for the next round, so that no round has failed before it.
+    /// Whether the user requested the next round. Its start then does not mean that the previous
+    /// round failed.
     is_early: bool,
     seeds: BTreeMap<SocketAddr, Seed>,
     /// Whether the last look-up gave the node's own address and no other one.
     is_own_seed: bool,
-    /// Rounds begun.
+    /// The number of rounds begun.
     round: u64,
-    /// Tries begun; the first one is 1.
+    /// The number of tries begun. A try is a table request to one seed address.
     tries: u64,
-    /// Of more addresses than take part at once, the first one that does, counted in [`SEEDS_MAX`]
-    /// of them.
+    /// The index of the batch of [`SEEDS_MAX`] addresses in use, if the seeds have more addresses
+    /// than that.
     window: usize,
-    /// Tries that may begin without waiting.
+    /// The number of tries that may still begin without waiting for `SEED_TRY_INTERVAL`.
     burst: usize,
-    /// When the next try may begin, if there is something to try.
+    /// The start time of the next try; `None` if none is scheduled.
     try_at: Option<Instant>,
-    /// Whether the user knows that nobody else is in the view.
+    /// Whether `Event::Isolated` was emitted since the node last had another live member.
     is_isolation_reported: bool,
 }
 
@@ -78,14 +81,14 @@ impl Join {
         Self { wait: config.join_retry_min, ..Self::default() }
     }
 
-    /// Begins the next round at once, because the user asks for it.
+    /// Schedules a round for `now` and resets the backoff, at the user's request.
     pub(crate) fn begin_now(&mut self, now: Instant, config: &Config) {
         self.due = Some(now);
         self.is_early = true;
         self.wait = config.join_retry_min;
     }
 
-    /// Begins the next round at once, if the node has begun to join.
+    /// Moves the next round forward to `now`, if the node has begun to join.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.due = self.due.map(|due| due.min(now));
     }
@@ -96,17 +99,19 @@ impl Join {
         core::mem::take(&mut self.is_lookup_wanted)
     }
 
-    /// Another member is in the view, so the next isolation is reported again.
+    /// Records that the node has another live member, so that the next isolation is reported again.
     pub(crate) const fn found(&mut self) {
         self.is_isolation_reported = false;
     }
 
-    /// When a round or a try begins.
+    /// Returns the start time of the next round, or of the next try of a seed, whichever is
+    /// earlier.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due.into_iter().chain(self.try_at).min()
     }
 
-    /// The seeds have these addresses. Of more than [`SEEDS_MAX`], each round takes the next ones.
+    /// Replaces the seed addresses with `addrs`, except the node's own, and keeps the state of
+    /// known ones. Of more than [`SEEDS_MAX`], takes the current batch.
     pub(crate) fn set_seeds(&mut self, cx: &mut Context<'_>, addrs: &[SocketAddr]) {
         let own = cx.table.addr(LOCAL);
         let addrs: Vec<SocketAddr> = addrs.iter().map(|&addr| Address::from(addr).into()).collect();
@@ -128,7 +133,7 @@ impl Join {
         self.seeds = seeds;
     }
 
-    /// Begins the round that is due, if one is, and as many tries as may begin now.
+    /// Begins the next round if it is due, and tries as many seeds as the limits allow now.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         if cx.table.has_left() {
             (self.due, self.try_at) = (None, None);
@@ -140,11 +145,13 @@ impl Join {
         self.try_seeds(cx, sync);
     }
 
-    /// Has all names looked up and every seed tried that is not in the view.
+    /// Begins a round: requests a lookup of the seeds, makes every address eligible for a try
+    /// again, and schedules the next round. Reports isolation if the previous round found no
+    /// member.
     fn begin_round(&mut self, cx: &mut Context<'_>) {
         let (config, is_early) = (cx.config, core::mem::take(&mut self.is_early));
         let wait = if cx.table.live_count() > 0 {
-            // §4.8.1: about as many look-ups in a cluster of any size.
+            // §4.8.1: scale the wait, so that a cluster of any size makes about as many lookups.
             self.wait = config.join_retry_min;
             let members = u32::try_from(cx.claims.cluster_size()).unwrap_or(u32::MAX);
             config.seed_interval.saturating_mul(members.max(LOOKUP_SHARERS)) / LOOKUP_SHARERS
@@ -165,7 +172,8 @@ impl Join {
         self.is_lookup_wanted = true;
     }
 
-    /// Begins as many tries as may begin now (§4.8.4).
+    /// Requests the table from as many of this round's untried seeds as the limits allow now, and
+    /// schedules the next try (§4.8.4). Skips the addresses of live members.
     pub(crate) fn try_seeds(&mut self, cx: &mut Context<'_>, sync: &mut AntiEntropy) {
         let waits_until = self.try_at.take();
         let is_time = waits_until.is_some_and(|at| at <= cx.now);
@@ -189,13 +197,13 @@ impl Join {
         }
     }
 
-    /// The seed to try next in this round: the one that was tried longest ago.
+    /// Returns the least recently tried seed that this round has not tried yet.
     fn next_seed(&self) -> Option<SocketAddr> {
         let untried = self.seeds.iter().filter(|(_, seed)| seed.round < self.round);
         untried.min_by_key(|(_, seed)| (seed.tried, seed.order)).map(|(&addr, _)| addr)
     }
 
-    /// Whether a live member has this address.
+    /// Returns whether another live member has the address `addr`.
     fn is_in_view(&self, addr: SocketAddr, table: &Table) -> bool {
         let is_there = |slot| table.get(slot).state.is_live() && table.addr(slot) == addr;
         let known = self.seeds.get(&addr).and_then(|seed| seed.id);
@@ -203,14 +211,16 @@ impl Join {
             || table.iter().skip(1).any(|(slot, _)| is_there(slot))
     }
 
-    /// A try of a seed is over: the next one need not wait.
+    /// Schedules the next try of a seed for `now`, because one has just ended. Does nothing if this
+    /// round has no seed left.
     pub(crate) fn tried(&mut self, now: Instant) {
         if self.next_seed().is_some() {
             self.try_at = Some(now);
         }
     }
 
-    /// Whoever has answered at `addr` is `id`.
+    /// Records that the node `id` answered at the seed address `addr`, and schedules the next try
+    /// if none is scheduled.
     pub(crate) fn answered(&mut self, now: Instant, addr: SocketAddr, id: NodeId) {
         if let Some(seed) = self.seeds.get_mut(&addr) {
             seed.id = Some(id);
@@ -220,7 +230,8 @@ impl Join {
         }
     }
 
-    /// The last other member is gone: a round begins at once, if the node has begun to join.
+    /// Handles the loss of the last other member: reports the isolation, and schedules a round at
+    /// once if the node has begun to join.
     pub(crate) fn begin_again(&mut self, cx: &mut Context<'_>) {
         self.emit_isolated(cx.out);
         if self.due.is_some() {
@@ -229,7 +240,7 @@ impl Join {
         }
     }
 
-    /// Says once that nobody else is in the view.
+    /// Emits `Event::Isolated`, unless this isolation was already reported.
     fn emit_isolated(&mut self, out: &mut Outbox) {
         if !core::mem::replace(&mut self.is_isolation_reported, true) {
             out.emit(Event::Isolated);

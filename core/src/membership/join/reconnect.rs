@@ -1,7 +1,7 @@
 //! Pings of dead members, which may be alive beyond a partition (`docs/protocol.md` §4.8.2).
 //!
-//! The attempts fade with the age of a death, because the address may belong to somebody else by
-//! then. They never stop, because two parts of a cluster may have no seed in common.
+//! The pings become rarer as a death ages, because another node may have the address by then. They
+//! never stop, because two parts of a cluster may have no seed in common.
 
 use core::time::Duration;
 
@@ -13,21 +13,24 @@ use crate::membership::table::ring::Slot;
 use crate::membership::types::since::jitter;
 use crate::time::{Instant, nanos};
 
-/// For how many `reconnect_interval` a death by silence is fresh: five minutes in the preset `lan`.
+/// The number of `reconnect_interval`s for which a member that fell silent is pinged at the full
+/// rate: five minutes in the preset `lan`.
 const FRESH_IF_SILENT: u32 = 150;
-/// The same for other deaths, after which only a new process can answer: one minute.
+/// The number of `reconnect_interval`s for which a member whose process is known to have ended is
+/// pinged at the full rate: one minute in `lan`. Only a new process can answer there.
 const FRESH_IF_ENDED: u32 = 30;
-/// Dead members that are drawn in one interval at most.
+/// The maximum number of dead members drawn for a ping in one interval.
 pub(crate) const DRAWS_MAX: usize = 8;
-/// Dead members for each one that is drawn.
+/// The number of dead members per draw: each interval draws once for every this many.
 const DEAD_PER_DRAW: usize = 8;
-/// Nodes that ping one dead member in an interval, in a cluster of any size.
+/// The approximate limit on the nodes that ping one dead member per interval, in a cluster of any
+/// size.
 const PINGERS_MAX: usize = 8;
 
-/// The timer of the pings.
+/// The timer that pings dead members, to find those that are alive again.
 #[derive(Debug, Default)]
 pub(crate) struct Reconnect {
-    /// When members are drawn next; `None` while no dead one is remembered.
+    /// The time of the next pings; `None` while the table has no dead member.
     at: Option<Instant>,
 }
 
@@ -46,13 +49,14 @@ impl Reconnect {
         }
     }
 
-    /// Sends some dead members the claim that they are dead. One that lives refutes it.
+    /// Pings some random dead members with the claim that they are dead, which a live one refutes.
+    /// Re-arms the timer.
     pub(crate) fn pass(&mut self, cx: &mut Context<'_>) {
         self.at = None;
         self.arm(cx);
         for draw in 0..cx.table.dead_count().div_ceil(DEAD_PER_DRAW).min(DRAWS_MAX) {
             let Some(slot) = cx.table.random_dead(cx.rng) else { return };
-            // The further draws keep many real deaths from hiding the other side of a partition.
+            // The extra draws keep many real deaths from hiding the other side of a partition.
             if (draw == 0 || may_be_split_off(cx, slot)) && is_tried(cx, slot) {
                 let seq =
                     cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);
@@ -62,7 +66,8 @@ impl Reconnect {
     }
 }
 
-/// Whether the member in `slot` may still run.
+/// Returns whether the process of the dead member in `slot` may still be running: it was not
+/// refused, superseded or evicted.
 fn is_silent(cx: &Context<'_>, slot: Slot) -> bool {
     let cause = cx.table.death(slot).map(|death| death.cause);
     !matches!(cause, Some(Cause::Refused | Cause::Superseded | Cause::Evicted))
@@ -77,13 +82,14 @@ fn age(cx: &Context<'_>, slot: Slot) -> Duration {
     cx.table.gone_since(slot).map_or(Duration::ZERO, |since| since.age(cx.now))
 }
 
-/// Whether the member in `slot` fell silent a short time ago.
+/// Returns whether the dead member in `slot` may be beyond a partition: it fell silent, and did so
+/// recently.
 fn may_be_split_off(cx: &Context<'_>, slot: Slot) -> bool {
     is_silent(cx, slot) && age(cx, slot) <= fresh_for(cx, slot)
 }
 
-/// Decides by chance whether the drawn member is pinged. The chance falls with the square of the
-/// age of its death, and with the number of nodes that draw it, too.
+/// Decides at random whether to ping the dead member in `slot`. The chance falls with the square of
+/// the death's age, and with the number of nodes that may ping it too.
 fn is_tried(cx: &mut Context<'_>, slot: Slot) -> bool {
     let (fresh, age) = (nanos(fresh_for(cx, slot)), nanos(age(cx, slot)));
     let pingers = cx.table.dead_count() * PINGERS_MAX;
