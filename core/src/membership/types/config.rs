@@ -1,5 +1,5 @@
-//! Every knob and every limit of [`Membership`](crate::membership::Membership), in one place, each
-//! with the reason for its number.
+//! All settings and limits of [`Membership`](crate::membership::Membership), each with the reason
+//! for its value.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -7,92 +7,102 @@ use core::time::Duration;
 use crate::wire::datagram::HEADER_LEN;
 use crate::wire::update::ACCUSERS_MAX;
 
-/// Members, tombstones included, that a node remembers at most: the largest clusters known of this
-/// kind hold some tens of thousands, and a forger must not be able to fill the memory.
+/// The maximum number of members in the table, including tombstones. The largest known clusters of
+/// this kind have some tens of thousands, and forged members must not exhaust memory.
 pub const MEMBERS_MAX: usize = 65_536;
-/// Dead and left members remembered at most: a rolling restart of the largest cluster under new
-/// ids.
+/// The upper limit of `Config::tombstones_max`, the number of dead and left members remembered. It
+/// covers a rolling restart of the largest cluster under new ids.
 pub const TOMBSTONES_MAX: usize = 16_384;
-/// Events waiting to be taken at most. A driver takes them after every input; one input makes at
-/// most a few thousand (a whole table in one chunk).
+/// The maximum number of queued events. A driver drains them after every input, and one input
+/// causes at most a few thousand (a whole table in one chunk).
 pub const EVENTS_MAX: usize = 16_384;
-/// Messages waiting to be polled at most; a driver polls after every input, which makes a few.
+/// The maximum number of queued outgoing messages. A driver drains them after every input, which
+/// causes only a few.
 pub const OUTBOX_MAX: usize = 4_096;
-/// Probes relayed for others at one time: k per member of a large cluster that all lose one link at
-/// once is rare, and a relay that refuses only costs a nack.
+/// The maximum number of pings that a node relays for others at once. More are needed only if many
+/// members of a large cluster lose a link together, and a refused request only costs a nack.
 pub const RELAYS_MAX: usize = 256;
-/// Pings to the member on trial before anybody else is asked about it (§4.3.1): at a loss of 20 %
-/// each way, all five or their acks are lost once in 165 rounds.
+/// The maximum number of direct pings in a probe before other members are asked (§4.3.1). At 20 %
+/// loss each way, all five go unanswered once in 165 probes.
 pub const PINGS_MAX: usize = 5;
-/// Members that news is pushed to at once (§4.6.1): three steps reach a cluster of 1,000.
+/// The number of members to which urgent news is pushed at once (§4.6.1). Three hops reach a
+/// cluster of 1,000.
 pub const PUSH_FANOUT: usize = 10;
-/// Time from one push to its repetition, for whoever lost a datagram (§4.6.1).
+/// The delay before a push of urgent news is repeated, for members that lost a datagram (§4.6.1).
 pub const PUSH_AGAIN: Duration = Duration::from_millis(20);
-/// Claims that are kept aside at one time, until addresses have answered (§4.9.1).
+/// The maximum number of claims set aside at once while their addresses are checked (§4.9.1).
 pub const CHECKS_MAX: usize = 128;
-/// Addresses that are asked at one time because members are heard from there and advertise others
-/// (§4.9.6). Few: whoever forges sources can make a node send so many pings in the time that an
-/// answer may take, and no more.
+/// The maximum number of unadvertised source addresses of members that are verified at once
+/// (§4.9.6). It is small because it bounds the pings that forged sources can cause per timeout.
 pub const ADDRESSES_ASKED_MAX: usize = 16;
-/// Messages for the user that wait for the answer of one such address.
+/// The maximum number of user messages buffered per source address while that address is verified.
 pub const MESSAGES_KEPT_MAX: usize = 16;
-/// Broadcasts that wait likewise: more than fit into one datagram.
+/// The maximum number of broadcasts buffered per source address while that address is verified:
+/// more than fit into one datagram.
 pub const BROADCASTS_KEPT_MAX: usize = 64;
-/// Datagrams that ask one address before it is silent (§4.9.1): at a loss of 30 %, one silence in
-/// 123 is of a node that answers, and the connection asks it, too.
+/// The number of datagram pings that an address check sends before the address counts as silent
+/// (§4.9.1). If 30 % of round trips fail, a live node misses all of them once in 123 times. A ping
+/// over a connection is sent too.
 pub const CHECK_TRIES: u32 = 4;
-/// How far ahead of a node's wall clock the epoch of a run may be that is said to be over and that
-/// the node has not met (§4.9.10): further than clocks are apart.
+/// How far ahead of the wall clock the epoch in a dead or left claim about an unknown run may be
+/// (§4.9.10). It exceeds any realistic clock skew.
 pub const EPOCH_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// How far a claim may be ahead of the incarnation that is known, if nothing proves who makes it
-/// (§4.9.12): more refutations than a member misses between two exchanges, and so few that a forger
-/// needs 67 million datagrams to bring a run to its end.
+/// How many incarnations a claim from an unproven sender may be ahead of the record (§4.9.12). A
+/// node misses fewer refutations between two exchanges, and a forger needs 67 million datagrams to
+/// use up a run's incarnations.
 pub const INCARNATIONS_AHEAD_MAX: u32 = 64;
-/// Claims about others that are looked at in one payload of somebody who is no member (§4.9.9).
-/// Each can cost pings to third parties, and a place in the table.
+/// The maximum number of claims about third parties accepted in one payload from a non-member
+/// (§4.9.9). Each can cost pings to third parties, and a slot in the table.
 pub const HEARSAY_MAX: usize = 1;
-/// The shortest wait for an answer of an address that refuses connections (§4.9.1): an ack that was
-/// under way when the refusal came is in by then.
+/// The minimum wait for an ack from an address that has refused a connection (§4.9.1). An ack that
+/// was in flight at the refusal arrives within this time.
 pub const REFUSAL_WAIT_MIN: Duration = Duration::from_millis(20);
-/// How long a conflict that was reported is not reported again (§4.9.2).
+/// The minimum time between two reports of the same conflict (§4.9.2).
 pub const CONFLICT_QUIET: Duration = Duration::from_secs(600);
-/// Broadcasts of this node in the queue at one time: 256 KiB at the longest payload.
+/// The maximum number of this node's own queued broadcasts: 256 KiB at the longest payload.
 pub const BROADCASTS_MAX: usize = 256;
-/// Broadcasts of others in the queue at one time, to be passed on: the full queues of 16 members,
-/// and 4 MiB at the longest payload.
+/// The maximum number of other nodes' broadcasts queued for relaying: the full queues of 16
+/// members, and 4 MiB at the longest payload.
 pub const RELAYED_BROADCASTS_MAX: usize = 4_096;
-/// Numbers of one origin that a receiver tells apart: four times what an origin may have on the way
-/// at once, because an early broadcast may arrive after many later ones.
+/// The number of recent broadcast numbers per origin that a receiver tracks to detect duplicates.
+/// It is four times an origin's queue, because an early broadcast may arrive after many later ones.
 pub const BROADCAST_WINDOW: u32 = 1_024;
-/// Bytes of one broadcast payload at most: it must fit one datagram of the smallest MTU allowed.
+/// The maximum length of a broadcast payload, in bytes. It must fit one datagram at the smallest
+/// allowed MTU.
 pub const BROADCAST_LEN_MAX: usize = 1_024;
-/// Bytes of one directed payload at most; those over a datagram go by the stream plane.
+/// The maximum length of a message to one member, in bytes. A message too long for a datagram goes
+/// over a stream.
 pub const MESSAGE_LEN_MAX: usize = 16_384;
-/// Table transfers in progress at one time, per node: the rest are told to ask somebody else.
+/// The maximum number of table transfers that a node sends at once. Further requesters are told to
+/// ask another member.
 pub const TRANSFERS_MAX: usize = 128;
-/// Own exchanges outstanding at one time: one to each of [`SEED_TRIES_MAX`] seeds, and room for
-/// those with members beside them.
+/// The maximum number of a node's own open table exchanges: one with each of [`SEED_TRIES_MAX`]
+/// seeds, and a few with members.
 pub const EXCHANGES_MAX: usize = 12;
-/// Seeds that are tried at one time (§4.8.4): enough that some that are silent hold up nobody, and
-/// few enough that a joiner does not get the table many times.
+/// The maximum number of seeds tried at once (§4.8.4). A few silent seeds then delay no join, and a
+/// joiner does not receive the table many times.
 pub const SEED_TRIES_MAX: usize = 8;
-/// Time from one try of a seed to the next, if the one before has not failed by then (§4.8.4): as
-/// RFC 8305 has it for connection attempts.
+/// The delay before the next seed is tried, unless the previous try fails sooner (§4.8.4). It is
+/// the delay of RFC 8305 for connection attempts.
 pub const SEED_TRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Bytes of one stream-plane payload at most: one gossip frame.
+/// The maximum length of a payload on a stream, in bytes: one gossip frame.
 pub const STREAM_LEN_MAX: usize = 32_768;
-/// The smallest and largest datagram length that may be configured: IPv6's minimum MTU less
-/// headers, and less what sealing adds (`docs/protocol.md` §2.6); UDP's maximum.
+/// The smallest and largest allowed `Config::datagram_len_max`, in bytes. The first is IPv6's
+/// minimum MTU less headers and encryption overhead (`docs/protocol.md` §2.6). The second is UDP's
+/// maximum.
 pub const DATAGRAM_LEN_RANGE: (usize, usize) = (1_204, 65_507);
-/// Addresses of seeds that are tried in one round; further ones are tried once these were.
+/// The maximum number of seed addresses in one round. Further ones follow once these have been
+/// tried.
 pub const SEEDS_MAX: usize = 256;
-/// Foreign clusters that are reported within [`CONFLICT_QUIET`]; further ones are only counted.
+/// The maximum number of foreign nodes and clusters reported within [`CONFLICT_QUIET`]. Further
+/// ones are only counted.
 pub const FOREIGN_MAX: usize = 64;
-/// Changes learnt from a table transfer are gossiped on only while fewer than this many rumours
-/// wait: a few repair quickly by gossip, many are cheaper by further transfers (§4.7).
+/// The length of the rumour queue from which changes learnt in a table transfer are no longer
+/// gossiped on. Gossip spreads a few changes quickly, but further transfers are cheaper for many
+/// (§4.7).
 pub const RELAYED_RUMORS_MAX: usize = 64;
 
-/// Which planes carry membership messages.
+/// The transports (planes) that carry membership messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -115,116 +125,124 @@ pub enum Planes {
 /// Most programs set at most the first five fields. The others tune the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The cluster's name: nodes with another name are not heard. At most 255 bytes. Default
+    /// The cluster's name. Nodes with another name are ignored. At most 255 bytes. Default
     /// `"chinwag"`.
     pub cluster: String,
-    /// A member whose process or host stands still for this long is not declared dead, however
-    /// large the cluster is; one that is silent for longer is, soon after (§4.5). At least twice
-    /// `probe_timeout_max`. Default 8 s.
+    /// The longest pause of a member's process or host that does not get it declared dead, at any
+    /// cluster size. A member that is silent for longer is declared dead soon after (§4.5). At
+    /// least twice `probe_timeout_max`. Default 8 s.
     pub pause_forgiven: Duration,
-    /// Which planes are used. Default [`Planes::Both`].
+    /// The transports in use. Default [`Planes::Both`].
     pub planes: Planes,
-    /// Whether a member is declared dead at once when its host says that its process has ended
-    /// (§4.15), by this node, and this node by others. Off where the address that a node advertises
-    /// is not one of its own host, as behind a proxy: a driver sees to that. `Builder::start`
-    /// also switches it off on Windows. Default true; false in [`Config::wan`].
+    /// Whether a member is declared dead at once when its host refuses connections to it (§4.15).
+    /// This covers both this node's verdicts and those about it. Default true; false in
+    /// [`Config::wan`].
+    ///
+    /// The driver switches it off if the advertised address is not the host's own, as behind a
+    /// proxy. `Builder::start` also switches it off on Windows.
     pub refusals: bool,
-    /// Whether this node takes itself out of the cluster while its link is bad (§4.16). Default
-    /// false: a partition of a small cluster can look like a bad link, and keep a member out for
-    /// half a minute after it has healed. Without datagrams it never does.
+    /// Whether this node takes itself out of the cluster while its link is bad (§4.16). It has no
+    /// effect without datagrams. Default false: a partition of a small cluster can look like a bad
+    /// link, and keep a member out for half a minute after it has healed.
     pub quarantine: bool,
 
-    /// Bytes of one datagram at most, 1,204 to 65,507; with a secret, 1,232 at least. Default
-    /// 1,400. A driver that seals datagrams gives the machine 28 fewer.
-    /// A node accepts longer ones from its peers, but may lose the first.
+    /// The maximum length of a sent datagram, in bytes: 1,204 to 65,507, and at least 1,232 with a
+    /// secret. Default 1,400. A driver that encrypts datagrams passes the machine 28 less. A node
+    /// accepts longer datagrams from its peers, but may lose the first one.
     pub datagram_len_max: usize,
 
-    /// Each member is pinged once in this time, by another member each time, and each node sends
-    /// one ping in it on average (§4.3). Default 1 s.
+    /// The time between probes. Each member is probed once per interval, each time by another
+    /// member, and each node sends one probe per interval on average (§4.3). Default 1 s.
     pub probe_interval: Duration,
-    /// A member is pinged directly for this long at most before helpers are asked. Default 500 ms.
+    /// The longest time that a probe pings its target directly before it asks other members to.
+    /// Default 500 ms.
     pub probe_timeout_max: Duration,
-    /// A direct ping waits this long at least before it is repeated, however fast the network has
-    /// been. Default 100 ms.
+    /// The shortest wait before a direct ping is repeated, however fast the network has been.
+    /// Default 100 ms.
     pub probe_timeout_min: Duration,
-    /// Members asked to ping indirectly (k of SWIM). Default 3.
+    /// The number of members asked to ping a target that does not answer (k of SWIM). Default 3.
     pub indirect_probes: usize,
-    /// Whether a ping that goes unanswered is repeated on the stream plane beside the indirect
-    /// ones. Default true.
+    /// Whether an unanswered ping is also repeated over a stream, together with the indirect pings.
+    /// Default true.
     pub stream_pings: bool,
-    /// Whether relays are asked to say when they got no answer either (Lifeguard). Default true.
+    /// Whether members that ping indirectly report back when they get no answer either (Lifeguard's
+    /// nacks). Default true.
     pub nacks: bool,
-    /// The highest awareness score (Lifeguard's S); 0 switches the scaling off. Default 8.
+    /// The highest awareness score (Lifeguard's S), by which an unhealthy node stretches its
+    /// timeouts. 0 switches the scaling off. Default 8.
     pub awareness_max: u8,
-    /// A suspicion that nobody confirms lasts this many times as long (Lifeguard's beta); 1
-    /// switches the shrinking off. Default 6.
+    /// The length of an unconfirmed suspicion, as a multiple of the minimum (Lifeguard's beta). 1
+    /// gives all suspicions the minimum length. Default 6.
     pub suspicion_max_mult: u32,
-    /// Independent confirmations that bring a suspicion to its minimum (Lifeguard's K), at most 7.
-    /// Default 1.
+    /// The number of independent confirmations that shorten a suspicion to its minimum (Lifeguard's
+    /// K), at most 7. Default 1.
     pub confirmations: usize,
     /// Whether a message to a suspect carries the suspicion (Lifeguard's Buddy). Default true.
     pub buddy: bool,
-    /// Whether a second-hand death is doubted until the minimum suspicion is over
-    /// (§4.5.1). Without it a member that is reported dead is dead at once, as in SWIM. Deaths in
-    /// table transfers are always doubted. Default true.
+    /// Whether a member that another node reports as dead is first suspected for the minimum time
+    /// (§4.5.1). If false, it is dead at once, as in SWIM. Deaths in table transfers always start a
+    /// suspicion. Default true.
     pub second_hand_deaths_doubted: bool,
-    /// Whether probes are those that the papers on SWIM and Lifeguard describe, to be compared with
-    /// them: each node probes all members in random order, nothing but an ack shows that one lives
-    /// (§4.3.6), a nack is no accusation, and news waits for the gossip tick. Default false.
+    /// Whether to probe exactly as in the SWIM and Lifeguard papers, for comparison with them. Each
+    /// node then probes in random order, only an ack shows that a member is alive (§4.3.6), a nack
+    /// is no accusation, and news waits for the gossip tick. Default false.
     pub probes_as_published: bool,
-    /// Whether a node that finds its own timers late by more than `probe_timeout_max` passes no
-    /// verdicts for the time it slept. Default true.
+    /// Whether a node detects its own pauses, and does not count the paused time against other
+    /// members. A timer that is late by more than `probe_timeout_max` means a pause. Default true.
     pub pause_guard: bool,
 
-    /// Time between gossip ticks while rumours wait. Default 200 ms.
+    /// The time between gossip ticks while rumours are queued. Default 200 ms.
     pub gossip_interval: Duration,
-    /// Members that a tick sends to. Default 3.
+    /// The number of members that each gossip tick sends to. Default 3.
     pub gossip_fanout: usize,
-    /// A rumour is sent at most this many times the decimal digits of n. Default 6.
+    /// The factor for how often a rumour is sent: this value times the number of decimal digits of
+    /// the cluster's size. Default 6.
     pub retransmit_mult: u32,
 
-    /// Time between table exchanges up to 32 members; grows with log2 of n beyond (§4.7). Default
-    /// 30 s.
+    /// The time between table exchanges in a stable cluster of up to 32 members. Beyond that it
+    /// grows with log2 of the size (§4.7). Default 30 s.
     pub sync_interval: Duration,
-    /// Time to the next exchange after one that found differences, at least. Default 500 ms.
+    /// The shortest interval between table exchanges. After one that changed the table, the next
+    /// begins within this time. Default 500 ms.
     pub sync_interval_min: Duration,
-    /// An exchange that has not been answered by then has failed. Default 5 s.
+    /// The time after which an unanswered table exchange fails. Default 5 s.
     pub sync_timeout: Duration,
-    /// Bytes of table sent per second at most, with a burst of twice that; beyond it, askers are
-    /// sent on to other members. Default 192 KiB.
+    /// The maximum rate of table transfers, in bytes per second, with a burst of twice that.
+    /// Further requesters are referred to other members. Default 192 KiB.
     pub sync_rate_max: u32,
 
-    /// First wait before the seeds are looked up again by a node that is alone; doubles up to
+    /// The first wait before a node that is alone looks the seeds up again. It doubles up to
     /// `join_retry_max`. Default 250 ms.
     pub join_retry_min: Duration,
-    /// Longest wait before a node that is alone looks the seeds up again. Default 10 s.
+    /// The longest wait before a node that is alone looks the seeds up again. Default 10 s.
     pub join_retry_max: Duration,
-    /// Seeds that a round begins to try at once, 1 to [`SEED_TRIES_MAX`]. Default 3.
+    /// The number of seeds tried at once at the start of a round, 1 to [`SEED_TRIES_MAX`].
+    /// Default 3.
     pub join_fanout: usize,
     /// Time between pings of remembered dead members, drawn at random. They become rarer as a
     /// death ages (§4.8.2). Default 2 s.
     pub reconnect_interval: Duration,
-    /// Time between look-ups of the seeds by a node that has found others, up to 8 members; grows
-    /// with the number of members beyond (§4.8.1). Default 15 s.
+    /// The time between lookups of the seeds after the node has joined, for up to 8 members. Beyond
+    /// that it grows with the cluster's size (§4.8.1). Default 15 s.
     pub seed_interval: Duration,
     /// How long a dead or left member is remembered, at most. Default 24 h.
     pub tombstone_lifetime: Duration,
-    /// Dead and left members remembered, 16 to [`TOMBSTONES_MAX`]: a death is remembered at least
-    /// until it is gossiped. Default 4,096.
+    /// The maximum number of dead and left members remembered, 16 to [`TOMBSTONES_MAX`]. The lower
+    /// bound keeps a death until it is gossiped. Default 4,096.
     pub tombstones_max: usize,
 
-    /// Members that must acknowledge a leave, if there are as many, 1 to 16: a leave that nobody
-    /// acknowledges may be one that nobody has heard, and ends as a death. Default 3.
+    /// The number of members that must acknowledge a leave, if that many exist; 1 to 16. An
+    /// unacknowledged leave may have reached no member, and then ends as a death. Default 3.
     pub leave_acks: usize,
-    /// A leave completes after this time in any case. Default 5 s.
+    /// The time after which a leave completes, even without enough acks. Default 5 s.
     pub leave_timeout: Duration,
 
-    /// Any value but 4 takes the place of `pause_forgiven`: a suspicion then lasts at least this
-    /// many probe intervals.
+    /// A deprecated way to set `pause_forgiven`: with any value but 4, a suspicion lasts at least
+    /// this many probe intervals.
     #[doc(hidden)]
     #[deprecated(note = "set `pause_forgiven`")]
     pub suspicion_mult: u32,
-    /// False switches `second_hand_deaths_doubted` off.
+    /// A deprecated switch: `false` turns `second_hand_deaths_doubted` off.
     #[doc(hidden)]
     #[deprecated(note = "set `second_hand_deaths_doubted`")]
     pub told_deaths_doubted: bool,
@@ -233,8 +251,8 @@ pub struct Config {
 /// The value of `Config::suspicion_mult` that leaves `pause_forgiven` in force.
 const SUSPICION_MULT_DEFAULT: u32 = 4;
 
-/// The cluster name of the presets: a stand-in, for nodes on loopback. A cluster that others can
-/// reach chooses a name of its own.
+/// The cluster name in the presets: a placeholder for nodes on loopback. A cluster that other hosts
+/// can reach should choose its own name.
 pub const CLUSTER_DEFAULT: &str = "chinwag";
 
 impl Default for Config {
@@ -244,7 +262,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// For nodes on one local network, or in one data centre.
+    /// Returns the preset for nodes on one local network, or in one data centre.
     #[expect(deprecated, reason = "every field needs a value")]
     pub fn lan() -> Self {
         Self {
@@ -288,8 +306,8 @@ impl Config {
         }
     }
 
-    /// For nodes on one local network that never stand still for long, where a silent death is to
-    /// be known within 3 s.
+    /// Returns the preset that detects a silent member within 3 s, for nodes on one local network
+    /// that never pause for long.
     pub fn fast() -> Self {
         Self {
             probe_interval: Duration::from_millis(800),
@@ -302,7 +320,7 @@ impl Config {
         }
     }
 
-    /// For nodes on one host: tests, examples, development.
+    /// Returns the preset for nodes on one host: tests, examples and development.
     pub fn local() -> Self {
         Self {
             probe_interval: Duration::from_millis(500),
@@ -323,7 +341,7 @@ impl Config {
         }
     }
 
-    /// For nodes in several data centres.
+    /// Returns the preset for nodes in several data centres.
     pub fn wan() -> Self {
         Self {
             probe_interval: Duration::from_secs(5),
@@ -345,8 +363,8 @@ impl Config {
         }
     }
 
-    /// Plain SWIM of the 2002 paper with a suspicion of fixed length: every extension of Lifeguard
-    /// off, and what goes past Lifeguard.
+    /// Returns this configuration as plain SWIM of the 2002 paper, with suspicions of fixed length.
+    /// All extensions are off, both Lifeguard's and this crate's.
     #[must_use]
     pub fn without_lifeguard(self) -> Self {
         Self {
@@ -363,13 +381,14 @@ impl Config {
         }
     }
 
-    /// Whether a refusal says something of this node, and of others to it (§4.15.7): without
-    /// datagrams nothing could contradict it.
+    /// Returns whether the node takes part in crash detection by refused connections (§4.15.7).
+    /// That needs datagrams, because only a ping can contradict a false refusal.
     pub(crate) fn counts_refusals(&self) -> bool {
         self.refusals && self.planes == Planes::Both
     }
 
-    /// From the first ping of a round to its verdict, at awareness 0 (§4.3.4).
+    /// Returns the time from a probe's first ping to its verdict, before scaling by the local
+    /// health score (§4.3.4).
     pub(crate) fn verdict_after(&self) -> Duration {
         if self.probes_as_published {
             self.probe_interval
@@ -378,15 +397,18 @@ impl Config {
         }
     }
 
-    /// The shortest time that a suspected member has to refute (§4.5). With the time until the
-    /// verdict it makes `pause_forgiven`, and half of `probe_timeout_max` for a member that comes
-    /// back in the last moment to read what waits and to answer.
+    /// Returns the shortest time that a suspected member has to refute (§4.5).
+    ///
+    /// Together with the duration of a probe, it equals `pause_forgiven` plus half of
+    /// `probe_timeout_max`. That margin lets a member that resumes at the last moment read and
+    /// answer.
     pub fn suspicion_min(&self) -> Duration {
         let answers_within = self.probe_timeout_max / 2;
         self.pause().saturating_add(answers_within).saturating_sub(self.verdict_after())
     }
 
-    /// The pause that is forgiven: `pause_forgiven`, unless `suspicion_mult` was changed.
+    /// Returns the effective `pause_forgiven`, which is derived from the deprecated
+    /// `suspicion_mult` if that was changed.
     #[expect(deprecated, reason = "this gives the field its effect")]
     fn pause(&self) -> Duration {
         if self.suspicion_mult == SUSPICION_MULT_DEFAULT {
@@ -408,12 +430,12 @@ impl Config {
         }
     }
 
-    /// Checks what the machine relies on.
+    /// Checks that all fields are within their ranges and consistent with each other.
     ///
     /// # Errors
     /// The first [`ConfigError`] found, which names the field.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        // A timer could not keep these durations if they were shorter.
+        // Timers cannot measure durations under one millisecond.
         for (field, duration) in [
             ("probe_interval", self.probe_interval),
             ("probe_timeout_min", self.probe_timeout_min),
@@ -453,7 +475,8 @@ impl Config {
     fn validate_timing(&self) -> Result<(), ConfigError> {
         let rule = "must not be over probe_timeout_max";
         check(self.probe_timeout_min <= self.probe_timeout_max, "probe_timeout_min", rule)?;
-        // Defect D13 of other implementations: a timeout past the interval, silently accepted.
+        // Reject a timeout too long for the interval (defect D13 of other implementations, which
+        // accept it).
         let round = self.probe_timeout_max.saturating_mul(2);
         let rule = "must be at most half of probe_interval, for indirect probes take as long again";
         check(round <= self.probe_interval, "probe_timeout_max", rule)?;
@@ -473,7 +496,7 @@ impl Config {
     }
 }
 
-/// Returns the error of a `rule` about `field`, unless the rule `holds`.
+/// Returns a `ConfigError` with `field` and `rule` if `holds` is false.
 fn check(holds: bool, field: &'static str, rule: &'static str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError { field, rule }) }
 }
@@ -483,7 +506,7 @@ const _: () = assert!(
     "the longest broadcast fits the shortest datagram"
 );
 
-/// A configuration that the machine refuses to start with.
+/// The error for an invalid configuration: the field, and the rule that it breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} {rule}")]
 pub struct ConfigError {

@@ -1,35 +1,35 @@
-//! Why a member is dead, and who saw it (`docs/protocol.md` §4.14).
+//! The cause of a member's death, and the members that observed it (`docs/protocol.md` §4.14).
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use crate::id::NodeId;
 
-/// What a member was declared dead for.
+/// The reason why a member was declared dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Cause {
-    /// Its pings went unanswered for as long as is forgiven (`docs/protocol.md` §4.5).
+    /// The member answered no pings until its suspicion expired (`docs/protocol.md` §4.5).
     Silence = 0,
-    /// Its process has ended: its host refuses connections to it.
+    /// The member's process has ended: its host refuses connections to it.
     Refused = 1,
-    /// Another run of the same id has taken its place: a later one, as a rule.
+    /// Another run of the same id, usually a restart, has replaced the member.
     Superseded = 2,
-    /// An operator has removed it.
+    /// An operator has removed the member.
     Evicted = 3,
-    /// It is in quarantine: most of what it sends and of what is sent to it gets lost
+    /// The member is in quarantine, because most packets to and from it are lost
     /// (`docs/protocol.md` §4.16).
     Lossy = 4,
-    /// Its link works one way only: it is heard, or it hears, and does not answer. It stays in
-    /// quarantine until that is over.
+    /// The member's link works in one direction only: it can send or receive, but not both. With
+    /// quarantine on, it stays out until the link is repaired.
     OneWay = 5,
-    /// It is in quarantine: it fell silent and came back more than once.
+    /// The member is in quarantine, because it fell silent and returned more than once.
     Flapping = 6,
 }
 
 impl Cause {
-    /// The cause in lower case, as logs, the `agent` example and timelines have it.
+    /// Returns the cause's lower-case name, as used in logs, timelines and the `agent` example.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Silence => "silence",
@@ -42,18 +42,18 @@ impl Cause {
         }
     }
 
-    /// Whether a member that dies of it may be well soon, and comes back by itself once it has been
-    /// well for long enough (`docs/protocol.md` §4.16).
+    /// Returns whether the cause is a bad link, which leads to quarantine. Such a member returns by
+    /// itself once its link has been good for long enough (`docs/protocol.md` §4.16).
     pub const fn is_quarantine(self) -> bool {
         matches!(self, Self::Lossy | Self::OneWay | Self::Flapping)
     }
 
-    /// Its number on the wire (§2.5).
+    /// Returns the cause's code on the wire (§2.5).
     pub(crate) const fn code(self) -> u8 {
         self as u8
     }
 
-    /// The cause with this number; `None` for one of a later version.
+    /// Returns the cause with this wire code; `None` for an unknown code from a later version.
     pub(crate) const fn from_code(code: u8) -> Option<Self> {
         match code {
             0 => Some(Self::Silence),
@@ -74,33 +74,33 @@ impl fmt::Display for Cause {
     }
 }
 
-/// How a run of a member ended.
+/// The cause of a member's death, and the members that observed it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Death {
     /// The reason why the member was declared dead.
     pub cause: Cause,
-    /// The members that saw it, at most [`ACCUSERS_MAX`](crate::membership::ACCUSERS_MAX): those
-    /// whose probes failed, or whose connections were refused. Empty if the member's own next run
-    /// said so, and where whoever passed the death on did not know.
+    /// The members whose probes failed or whose connections were refused, at most
+    /// [`ACCUSERS_MAX`](crate::membership::ACCUSERS_MAX). Empty if another run replaced the member,
+    /// or if the node that reported the death did not know them.
     pub observers: Vec<NodeId>,
 }
 
 impl Death {
-    /// A death for `cause` that `observers` saw.
+    /// Creates a death with this `cause` and these `observers`.
     pub fn new(cause: Cause, observers: impl IntoIterator<Item = NodeId>) -> Self {
         Self { cause, observers: observers.into_iter().collect() }
     }
 }
 
-/// Whether the member `id` itself says that it is dead: it is in quarantine, and names itself as
-/// the one who saw it (`docs/protocol.md` §4.16).
+/// Returns whether a death is the member `id`'s own announcement of quarantine: it has a quarantine
+/// cause, and `id` as its only observer (`docs/protocol.md` §4.16).
 pub(crate) fn is_own_word(id: NodeId, cause: Option<Cause>, observers: &[NodeId]) -> bool {
     cause.is_some_and(Cause::is_quarantine) && observers == [id]
 }
 
-/// The cause, and who saw it: `refused, seen by 3 and 7`.
+/// Formats the cause and the observers: `refused, seen by 3 and 7`.
 impl fmt::Display for Death {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.cause.name())?;

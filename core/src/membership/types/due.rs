@@ -1,37 +1,37 @@
-//! The earliest of many deadlines, and why it is one.
+//! The earliest of the machine's deadlines, and the reason for it.
 
 use crate::time::Instant;
 
-/// Why [`Membership::poll_timeout`](crate::membership::Membership::poll_timeout) names the instant
-/// it names.
+/// The reason for the deadline that
+/// [`Membership::poll_timeout`](crate::membership::Membership::poll_timeout) returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum TimeoutReason {
-    /// A probe begins, asks helpers, or ends.
+    /// A probe begins, repeats its ping, asks other members for help, or ends.
     Probe,
-    /// A suspicion runs out.
+    /// A suspicion expires.
     Suspicion,
-    /// A relayed probe is nacked or given up.
+    /// A ping relayed for another member is nacked or expires.
     Relay,
-    /// A question about a claimant has gone unanswered.
+    /// The address check of a claim repeats its pings or expires.
     Check,
-    /// A member is looked at whose host refuses connections, or who observes whom.
+    /// Crash detection has a step due: a ping, a dial, a verdict, or recomputing the observers.
     Refusal,
-    /// This node's link is checked, or its quarantine is over.
+    /// The check of this node's own link has a step due, or its quarantine may end.
     Quarantine,
     /// Rumours are waiting to be gossiped.
     Gossip,
-    /// A table exchange begins or fails.
+    /// A table exchange begins or times out.
     Sync,
-    /// The seeds are wanted.
+    /// The seeds are to be looked up, or the next one tried.
     Join,
-    /// A dead member is tried.
+    /// Dead members are pinged, in case they are alive again.
     Reconnect,
-    /// The farewell is repeated or over.
+    /// The node repeats its Leave messages, or its leave times out.
     Leave,
-    /// A tombstone is forgotten.
+    /// The record of a dead or left member expires.
     Tombstone,
-    /// No member has answered for long: some are pinged, or the node is cut off.
+    /// No member has answered for a long time: the node pings some, or reports that it is cut off.
     Contact,
     /// Many members are silent, and a step of pinging all of them is due.
     RollCall,
@@ -39,9 +39,9 @@ pub enum TimeoutReason {
     Datagrams,
 }
 
-/// The earliest deadline so far, and among equals the one offered first. This is asked for several
-/// times an input, so it keeps two words and no list. The end of all time stands for none: nothing
-/// is due 584 years after a node's start.
+/// An accumulator for the earliest deadline and its reason; of equal deadlines, the first offered
+/// wins. It runs several times per input, so it keeps no list. The largest instant, 584 years after
+/// the node's start, means no deadline.
 pub(crate) struct First {
     pub(crate) at: Instant,
     pub(crate) reason: TimeoutReason,

@@ -1,4 +1,4 @@
-//! What membership emits: [`Event`], and the [`Snapshot`] that folding events gives.
+//! The output of membership: [`Event`], and the [`Snapshot`] of the view that the events add up to.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,62 +15,61 @@ use crate::time::Now;
 
 /// A membership event. Events are emitted in the order in which they happen.
 ///
-/// The first six are changes of the view; each carries the member as it is after the change, and
-/// folding them over an empty map (insert for `Joined`, `Suspected`, `Recovered`, `Updated`; remove
-/// for `Died`, `Left`) gives exactly [`Snapshot::members`]. None of them is ever about the local
-/// node.
-/// Events in their order fold to exactly the view (`docs/protocol.md` §4.13).
+/// The first six variants are changes of the view. Each carries the member as it is after the
+/// change, and is never about the local node. Applying them in order to an empty map gives exactly
+/// [`Snapshot::members`]: insert for `Joined`, `Suspected`, `Recovered` and `Updated`, and remove
+/// for `Died` and `Left` (`docs/protocol.md` §4.13).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Event {
-    /// A member is new, is back from the dead, or is another run than before (its epoch differs).
+    /// A member is new, has returned after it died or left, or has restarted with another epoch.
     Joined(Member),
-    /// A probe of the member failed somewhere.
+    /// The member is suspected: a probe of it failed on some node, or its death was reported.
     Suspected(Member),
-    /// A suspected member has refuted.
+    /// A suspected member has refuted the suspicion, and is alive.
     Recovered(Member),
-    /// The member is dead; [`Member::death`] says why and who saw it. A run whose place a later run
-    /// takes is dead, too, and the later one joins in the next event.
+    /// The member is dead; [`Member::death`] gives the cause and observers. A run that a restart
+    /// replaces is reported as dead too, and the new run joins in the next event.
     Died(Member),
-    /// The member left in good order.
+    /// The member left gracefully.
     Left(Member),
     /// The member's incarnation or metadata changed.
     Updated(Member),
     /// A member that died or left is no longer remembered: it is not in [`Snapshot::gone`] any
     /// more.
     Forgotten(NodeId),
-    /// Two live nodes claim one id. Reported at both, and at the members that noticed; the same
-    /// pair at most once in [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET). The node that
-    /// was there stays.
+    /// Two live nodes claim one id, and the one that was there first stays a member. Both nodes
+    /// report it, and so do the members that noticed. The same pair is reported at most once in
+    /// [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
     Conflict {
         /// The id that two nodes claim.
         id: NodeId,
-        /// Where this node knows the id: its own address, if the id is its own.
+        /// The address that this node has for the id: its own address, if the id is its own.
         known: SocketAddr,
         /// The address of the other claimant.
         other: SocketAddr,
     },
-    /// An earlier run of this node's id is known to the cluster and does not answer. This node is
-    /// let in when that run has been silent for as long as the cluster forgives.
+    /// The cluster still has an earlier run of this node's id, which does not answer. This node is
+    /// admitted once that run has been silent for `pause_forgiven`.
     Waiting {
         /// The address of the earlier run.
         addr: SocketAddr,
     },
-    /// This run of the node was evicted (`docs/protocol.md` §4.9.8): it is no member any more, and
-    /// says nothing more. A process that is started anew is let in.
+    /// This node was evicted (`docs/protocol.md` §4.9.8). It is no longer a member, and falls
+    /// silent. A restarted process can join again.
     Evicted,
     /// This node has taken itself out of the cluster, because its link is bad
     /// (`docs/protocol.md` §4.16). [`Snapshot::local`] is dead until [`Event::Readmitted`].
     Quarantined {
-        /// What is wrong with the link.
+        /// The fault of the link.
         cause: Cause,
     },
     /// The link of this node has been good for long enough: it is a member again.
     Readmitted,
-    /// Others cannot reach this node at the address that it advertises: a member has tried when
-    /// this node joined. It will be declared dead by those whom it does not talk to. Emitted at
-    /// most once in [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
+    /// A member could not reach this node at its advertised address when it joined. Members that
+    /// this node does not connect to will declare it dead. Emitted at most once in
+    /// [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
     Unreached {
         /// The advertised address.
         addr: SocketAddr,
@@ -80,26 +79,29 @@ pub enum Event {
     /// members that observe it, each at most once in ten minutes.
     Unreachable(Member),
     /// No other live member is in the view: the last one is gone, or the first round of joining
-    /// found nobody (§4.8.1). Emitted once until another member is there.
+    /// found none (§4.8.1). It is not emitted again until another member has joined.
     Isolated,
-    /// A node of another cluster talks to this one, or was talked to; said once per address or
-    /// name, for a bounded number of them.
+    /// This node has had contact with a node of another cluster. Emitted once per address or
+    /// cluster name, for a bounded number of them.
     #[cfg_attr(feature = "serde", serde(rename = "foreign"))]
     ForeignCluster {
         /// The address of the foreign node.
         from: SocketAddr,
-        /// Its cluster's name, known where it was met on a stream; datagrams carry a hash only.
+        /// The other cluster's name, if the contact was over a stream. Datagrams carry only its
+        /// hash.
         cluster: Option<Arc<str>>,
     },
-    /// So many events were shed since the last one because nobody took them: read the snapshot.
+    /// This number of events was dropped because they were not read in time. Read the snapshot to
+    /// catch up.
     Lost(u64),
-    /// A payload that `from` broadcast to all; given out at most once, in any order.
+    /// A payload that `from` broadcast to all members. Each is delivered at most once, in any
+    /// order.
     Broadcast {
         /// The id of the sending node.
         from: NodeId,
-        /// Its number among those of this run of `from`, which begin at 1.
+        /// The broadcast's sequence number, counted from 1 in each run of `from`.
         number: u32,
-        /// When `from` broadcast it, by its causal clock.
+        /// The time of the broadcast, by the sender's hybrid logical clock.
         stamp: Timestamp,
         /// The bytes that were sent.
         payload: Bytes,
@@ -111,24 +113,24 @@ pub enum Event {
         /// The bytes that were sent.
         payload: Bytes,
     },
-    /// The leave is done: enough members acknowledged it, there was nobody to notify, or its time
-    /// ran out.
+    /// The leave is complete: enough members acknowledged it, no member was left to notify, or it
+    /// timed out.
     LeaveCompleted {
         /// The number of members that acknowledged the leave.
         acked: u32,
-        /// Acknowledgements that were wanted.
+        /// The number of acknowledgements that the leave needed.
         needed: u32,
     },
-    /// A node of this cluster runs a release whose wire format no later one speaks, and is ignored
+    /// A node of this cluster is ignored, because later releases no longer support its wire format
     /// (`docs/upgrading.md`). Emitted once per address, for a bounded number of them.
     TooOld {
         /// The address of that node.
         from: SocketAddr,
     },
-    /// No member has answered this node for longer than the cluster forgives, so the others have
-    /// probably declared it dead (`docs/protocol.md` §4.17). It comes within twice
-    /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any size. The view is out
-    /// of date from here on: it loses its members over minutes.
+    /// No member has answered this node for so long that the others have probably declared it dead
+    /// (`docs/protocol.md` §4.17). The event comes within twice
+    /// [`pause_forgiven`](crate::membership::Config::pause_forgiven) at any cluster size. The view
+    /// is now out of date, and loses its members only over minutes.
     CutOff,
     /// A member answers again after [`Event::CutOff`].
     Reconnected,
@@ -141,7 +143,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Its name in logs and traces, in small letters.
+    /// Returns the event's lower-case name for logs and traces.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Joined(_) => "joined",
@@ -172,7 +174,7 @@ impl Event {
         }
     }
 
-    /// The member after the change, if it is a change of the view: the six that are to be folded.
+    /// Returns the member after the change, if the event is one of the six changes of the view.
     pub const fn member(&self) -> Option<&Member> {
         match self {
             Self::Joined(member)
@@ -191,19 +193,21 @@ impl Event {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct GoneMember {
-    /// The member as it was last known. Its state says whether it died or left, and its death why.
+    /// The member's last known record. Its `state` says whether it died or left, and its `death`
+    /// gives the cause.
     pub member: Member,
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) since: Since,
 }
 
 impl GoneMember {
-    /// A member that has been gone for `age` at `now`.
+    /// Creates the entry of a member that died or left `age` before `now`.
     pub(crate) fn new(member: Member, now: Now, age: Duration) -> Self {
         Self { member, since: Since::ago(now.mono, age) }
     }
 
-    /// How long it has been gone at `now`, by the clock of the node that the view is from.
+    /// Returns how long ago the member died or left. `now` must come from the clock of the node
+    /// that made the snapshot.
     pub fn age(&self, now: Now) -> Duration {
         self.since.age(now.mono)
     }
@@ -221,39 +225,42 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Rises with every change of the view or of the local node.
+    /// Returns the view's version, which rises with every change of the view or of the local node.
     pub const fn version(&self) -> u64 {
         self.version
     }
 
-    /// The local node, which is dead while it is in quarantine (`docs/protocol.md` §4.16); of a
-    /// guest the guest itself, which is no member: as one that has left.
+    /// Returns the local node, whose state is dead during quarantine (`docs/protocol.md` §4.16). In
+    /// a guest's snapshot it is the guest itself, with the state left, because a guest is no
+    /// member.
     pub const fn local(&self) -> &Member {
         &self.local
     }
 
-    /// The other live members (alive or suspect), in the order of their ids.
+    /// Returns the other live members (alive or suspect), sorted by id.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// The number of live members, this node among them unless it has left or is in quarantine.
+    /// Returns the number of live members, including this node unless it has left or is in
+    /// quarantine.
     pub fn live(&self) -> usize {
         self.members.len() + usize::from(self.local.state.is_live())
     }
 
-    /// The live member with this id, which may be the local node.
+    /// Returns the other live member with this id, or else the local node, in any state, if the id
+    /// is its own.
     pub fn get(&self, id: NodeId) -> Option<&Member> {
         match self.members.binary_search_by_key(&id, |member| member.id) {
             Ok(at) => Some(&self.members[at]),
-            // A guest may have the id of a member, which comes first.
+            // A guest may have the same id as a member. The member takes precedence.
             Err(_) => (id == self.local.id).then_some(&self.local),
         }
     }
 
-    /// The members that died or left and are still remembered, the longest gone first. They are
-    /// remembered for [`tombstone_lifetime`](crate::membership::Config::tombstone_lifetime), and
-    /// [`Event::Forgotten`] follows.
+    /// Returns the members that died or left and are still remembered, oldest first. Each is kept
+    /// for [`tombstone_lifetime`](crate::membership::Config::tombstone_lifetime), and then
+    /// [`Event::Forgotten`] is emitted.
     pub fn gone(&self) -> &[GoneMember] {
         &self.gone
     }

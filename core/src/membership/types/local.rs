@@ -1,4 +1,4 @@
-//! The local node, and the peer of a stream, as the driver names them.
+//! The identities that the driver supplies: the local node, and the peer of a stream.
 
 use core::net::{IpAddr, SocketAddr};
 
@@ -9,17 +9,19 @@ use crate::rpc::PeerHello;
 /// The identity of the local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Local {
-    /// Its id, unique in the cluster.
+    /// The node's id, unique in the cluster.
     pub id: NodeId,
-    /// Its run, normally [`Epoch::at`] the wall time of its start.
+    /// The epoch that identifies this run of the node, normally [`Epoch::at`] the wall time of its
+    /// start.
     pub epoch: Epoch,
-    /// Where others reach it, by datagram and by stream; the port is not 0.
+    /// The address at which others reach the node, by datagram and by stream. The port must not
+    /// be 0.
     pub addr: SocketAddr,
     /// The metadata that the node publishes.
     pub metadata: Metadata,
 }
 
-/// The peer of a stream-plane payload, as its connection's hello and socket say.
+/// The sender of a stream payload, as its connection's hello identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPeer {
     /// The id of the peer.
@@ -36,11 +38,11 @@ impl From<&PeerHello> for StreamPeer {
     }
 }
 
-/// Why a node does not advertise an address; it goes on with the one before.
+/// The reason why a new advertised address was rejected. The node keeps its previous address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdvertiseError {
-    /// Nobody is reached there: it is no address of one host, or its port is 0.
+    /// The address is unspecified, multicast or broadcast, or its port is 0.
     #[error("others cannot reach {0}")]
     NoAddress(SocketAddr),
     /// The node has left the cluster, or has ended.
@@ -48,7 +50,8 @@ pub enum AdvertiseError {
     HasLeft,
 }
 
-/// Whether `addr` can be the address of one node.
+/// Returns whether `addr` can be advertised: it is not unspecified, multicast or broadcast, and its
+/// port is not 0.
 pub(crate) fn is_reachable(addr: SocketAddr) -> bool {
     let is_broadcast = matches!(addr.ip(), IpAddr::V4(ip) if ip.is_broadcast());
     !(addr.port() == 0 || addr.ip().is_unspecified() || addr.ip().is_multicast() || is_broadcast)

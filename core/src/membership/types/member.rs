@@ -8,10 +8,9 @@ use core::time::Duration;
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::{Death, Metadata, State};
 
-/// What is known about one member at one version of the view.
+/// One member's record, at one version of the view.
 ///
-/// Two are equal if they say the same about the member. How far away it is, is not compared: that
-/// is between two nodes, and no event is about it.
+/// Equality ignores `rtt`, because it is a local measurement and its changes cause no event.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -20,22 +19,25 @@ pub struct Member {
     pub id: NodeId,
     /// The epoch of the member's run.
     pub epoch: Epoch,
-    /// How often that run has spoken about itself.
+    /// The counter that this run raises with each refutation and each change of its metadata or
+    /// address.
     pub incarnation: Incarnation,
     /// The state of the member in the local view.
     pub state: State,
-    /// Where its datagrams and connections go.
+    /// The member's advertised address, for datagrams and connections.
     pub addr: SocketAddr,
     /// The metadata that the member publishes.
     pub metadata: Metadata,
-    /// The smoothed round trip of this node's probes of it, in whole microseconds; `None` until one
-    /// has been answered, and for the local node. Each member is probed once in
-    /// [`probe_interval`](crate::membership::Config::probe_interval) × members, and a new view is
-    /// made when a round trip has changed by more than a quarter and half a millisecond
+    /// The smoothed round-trip time of this node's probes of the member, in whole microseconds.
+    /// `None` until a probe has been answered, and for the local node.
+    ///
+    /// A node probes each member about once in
+    /// [`probe_interval`](crate::membership::Config::probe_interval) × members. It publishes a new
+    /// view when a round-trip time has changed by more than a quarter plus half a millisecond
     /// (`docs/protocol.md` §4.3.5).
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::settings::human"))]
     pub rtt: Option<Duration>,
-    /// Why it is dead, and who saw it; `None` of every member that is not dead.
+    /// The cause and observers of the member's death; `None` unless it is dead.
     pub death: Option<Arc<Death>>,
 }
 
@@ -51,32 +53,31 @@ impl PartialEq for Member {
 impl Eq for Member {}
 
 impl Member {
-    /// A member that is alive, in its first incarnation, and says nothing about itself. For tests
-    /// of what reads members; a node gets its own from [`Snapshot`](crate::membership::Snapshot)s
-    /// and events.
+    /// Creates an alive member in its first incarnation, without metadata, for use in tests. A
+    /// running node's members come from [`Snapshot`](crate::membership::Snapshot)s and events.
     pub fn new(id: NodeId, epoch: Epoch, addr: SocketAddr) -> Self {
         let (incarnation, state, metadata) = (Incarnation::new(0), State::Alive, Metadata::new());
         Self { id, epoch, incarnation, state, addr, metadata, rtt: None, death: None }
     }
 
-    /// The member's data centre, empty if it names none.
+    /// Returns the member's data centre, or an empty string if it names none.
     pub fn data_center(&self) -> &str {
         self.metadata.data_center()
     }
 
-    /// Whether the member says `value` of `key`: of its role, say.
+    /// Returns whether the member's metadata sets `key` to `value`, for example to test its role.
     pub fn has(&self, key: &str, value: &str) -> bool {
         self.metadata.get(key) == Some(value)
     }
 
-    /// What people call the member, empty if it has no name.
+    /// Returns the member's human-readable name, or an empty string if it has none.
     pub fn name(&self) -> &str {
         self.metadata.name()
     }
 }
 
-/// Its name and id, as `web-1 (17)`; of a member without a name its id alone. Control characters of
-/// a name are escaped, because it goes into logs.
+/// Formats the name and id as `web-1 (17)`, or only the id if there is no name. Control characters
+/// in the name are escaped, because the text goes into logs.
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name() {
@@ -86,9 +87,8 @@ impl fmt::Display for Member {
     }
 }
 
-/// The order of claims about one member: a later run beats an earlier one, then a later
-/// incarnation, then the graver state. Merging is taking the maximum, so the order of arrival does
-/// not matter (§4.2).
+/// The sort key of claims about one member: a later epoch wins, then a later incarnation, then the
+/// graver state. Merging takes the maximum, so the order of arrival does not matter (§4.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub(crate) epoch: Epoch,
@@ -97,17 +97,19 @@ pub(crate) struct Rank {
 }
 
 impl Rank {
-    /// The claim of an eviction: that the run is dead, in the incarnation that no run reaches.
+    /// Returns the rank that evicts the run with this `epoch`: dead in the last incarnation, which
+    /// no run can reach or refute.
     pub(crate) const fn eviction(epoch: Epoch) -> Self {
         Self { epoch, incarnation: Incarnation::MAX, state: State::Dead }
     }
 
-    /// Whether it is an [`eviction`](Self::eviction).
+    /// Returns whether this is the rank of an [`eviction`](Self::eviction).
     pub(crate) fn is_eviction(self) -> bool {
         self == Self::eviction(self.epoch)
     }
 
-    /// Which word of the member this is about, whatever its state.
+    /// Returns the epoch and incarnation, without the state. Together they are called a *life* of
+    /// the member.
     pub(crate) const fn life(self) -> (Epoch, Incarnation) {
         (self.epoch, self.incarnation)
     }

@@ -1,4 +1,4 @@
-//! What a member says about itself: a small map of strings.
+//! The metadata that a member publishes about itself: a small map of strings.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,46 +10,46 @@ use crate::wire::{Reader, put};
 /// The key under which a member names its data centre.
 pub const DATA_CENTER_KEY: &str = "dc";
 
-/// The key under which a member says what people call it. A name identifies nobody: two members can
-/// have the same one.
+/// The key of a member's human-readable name. Names are not unique: two members can have the same
+/// one.
 pub const NAME_KEY: &str = "name";
 
 /// A bounded map of short strings that a member publishes about itself, sorted by key.
 ///
-/// It is replaced as a whole, under a new incarnation. Cloning counts a reference. The bytes it
-/// holds are its wire form (`docs/protocol.md` §2.5), at most [`METADATA_LEN_MAX`] of them; keys
-/// are unique and not empty.
+/// A member replaces its map as a whole, in a new incarnation. Cloning only raises a reference
+/// count. The map is stored in its wire form (`docs/protocol.md` §2.5), of at most
+/// [`METADATA_LEN_MAX`] bytes. Keys are unique and not empty.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Metadata {
     /// `(key length, key, value length, value)*` in key order; `None` is the empty map.
     encoded: Option<Arc<[u8]>>,
 }
 
-/// Why a [`Metadata`] could not be made; the map is unchanged.
+/// The reason why a [`Metadata`] could not be built or set. The map is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
     /// The map would encode to more than [`METADATA_LEN_MAX`] bytes.
     #[error("metadata takes {len} bytes, more than {METADATA_LEN_MAX}")]
     TooLong {
-        /// Bytes it would take.
+        /// The length that the encoded map would have, in bytes.
         len: usize,
     },
     /// A key is empty.
     #[error("a metadata key is empty")]
     EmptyKey,
-    /// The node has left the cluster, or has ended, and says nothing more about itself.
+    /// The node has left the cluster or has ended, so its metadata can no longer change.
     #[error("this node has left the cluster or has ended")]
     HasLeft,
 }
 
 impl Metadata {
-    /// The empty map.
+    /// Returns the empty map.
     pub const fn new() -> Self {
         Self { encoded: None }
     }
 
-    /// This map with `key` set to `value`; an earlier value is replaced.
+    /// Returns a copy of this map with `key` set to `value`, replacing any earlier value.
     ///
     /// # Errors
     /// [`MetadataError`] if the key is empty or the map would grow too long.
@@ -63,7 +63,7 @@ impl Metadata {
         Self::from_sorted(&pairs)
     }
 
-    /// This map without `key`.
+    /// Returns a copy of this map without `key`.
     pub fn without(&self, key: &str) -> Self {
         let pairs: Vec<(&str, &str)> = self.iter().filter(|&(other, _)| other != key).collect();
         Self::from_sorted(&pairs).expect("a part of a map that fits, fits")
@@ -71,8 +71,8 @@ impl Metadata {
 
     fn from_sorted(pairs: &[(&str, &str)]) -> Result<Self, MetadataError> {
         let len: usize = pairs.iter().map(|(key, value)| key.len() + value.len() + 4).sum();
-        // A refusal must not first build what it refuses; lengths take at most two bytes each below
-        // the limit.
+        // Reject an oversized map before encoding it. Below the limit, each length prefix takes at
+        // most two bytes.
         if len > METADATA_LEN_MAX + 4 * pairs.len() {
             return Err(MetadataError::TooLong { len });
         }
@@ -87,17 +87,18 @@ impl Metadata {
         Ok(Self { encoded: (!encoded.is_empty()).then(|| encoded.into()) })
     }
 
-    /// The value of `key`, if it is set.
+    /// Returns the value of `key`, if it is set.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.iter().find(|&(other, _)| other == key).map(|(_, value)| value)
     }
 
-    /// The member's data centre, empty if it names none.
+    /// Returns the member's data centre, or an empty string if it names none.
     pub fn data_center(&self) -> &str {
         self.get(DATA_CENTER_KEY).unwrap_or_default()
     }
 
-    /// The bytes of [`data_center`](Self::data_center). It checks no UTF-8, for walks over a table.
+    /// Returns the bytes of [`data_center`](Self::data_center) without validating UTF-8, to keep
+    /// scans of the table fast.
     #[inline]
     pub(crate) fn data_center_bytes(&self) -> &[u8] {
         let mut reader = Reader::new(self.as_bytes());
@@ -105,28 +106,29 @@ impl Metadata {
         pairs.find(|(key, _)| *key == DATA_CENTER_KEY.as_bytes()).map_or(&[], |(_, value)| value)
     }
 
-    /// What people call the member, empty if it says nothing.
+    /// Returns the member's human-readable name, or an empty string if it has none.
     pub fn name(&self) -> &str {
         self.get(NAME_KEY).unwrap_or_default()
     }
 
-    /// All pairs in key order.
+    /// Returns all pairs in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut reader = Reader::new(self.as_bytes());
         core::iter::from_fn(move || pair(&mut reader))
     }
 
-    /// Whether no key is set.
+    /// Returns whether no key is set.
     pub const fn is_empty(&self) -> bool {
         self.encoded.is_none()
     }
 
-    /// The wire form.
+    /// Returns the map's wire encoding.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.encoded.as_deref().unwrap_or_default()
     }
 
-    /// Reads the wire form: `None` unless it is whole, sorted, unique, UTF-8 and within the limit.
+    /// Decodes the wire form. Returns `None` unless it is complete, valid UTF-8 and within the
+    /// length limit, with sorted, unique and non-empty keys.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.len() > METADATA_LEN_MAX {
             return None;
@@ -145,11 +147,12 @@ impl Metadata {
     }
 }
 
-/// Maps kept to be shared: a few data centres or racks of a large cluster.
+/// The number of recently decoded maps that are cached: enough for the few data centres or racks of
+/// a large cluster.
 const RECENT: usize = 8;
 
-/// The maps read last. Members say the same again and again, and many say the same as others: a map
-/// that is known is neither checked nor held a second time.
+/// A cache of the most recently decoded metadata maps. Members repeat their metadata, and many have
+/// the same. A cached map is shared, and not validated or allocated again.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     maps: [Metadata; RECENT],
@@ -157,7 +160,8 @@ pub(crate) struct Recent {
 }
 
 impl Recent {
-    /// [`Metadata::decode`].
+    /// Decodes `bytes` like [`Metadata::decode`], but returns the cached map if one has the same
+    /// bytes.
     pub(crate) fn decode(&mut self, bytes: &[u8]) -> Option<Metadata> {
         if let Some(known) = self.maps.iter().find(|map| map.as_bytes() == bytes) {
             return Some(known.clone());

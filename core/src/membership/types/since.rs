@@ -1,43 +1,43 @@
-//! Since when: a moment that may lie before the origin of the node's clock.
+//! `Since`: a point in time that may lie before the origin of the node's clock.
 
 use core::time::Duration;
 
 use crate::rng::Rng;
 use crate::time::{Instant, nanos};
 
-/// Nanoseconds that [`Since`] is ahead of [`Instant`]: 146 years, more than the 136 years of the
-/// longest age on the wire.
+/// The offset of [`Since`] from [`Instant`], in nanoseconds: 146 years, more than the 136 years of
+/// the longest age on the wire.
 const BIAS: u64 = 1 << 62;
 
-/// Since when a member is in its state. A peer may report a time before this node's clock began,
-/// which an [`Instant`] cannot say: the age of a tombstone would begin again at every node younger
-/// than it (§4.1).
+/// The time at which a member entered its state. Unlike an [`Instant`], it can lie before the
+/// origin of this node's clock. Otherwise a tombstone's age would restart at every node younger
+/// than the tombstone (§4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Since(u64);
 
 impl Since {
-    /// From `now` on.
+    /// Converts the instant `now`.
     pub(crate) const fn at(now: Instant) -> Self {
         Self(now.as_nanos().saturating_add(BIAS))
     }
 
-    /// For `age` at `now`.
+    /// Returns the time that lies `age` before `now`.
     pub(crate) fn ago(now: Instant, age: Duration) -> Self {
         Self(Self::at(now).0.saturating_sub(nanos(age)))
     }
 
-    /// How long at `now`.
+    /// Returns the time elapsed from `self` to `now`, or zero if `self` is later.
     pub(crate) fn age(self, now: Instant) -> Duration {
         Duration::from_nanos(Self::at(now).0.saturating_sub(self.0))
     }
 
-    /// When it will have been for `lifetime`; the clock's origin if that was before it.
+    /// Returns the instant `lifetime` after `self`, or the clock's origin if that is later.
     pub(crate) fn plus(self, lifetime: Duration) -> Instant {
         Instant::from_nanos(self.0.saturating_add(nanos(lifetime)).saturating_sub(BIAS))
     }
 }
 
-/// A span drawn uniformly from nothing to `most`.
+/// Returns a uniformly random duration from zero to `most`.
 pub(crate) fn jitter(rng: &mut Rng, most: Duration) -> Duration {
     Duration::from_nanos(rng.below_u64(nanos(most)))
 }

@@ -1,64 +1,66 @@
-//! What a node has counted since it started.
+//! The membership counters, and the sizes of the machine's tables and queues.
 
 use crate::membership::claims::ClaimOutcome;
 use crate::membership::shared::outbox::Plane;
 
-/// Counters since the start; they only rise.
+/// The counters since the node started. They never decrease.
 ///
-/// What is dropped is counted by reason, so that a cluster that does not form says why.
+/// Dropped input is counted by reason, to show why a cluster does not form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Stats {
-    /// Datagrams handed out by `poll_transmit`.
+    /// The number of datagrams returned by `poll_transmit`.
     pub datagrams_out: u64,
     /// The total length of the datagrams sent, in bytes.
     pub datagram_bytes_out: u64,
-    /// Datagrams taken in, whatever became of them.
+    /// The number of datagrams received, including dropped ones.
     pub datagrams_in: u64,
     /// The total length of the datagrams received, in bytes.
     pub datagram_bytes_in: u64,
-    /// Stream-plane payloads handed out.
+    /// The number of stream payloads returned by `poll_transmit`.
     pub streams_out: u64,
     /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes_out: u64,
-    /// Stream-plane payloads taken in.
+    /// The number of stream payloads received.
     pub streams_in: u64,
     /// The total length of the stream payloads received, in bytes.
     pub stream_bytes_in: u64,
-    /// Dropped: not a whole header, or a message that breaks the format.
+    /// Payloads dropped for an incomplete header, or cut short at a malformed message.
     pub malformed: u64,
-    /// Dropped: of a protocol version this build does not speak.
+    /// Payloads dropped for a protocol version that this build does not support.
     pub foreign_version: u64,
-    /// Dropped: of another cluster.
+    /// Payloads and hellos dropped because they belong to another cluster.
     pub foreign_cluster: u64,
-    /// Dropped: claims to come from this node itself, or is meant for another.
+    /// Payloads or messages dropped because they name this node as their sender, are meant for
+    /// another node, or come from a sender that may not send them.
     pub misdirected: u64,
-    /// Messages of a kind this build does not know, skipped.
+    /// Messages skipped because this build does not know their kind.
     pub unknown_kind: u64,
-    /// Claims that changed something.
+    /// Claims that changed a member's record or added an accuser.
     pub updates_applied: u64,
-    /// Claims that lost to what was known already.
+    /// Claims ignored because they brought nothing new.
     pub updates_stale: u64,
-    /// Claims refused: a full table, an id at another address, an epoch nobody can have.
+    /// Claims refused, for example for a full table, an id at another address, or an impossible
+    /// epoch.
     pub updates_refused: u64,
-    /// Stamps refused because they were too far ahead.
+    /// Peers' timestamps refused because they were too far ahead of the local clock.
     pub stamps_refused: u64,
     /// The number of probe rounds started.
     pub probes: u64,
     /// Probe rounds that ended with no answer.
     pub probes_failed: u64,
-    /// Probe rounds that ended with no ack, but something else was heard of the member.
+    /// Probe rounds that got no ack, but ended because other traffic from the member arrived.
     pub probes_heard: u64,
     /// Pings sent again because the one before was not answered in time.
     pub pings_repeated: u64,
-    /// Answers that matched nothing outstanding: late, duplicate or forged.
+    /// Acks and nacks that matched no open ping: late, duplicate or forged.
     pub acks_unmatched: u64,
     /// Times the node refuted a claim about itself.
     pub refutations: u64,
     /// Times the node has changed its own metadata.
     pub metadata_changes: u64,
-    /// Times its own timers were so late that it passed no verdicts (see `Config::pause_guard`).
+    /// Times the node detected a pause of its own from late timers (see `Config::pause_guard`).
     pub pauses: u64,
     /// The number of table exchanges started.
     pub syncs: u64,
@@ -66,26 +68,27 @@ pub struct Stats {
     pub syncs_equal: u64,
     /// Table exchanges that failed or were not answered in time.
     pub syncs_failed: u64,
-    /// Askers sent on to other members.
+    /// Table requests declined as busy, and referred to other members.
     pub syncs_busy: u64,
-    /// Outgoing messages shed because the outbox was full.
+    /// Outgoing messages dropped because the outbox was full.
     pub outbox_shed: u64,
-    /// Events shed because nobody took them.
+    /// Events dropped because the event queue was full.
     pub events_shed: u64,
-    /// Relayed user broadcasts shed because the queue was full.
+    /// User broadcasts that were delivered but not relayed, because the relay queue was full.
     pub broadcasts_shed: u64,
     /// User broadcasts dropped as already seen.
     pub broadcasts_seen: u64,
-    /// User broadcasts dropped as too old to check, or of an unknown origin.
+    /// User broadcasts dropped as too old to check, invalid, or from an unknown origin or
+    /// unverified sender.
     pub broadcasts_stale: u64,
-    /// Requests to relay a probe that were answered with a nack at once.
+    /// Requests to relay a ping that were refused at once.
     pub relays_refused: u64,
-    /// Tombstones forgotten by age or number.
+    /// Records of dead and left members removed because of their age or number.
     pub tombstones_forgotten: u64,
 }
 
 impl Stats {
-    /// Counts a message that is handed out.
+    /// Counts one outgoing payload of `len` bytes on `plane`.
     pub(crate) fn count_out(&mut self, plane: Plane, len: usize) {
         let (messages, bytes) = match plane {
             Plane::Datagram => (&mut self.datagrams_out, &mut self.datagram_bytes_out),
@@ -95,7 +98,7 @@ impl Stats {
         *bytes += len as u64;
     }
 
-    /// Counts a claim.
+    /// Increments the counter for a claim's `outcome`. `Other` has no counter.
     #[inline]
     pub(crate) fn count_claim(&mut self, outcome: ClaimOutcome) {
         match outcome {
@@ -107,7 +110,8 @@ impl Stats {
     }
 }
 
-/// What a node holds, each with the limit that bounds it whatever others send.
+/// The current lengths of a node's tables and queues. Each has a limit that no peer can make it
+/// exceed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -117,31 +121,34 @@ pub struct Sizes {
     pub members: usize,
     /// Dead and left members remembered: at most `Config::tombstones_max`.
     pub tombstones: usize,
-    /// Running suspicions: at most one a live member.
+    /// Running suspicions: at most one per live member.
     pub suspicions: usize,
-    /// Rumours that wait: at most one a record.
+    /// Rumours about members queued for gossip: at most one per record.
     pub rumors: usize,
-    /// Broadcasts that wait: at most [`BROADCASTS_MAX`](crate::membership::BROADCASTS_MAX) of this
+    /// Queued broadcasts: at most [`BROADCASTS_MAX`](crate::membership::BROADCASTS_MAX) of this
     /// node, and [`RELAYED_BROADCASTS_MAX`](crate::membership::RELAYED_BROADCASTS_MAX) of others.
     pub broadcasts: usize,
-    /// Origins whose broadcasts are told apart: at most one a record.
+    /// Origins whose broadcast numbers are tracked to detect duplicates: at most one per record.
     pub origins: usize,
-    /// Messages to be polled: at most [`OUTBOX_MAX`](crate::membership::OUTBOX_MAX).
+    /// Queued outgoing messages: at most [`OUTBOX_MAX`](crate::membership::OUTBOX_MAX).
     pub messages: usize,
-    /// Events to be taken: at most [`EVENTS_MAX`](crate::membership::EVENTS_MAX).
+    /// Queued events: at most [`EVENTS_MAX`](crate::membership::EVENTS_MAX).
     pub events: usize,
     /// Probes relayed for others: at most [`RELAYS_MAX`](crate::membership::RELAYS_MAX).
     pub relays: usize,
-    /// Liveness checks of claimants: at most [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
+    /// Claims set aside for an address check: at most
+    /// [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
     pub checks: usize,
-    /// Addresses that members were heard from and that are asked: at most
+    /// Unadvertised source addresses of members that are being verified: at most
     /// [`ADDRESSES_ASKED_MAX`](crate::membership::ADDRESSES_ASKED_MAX).
     pub addresses: usize,
-    /// Members whose hosts are said to refuse connections, and that are looked at: at most 64.
+    /// Members that are being checked for a crash: at most 64.
     pub refusals: usize,
-    /// Conflicts that were reported: at most [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
+    /// Reported conflicts, remembered to suppress repeats: at most
+    /// [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
     pub conflicts: usize,
-    /// Own exchanges: at most [`EXCHANGES_MAX`](crate::membership::EXCHANGES_MAX).
+    /// Open table exchanges that this node began: at most
+    /// [`EXCHANGES_MAX`](crate::membership::EXCHANGES_MAX).
     pub exchanges: usize,
     /// Tables being sent: at most [`TRANSFERS_MAX`](crate::membership::TRANSFERS_MAX).
     pub transfers: usize,
