@@ -1,4 +1,4 @@
-//! Who is in the cluster, and who of them is alive.
+//! Tracks the members of the cluster, and detects which of them are alive.
 //!
 //! ```text
 //!   datagrams, gossip frames, time            verbs: join, leave, set_metadata, broadcast, send
@@ -15,19 +15,19 @@
 //!                      poll_transmit(&mut buf)      poll_event()            poll_timeout()
 //! ```
 //!
-//! Each of these parts owns its state and its rules, and can be read and tested alone: it is given
-//! the time, the table and what else it needs with each input, and writes into the outbox.
-//! [`Membership`] hands each input to its part, and does what the part leaves to others. All pings
-//! stand in one table, which says whose an ack is.
+//! Each part owns its state and rules, and can be read and tested alone. It gets the time and the
+//! member table with each input, and writes into the outbox. [`Membership`] routes each input to
+//! its part, and carries out that part's effects on the others. Open pings share one table, which
+//! maps each ack to the part that sent the ping.
 //!
-//! [`Membership`] is SWIM with all of Lifeguard: probes on a wall-clock schedule with indirect and
-//! stream-plane pings, suspicions that shrink with independent confirmations, refutation, rumours
-//! on every datagram, and anti-entropy by digest. `docs/protocol.md` §4 is its specification; code
-//! cites the rule it implements.
+//! [`Membership`] implements SWIM with all of Lifeguard: probes on a wall-clock schedule with
+//! indirect pings and pings over streams, suspicions that shrink with independent confirmations,
+//! refutation, rumours on every datagram, and anti-entropy by digest. `docs/protocol.md` §4 is the
+//! specification, and the code cites the rules that it implements.
 //!
-//! It is a function of its inputs: no socket, clock, thread or chance but the seed. This is a whole
-//! turn of a driver. It takes one after each verb, when something has come, and at the instant that
-//! the last turn returned:
+//! The machine is a function of its inputs: it has no socket, clock or thread, and all randomness
+//! comes from its seed. The example shows one iteration of a driver's loop. The driver runs it
+//! after each command, after each input, and at the instant that the last iteration returned:
 //!
 //! ```
 //! # use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
@@ -150,8 +150,8 @@
 //! An [`Endpoint`](crate::endpoint::Endpoint) runs this loop for you. It also encrypts datagrams,
 //! and decides which connections to dial and to use.
 //!
-//! It is not a consensus protocol: views of different members differ for moments, and two sides of
-//! a partition both go on. Ownership of anything belongs to something that agrees.
+//! This is not a consensus protocol. Views of different members can differ briefly, and both sides
+//! of a partition keep running. Use a consensus protocol to decide exclusive ownership.
 
 mod admission;
 mod claims;
