@@ -1,5 +1,5 @@
-//! [`Calls`]: the calls made here that are open, those that wait for room too (`docs/protocol.md`
-//! §5.4, §5.12.2).
+//! [`Calls`]: the table of open outbound calls, including those that wait for capacity
+//! (`docs/protocol.md` §5.4, §5.12.2).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -18,11 +18,11 @@ use crate::time::Instant;
 const SLOT_BITS: u32 = SLOTS_MAX.trailing_zeros();
 const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
 
-/// Slots that take turns at least, so that ids come back late even where one call follows another
-/// (§5.4.1).
+/// The minimum number of slots used in rotation, so that ids repeat late even if only one call is
+/// open at a time (§5.4.1).
 const SLOTS_TURNING: u32 = 64;
 
-/// An open call.
+/// The state of an outbound call that has not ended.
 #[derive(Debug)]
 pub(crate) struct Open {
     pub(crate) has_deadline: bool,
@@ -30,14 +30,14 @@ pub(crate) struct Open {
     pub(crate) progress: Progress,
 }
 
-/// How far a call's request has got.
+/// The sending state of a call's request.
 #[derive(Debug)]
 pub(crate) enum Progress {
-    /// It waits for the peer's hello, or for room.
+    /// The request waits for the peer's hello, or for capacity.
     Waiting(Box<WaitingCall>),
-    /// It has a slot, and this number on the wire. `position` is where in the stream its request
-    /// begins; `None` while that waits in a flow. `late_timeout_ms` is its timeout if it has
-    /// spent much of that waiting.
+    /// The call has a slot, and `number` is its id on the wire. `position` is the request's offset
+    /// in the outgoing byte stream; `None` while it is queued in a flow. `late_timeout_ms` is the
+    /// call's timeout, if it spent over a tenth of that waiting for capacity.
     Begun { number: u32, position: Option<u64>, late_timeout_ms: Option<NonZeroU32> },
 }
 
@@ -50,7 +50,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct WireSlot {
     generation: u32,
-    /// The slot in `entries` of the call that has it.
+    /// The index in `entries` of the call that uses this wire slot.
     call: Option<u32>,
 }
 
@@ -59,24 +59,24 @@ pub(crate) struct Calls {
     entries: Slots<Entry>,
     serial: u32,
     wire: Vec<WireSlot>,
-    /// Free slots of the wire, the longest free first.
+    /// Indexes of unused wire slots, in the order in which they were freed.
     free: VecDeque<u32>,
-    /// What the calls hold that have begun.
+    /// The slots and bytes of the peer's budgets that the begun calls use.
     pub(crate) shares: Shares,
 }
 
 impl Calls {
-    /// Calls that are open.
+    /// Returns the number of open calls, including those that wait for capacity.
     pub(crate) fn open_count(&self) -> u32 {
         self.entries.count()
     }
 
-    /// Calls that have begun.
+    /// Returns the number of open calls that have a wire slot.
     pub(crate) fn begun_count(&self) -> u32 {
         self.shares.count()
     }
 
-    /// Opens a call that waits.
+    /// Adds a call to the table and returns its new id. Assigns no wire slot.
     #[inline(always)]
     pub(crate) fn open(&mut self, open: Open) -> CallId {
         self.serial = self.serial.wrapping_add(1);
@@ -84,8 +84,9 @@ impl Calls {
         CallId { slot: self.entries.insert(Entry { serial, open }), serial }
     }
 
-    /// Opens a call that begins at once, if it may: its id, and its number on the wire. `position`
-    /// is where in the stream its request begins, if that is known.
+    /// Opens a call with a wire slot, and returns its local id and its id on the wire. Returns
+    /// `None` if `limits` do not let it begin now. `position` is the request's offset in the
+    /// outgoing byte stream, if known.
     #[inline(always)]
     pub(crate) fn open_begun(
         &mut self,
@@ -104,8 +105,8 @@ impl Calls {
         Some((call, number))
     }
 
-    /// Gives an open call that waits a slot, for which [`Shares::lack`] was asked: its number on
-    /// the wire, and what waited.
+    /// Assigns a wire slot to a waiting call. Returns its id on the wire and its stored request.
+    /// Check [`Shares::lack`] first.
     pub(crate) fn begin(
         &mut self,
         now: Instant,
@@ -144,13 +145,13 @@ impl Calls {
         self.free.pop_front()
     }
 
-    /// The open call with this id.
+    /// Returns the call's state, or `None` if it has ended.
     pub(crate) fn get(&self, call: CallId) -> Option<&Open> {
         let entry = self.entries.get(call.slot())?;
         (entry.serial == call.serial).then_some(&entry.open)
     }
 
-    /// Whether this call is open and has not begun.
+    /// Returns whether the call is open and has no wire slot yet.
     pub(crate) fn is_waiting(&self, call: CallId) -> bool {
         self.get(call).is_some_and(|open| open.number().is_none())
     }
@@ -160,21 +161,24 @@ impl Calls {
         (entry.serial == call.serial).then_some(&mut entry.open)
     }
 
-    /// The open call that the peer knows by this number.
+    /// Returns the open call whose id on the wire is `number`.
     pub(crate) fn find(&self, number: u32) -> Option<CallId> {
         let wire = self.wire.get(slot_of(number))?;
         let slot = wire.call.filter(|_| wire.generation == number >> SLOT_BITS)?;
         Some(CallId { slot, serial: self.entries.get(slot as usize)?.serial })
     }
 
-    /// The open call that the peer knows by this number, and whether it streams.
+    /// Returns the open call whose id on the wire is `number`, and whether it is a stream.
     pub(crate) fn find_streaming(&self, number: u32) -> Option<(CallId, bool)> {
         let call = self.find(number)?;
         Some((call, self.get(call)?.class.is_streaming))
     }
 
-    /// The handler of this call has sent something: its request counts no longer at a peer that
-    /// does not report (§5.12.3). Returns whether it did until now.
+    /// Stops counting the call's request against the peer's request budget. Returns whether it was
+    /// counted.
+    ///
+    /// Used when the handler's first chunk arrives from a peer that sends no capacity reports
+    /// (§5.12.3).
     pub(crate) fn uncharge(&mut self, call: CallId) -> bool {
         let is_charged = |open: &&mut Open| open.number().is_some() && open.class.is_charged();
         let Some(open) = self.get_mut(call).filter(is_charged) else { return false };
@@ -185,7 +189,7 @@ impl Calls {
         true
     }
 
-    /// What an open call that waits will send.
+    /// Returns the stored request of a call that still waits for capacity.
     pub(crate) fn waiting_mut(&mut self, call: CallId) -> Option<&mut WaitingCall> {
         if let Progress::Waiting(waiting) = &mut self.get_mut(call)?.progress {
             Some(waiting)
@@ -194,14 +198,15 @@ impl Calls {
         }
     }
 
-    /// The request of this open call begins at `position`.
+    /// Records `at` as the offset of the call's request in the outgoing byte stream.
     pub(crate) fn set_position(&mut self, call: CallId, at: u64) {
         if let Some(Open { progress: Progress::Begun { position, .. }, .. }) = self.get_mut(call) {
             *position = Some(at);
         }
     }
 
-    /// Ends the open call with this id; `None` if it is not open, for whatever reason.
+    /// Removes the call, frees its wire slot, and returns its state. Returns `None` if it is not
+    /// open.
     #[inline(always)]
     pub(crate) fn end(&mut self, call: CallId) -> Option<Open> {
         let entry = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial)?;
@@ -213,7 +218,7 @@ impl Calls {
         Some(entry.open)
     }
 
-    /// The open call in the lowest slot from `from` on.
+    /// Returns the first open call whose table index is at least `from`.
     pub(crate) fn next_open(&self, from: usize) -> Option<(CallId, &Open)> {
         let slot = u32::try_from(self.entries.next_used(from)?).ok()?;
         let Entry { serial, open } = self.entries.get(slot as usize)?;
@@ -222,12 +227,13 @@ impl Calls {
 }
 
 impl Open {
-    /// Its number on the wire, once it has begun.
+    /// Returns the call's id on the wire, or `None` while it waits for a slot.
     pub(crate) fn number(&self) -> Option<u32> {
         if let Progress::Begun { number, .. } = self.progress { Some(number) } else { None }
     }
 
-    /// Its timeout, if it has spent much of that waiting for room (§5.12.12).
+    /// Returns the call's timeout if it has spent over a tenth of that waiting for capacity
+    /// (§5.12.12).
     pub(crate) fn timeout_if_late(&self, now: Instant) -> Option<Duration> {
         match &self.progress {
             Progress::Waiting(waiting) => {
@@ -239,7 +245,8 @@ impl Open {
         }
     }
 
-    /// Where in the stream its request begins, once it does.
+    /// Returns the request's offset in the outgoing byte stream, or `None` if it has not reached
+    /// the outbox yet.
     pub(crate) fn position(&self) -> Option<u64> {
         if let Progress::Begun { position, .. } = self.progress { position } else { None }
     }

@@ -1,4 +1,4 @@
-//! [`Flows`]: messages that must not hold up small ones: chunks and long bodies
+//! [`Flows`]: schedules stream chunks and large bodies so that they do not delay small messages
 //! (`docs/protocol.md` §5.10).
 //!
 //! ```text
@@ -7,10 +7,12 @@
 //!                      no credit: parked -  |   - no lane: queued
 //! ```
 //!
-//! A flow takes a turn at a time, of a fragment's length or of whatever small messages fit into
-//! one. Where only very long messages wait, a turn fills the write, so that the peer reads less
-//! often. What is under way in fragments is limited: many large messages at once would all be half
-//! done, and in memory, at once.
+//! A flow is the ordered queue of one call or mailbox. Flows are served round-robin. In one turn, a
+//! flow sends one fragment, or as many whole messages as fit into a fragment's length. If only very
+//! long messages are queued, a turn fills the write, so that the peer reads less often.
+//!
+//! A fragmented message occupies one of a few lanes until it is complete. Without that limit, many
+//! half-received messages would fill the peer's memory.
 
 mod message;
 mod outgoing;
@@ -33,20 +35,21 @@ pub(crate) use message::Owner;
 use message::{Lens, Queue, hash};
 pub(crate) use outgoing::Outgoing;
 
-/// Bytes of a message up to which it may have the last lane: longer ones leave it to those that are
-/// soon through (§5.10.5).
+/// The largest message, in bytes, that may take the last free lane. That lane is kept for messages
+/// that finish quickly (§5.10.5).
 const LAST_LANE_LEN_MAX: usize = 256 * 1024;
 
-/// Messages of one call, which keep their order (`docs/protocol.md` §5.10.7).
+/// The queued messages of one call or mailbox, which are sent in order (`docs/protocol.md`
+/// §5.10.7).
 #[derive(Debug)]
 struct Flow {
     owner: Owner,
-    /// Distinguishes it from earlier flows in the same place.
+    /// A serial number that distinguishes this flow from earlier ones at the same table index.
     serial: u32,
     queue: Queue,
-    /// The first message is under way: its lane, and how much of it is left.
+    /// The lane and the remaining bytes of the first message, while it is being sent in fragments.
     under_way: Option<(u8, usize)>,
-    /// The first message is an answer that waits for credit.
+    /// Whether the first message is a response that waits for credit.
     is_parked: bool,
 }
 
@@ -56,25 +59,26 @@ struct Key {
     serial: u32,
 }
 
-/// What one turn did.
+/// The result of one flow's turn at sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FlowStep {
-    /// The call whose request began, and where in the stream.
+    /// The call whose request started in this turn, and the request's offset in the outgoing byte
+    /// stream.
     pub(crate) began: Option<(CallId, u64)>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Flows {
     flows: Slots<Flow>,
-    /// Where the flow of each call is.
+    /// Indexes into `flows`, hashed by the flow's owner.
     index: HashTable<u32>,
-    /// Flows that may take a turn. Keys of flows that are gone are passed over.
+    /// The round-robin queue of flows that are ready to send. Keys of removed flows are skipped.
     ring: VecDeque<Key>,
-    /// Flows whose first message waits for a lane.
+    /// Flows whose first message must be fragmented and waits for a free lane.
     laneless: VecDeque<Key>,
-    /// Flows whose first message is an answer that waits for credit.
+    /// Flows whose first message is a response that waits for credit.
     parked: VecDeque<Key>,
-    /// Lanes in use, and those whose message is to be aborted, as bits.
+    /// A bit mask of the lanes in use. `aborts` marks the lanes whose message has to be aborted.
     lanes: u8,
     aborts: u8,
     lanes_max: u8,
@@ -82,11 +86,12 @@ pub(crate) struct Flows {
     outbound_len_max: usize,
     lens: Lens,
     serial: u32,
-    /// Where in the stream the last turn ended, or flows began to wait.
+    /// The offset in the outgoing byte stream at which the last turn ended, or at which a flow
+    /// became ready while no other was.
     turned_at: u64,
-    /// What the peer takes of large answers.
+    /// The credit that the peer has granted for large responses.
     answers: Outflow,
-    /// Flows of the peer's calls.
+    /// The number of flows that belong to the peer's calls.
     inbound_count: u32,
 }
 
@@ -98,65 +103,69 @@ impl Flows {
         Self { lanes_max, turn_len, outbound_len_max, ..Self::default() }
     }
 
-    /// Bytes of bodies and headers that wait.
+    /// Returns the queued bytes of all flows, counting bodies and frame headers.
     pub(crate) fn len(&self) -> usize {
         self.lens.all
     }
 
-    /// Whether more messages than may be under way at once would wait if there was one more.
+    /// Returns whether there are at least as many flows as lanes, so that another large message
+    /// might have to wait for a lane.
     pub(crate) fn are_lanes_wanted(&self) -> bool {
         self.flows.count() >= u32::from(self.lanes_max)
     }
 
-    /// Those that wait for the socket alone.
+    /// Returns the queued bytes, without the responses that wait for credit.
     pub(crate) fn socket_len(&self) -> usize {
         self.lens.all - self.lens.parked
     }
 
-    /// Those of answers.
+    /// Returns the queued bytes of responses.
     pub(crate) fn answers_len(&self) -> usize {
         self.lens.answers
     }
 
-    /// Calls of the peer of which an answer or a chunk waits.
+    /// Returns the number of the peer's calls that have a response or chunk queued.
     pub(crate) fn inbound_count(&self) -> u32 {
         self.inbound_count
     }
 
-    /// Messages that may take a turn.
+    /// Returns the length of the round-robin queue of ready flows. It may include removed ones.
     pub(crate) fn ready_count(&self) -> u32 {
         u32::try_from(self.ring.len()).unwrap_or(u32::MAX)
     }
 
-    /// Whether a turn may have something to send.
+    /// Returns whether `turn` may have something to send.
     #[inline]
     pub(crate) fn is_ready(&self) -> bool {
         !self.ring.is_empty() || self.aborts != 0 || self.has_lane_for_waiting()
     }
 
-    /// Whether messages of this call wait.
+    /// Returns whether `owner` has any queued messages.
     #[inline]
     pub(crate) fn has(&self, owner: Owner) -> bool {
         !self.index.is_empty() && self.find(owner).is_some()
     }
 
-    /// Whether this call's request waits, or is not wholly sent.
+    /// Returns whether the request of this call is still queued, wholly or in part.
     pub(crate) fn has_request(&self, owner: Owner) -> bool {
         self.find(owner).is_some_and(|at| self.flow(at).has_request())
     }
 
-    /// Whether a request or a one-way message of any call waits, or is not wholly sent.
+    /// Returns whether any request or one-way message is still queued, wholly or in part.
     pub(crate) fn has_new_calls(&self) -> bool {
         self.flows.iter().any(Flow::has_new_call)
     }
 
-    /// Whether small messages have gone on for long enough (§5.10.6).
+    /// Returns whether a ready flow must get a turn, because three fragment lengths of small
+    /// messages were queued since the last one (§5.10.6). `position` is the outbox's current
+    /// offset.
     #[inline]
     pub(crate) fn is_overdue(&self, position: u64) -> bool {
         self.is_ready() && position - self.turned_at >= 3 * self.turn_len as u64
     }
 
-    /// A message waits at the end of its call's flow. `position` is where the stream is.
+    /// Appends `message` to the flow of `owner`, creating the flow if needed. `position` is the
+    /// outbox's current offset.
     fn push(&mut self, owner: Owner, message: Message, position: u64) {
         if !self.is_ready() {
             self.turned_at = position;
@@ -178,13 +187,13 @@ impl Flows {
         self.index.insert_unique(hash(owner), at, hash_of);
     }
 
-    /// The peer's hello is in: it takes so many bytes of large answers.
+    /// Sets the initial credit for large responses to the `window` bytes from the peer's hello.
     pub(crate) fn open_answers(&mut self, window: u32) {
         self.answers = Outflow::new(window);
     }
 
-    /// The peer takes more large answers, this many bytes in all: those that wait for credit may
-    /// try.
+    /// Raises the credit for large responses to `total` bytes, and reschedules the flows that
+    /// waited for it. Fails if `total` is lower than before.
     pub(crate) fn grant_answers(&mut self, total: u64) -> Result<(), &'static str> {
         self.answers.raise(total).map_err(|TakenBack| TakenBack::RULE)?;
         for key in core::mem::take(&mut self.parked) {
@@ -205,8 +214,8 @@ impl Flows {
         self.flows.get_mut(at as usize).expect("a flow that was found")
     }
 
-    /// Lets the next flow have its turn: at most `len_max` bytes of bodies, beside the messages'
-    /// headers. `None` when no flow can.
+    /// Moves data of the next ready flow to `outbox`: at most `len_max` bytes of bodies, plus their
+    /// headers. Returns `None` if no flow can send.
     pub(crate) fn turn(
         &mut self,
         now: Instant,
@@ -236,14 +245,16 @@ impl Flows {
         None
     }
 
-    /// Whether more than [`LAST_LANE_LEN_MAX`] bytes are left of this flow's first message.
+    /// Returns whether the flow's first message has more than [`LAST_LANE_LEN_MAX`] bytes left to
+    /// send.
     fn is_very_long(&self, key: Key) -> bool {
         let len =
             |flow: &Flow| Some(flow.under_way.map_or(flow.queue.front()?.content.len(), |it| it.1));
         key.flow(&self.flows).and_then(len).is_some_and(|len| len > LAST_LANE_LEN_MAX)
     }
 
-    /// The turn of one flow; `None` if it sends nothing, because it waits for a lane or for credit.
+    /// Moves about `len_max` bytes of the flow `key` to `outbox`, then requeues the flow or removes
+    /// it if empty. Returns `None` if it sent nothing, because it waits for a lane or for credit.
     fn turn_of(
         &mut self,
         key: Key,
@@ -281,7 +292,7 @@ impl Flows {
                 self.park(key);
                 break;
             }
-            // An answer is charged whole when it begins (§5.12.1).
+            // A response uses credit for its whole length when it starts (§5.12.1).
             if is_answer {
                 self.answers.begin(charge_of(len));
             }
@@ -294,7 +305,7 @@ impl Flows {
         has_sent.then_some(turn)
     }
 
-    /// The first message of this flow is an answer without credit.
+    /// Suspends a flow until the peer grants credit for the response at its front.
     fn park(&mut self, key: Key) {
         let flow = self.flow_mut(key.at);
         flow.is_parked = true;
@@ -303,14 +314,14 @@ impl Flows {
         self.parked.push_back(key);
     }
 
-    /// What travels in one frame: also what would leave less than a quarter of a fragment for the
-    /// last.
-    /// (`docs/protocol.md` §5.10.1)
+    /// Returns the largest body, in bytes, that is sent unfragmented. It is 1.25 times the fragment
+    /// length, to avoid a tiny second fragment (`docs/protocol.md` §5.10.1).
     fn whole_len_max(&self) -> usize {
         self.turn_len + self.turn_len / 4
     }
 
-    /// Begins the first message of a flow: all of it, unless it is long.
+    /// Moves the first message of the flow `at` to `outbox`. If `is_long`, only takes a lane and
+    /// writes the opening frame; the fragments follow later.
     fn begin_first(&mut self, at: u32, now: Instant, outbox: &mut Outbox, is_long: bool) {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let Some(message) = flow.queue.front_mut() else { return };
@@ -331,8 +342,8 @@ impl Flows {
         }
     }
 
-    /// Sends the next piece, of at most `len_max` bytes, of the message that a flow has under way,
-    /// and says how long it is.
+    /// Moves the next fragment of the flow's first message to `outbox`, and returns its length: at
+    /// most `len_max` bytes.
     fn continue_first(&mut self, at: u32, outbox: &mut Outbox, len_max: usize) -> usize {
         let flow = self.flows.get_mut(at as usize).expect("a flow that was found");
         let (Some((lane, rest)), Some(message)) = (flow.under_way, flow.queue.front_mut()) else {
@@ -353,8 +364,8 @@ impl Flows {
         piece
     }
 
-    /// The call is over: what waits of it is dropped, what is under way aborted (§5.10.8). Returns
-    /// whether its request had not wholly left.
+    /// Discards the queued messages of an ended call, and aborts a partly sent one (§5.10.8).
+    /// Returns whether its request was not completely sent.
     pub(crate) fn drop_call(&mut self, owner: Owner, trash: &mut Trash) -> bool {
         let Some(at) = self.find(owner) else { return false };
         let flow = self.flow(at);
@@ -366,7 +377,7 @@ impl Flows {
         has_request
     }
 
-    /// Nothing more is to leave.
+    /// Discards all queued messages and resets the scheduler.
     pub(crate) fn clear(&mut self, config: &Config, trash: &mut Trash) {
         for flow in self.flows.drain() {
             flow.queue.into_messages().for_each(|message| message.content.discard(trash));
@@ -385,8 +396,8 @@ impl Flows {
         }
     }
 
-    /// Whether a message of this length may have a lane: the last one is for those that are soon
-    /// through (§5.10.5).
+    /// Returns whether a lane is free for a message of `len` bytes. The last lane is kept for
+    /// messages of at most 256 KiB, which finish quickly (§5.10.5).
     fn has_lane(&self, len: usize) -> bool {
         let max = match self.lanes_max {
             max @ 2.. if len > LAST_LANE_LEN_MAX => max - 1,
@@ -395,7 +406,7 @@ impl Flows {
         self.lanes.count_ones() < u32::from(max)
     }
 
-    /// Whether one of the flows that wait for a lane may have one now: the first that does.
+    /// Returns whether any flow that waits for a lane can get one now.
     #[inline]
     fn has_lane_for_waiting(&self) -> bool {
         !self.laneless.is_empty() && self.laneless.iter().any(|&key| self.fits_lane(key))
@@ -406,7 +417,8 @@ impl Flows {
         first.is_none_or(|first| self.has_lane(first.content.len()))
     }
 
-    /// Whose turn it is: those who waited for a lane go first.
+    /// Dequeues the flow that sends next. A flow that waited for a lane and can now get one goes
+    /// first.
     fn next(&mut self) -> Option<Key> {
         if let Some(at) = self.laneless.iter().position(|&key| self.fits_lane(key)) {
             return self.laneless.remove(at);
@@ -421,7 +433,7 @@ impl Flows {
         self.index.find(hash(owner), |&at| self.flow(at).owner == owner).copied()
     }
 
-    /// The flow is over, and its place free.
+    /// Removes the flow at index `at`, and discards its remaining messages.
     fn remove(&mut self, at: u32, trash: &mut Trash) {
         let owner = self.flow(at).owner;
         if let Ok(entry) = self.index.find_entry(hash(owner), |&other| other == at) {
@@ -441,8 +453,8 @@ impl Flows {
         self.sweep();
     }
 
-    /// Keys of flows that are gone go before they outnumber the others: an application that calls
-    /// and cancels while nothing can be written must not fill memory with them.
+    /// Purges the keys of removed flows from the queues, once they far outnumber the live ones.
+    /// Otherwise calls that are cancelled while the socket is blocked could fill memory with keys.
     fn sweep(&mut self) {
         let live = self.flows.count() as usize;
         let keys = self.ring.len() + self.laneless.len() + self.parked.len();
@@ -457,7 +469,7 @@ impl Flows {
 }
 
 impl Key {
-    /// Returns its flow, unless that is gone.
+    /// Returns the flow that this key refers to, or `None` if it was removed.
     fn flow(self, flows: &Slots<Flow>) -> Option<&Flow> {
         flows.get(self.at as usize).filter(|flow| flow.serial == self.serial)
     }

@@ -1,5 +1,5 @@
-//! [`Mailbox`]: the one-way messages of this side, from their acceptance until the peer has begun
-//! them (`docs/protocol.md` §5.6).
+//! [`Mailbox`]: tracks this side's unnumbered one-way messages, from their acceptance until the
+//! peer has started their handlers (`docs/protocol.md` §5.6).
 //!
 //! ```text
 //!   accepted --> waiting --(window, request budget, socket)--> sent --(report)--> settled
@@ -18,44 +18,46 @@ use crate::rpc::types::sizes::MESSAGE_CHARGE;
 use crate::rpc::types::trash::Trash;
 use crate::time::Instant;
 
-/// How far the one-way messages of one side have got. They are numbered from 0, in the order in
+/// The delivery progress of one side's one-way messages. They are numbered from 0, in the order in
 /// which they were accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MailboxProgress {
-    /// The number of the next message.
+    /// The number that the next accepted message will get.
     pub accepted: u64,
-    /// No message below this number waits any more. It stands still once nothing more is sent.
+    /// The number below which no message is still queued. It stops rising once the connection has
+    /// ended or shut its peer out.
     pub sent: u64,
-    /// All messages below this number have begun at the peer, are lost, or were withdrawn.
+    /// The number below which every message has started its handler, is lost, or was withdrawn.
     pub settled: u64,
-    /// Messages that were accepted and may not have begun.
+    /// The count of accepted messages whose handlers may never have started.
     pub lost: u64,
-    /// Why the last of them was lost.
+    /// The reason for the most recent loss.
     pub loss: Option<Loss>,
-    /// Whether a message that was [detached](crate::rpc::Connection::detach_one_way) is not settled.
+    /// Whether any [detached](crate::rpc::Connection::detach_one_way) message is not settled yet.
     pub has_detached: bool,
-    /// When the peer last settled a message, or one was accepted while all others were settled.
+    /// The time of the last progress: the peer settled a message, or one was accepted while all
+    /// others were settled.
     pub moved_at: Option<Instant>,
 }
 
-/// Why a one-way message that was accepted may not have begun.
+/// The reason why the handler of an accepted one-way message may never have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Loss {
-    /// Its deadline passed before it was sent.
+    /// The message's deadline passed before it was sent.
     Expired,
-    /// It is beyond a limit that the peer's hello named.
+    /// The message exceeds a limit in the peer's hello.
     Unfit,
-    /// The peer dropped it.
+    /// The peer dropped or refused the message.
     Dropped,
     /// The connection ended.
     Closed,
-    /// The peer does not report what becomes of one-way messages.
+    /// The peer does not acknowledge one-way messages.
     Unconfirmed,
-    /// The peer's run was declared dead, has left, or was replaced by another.
+    /// The peer was declared dead, has left, or has restarted.
     Gone,
-    /// The peer has forgotten which messages it has taken, so they cannot be repeated.
+    /// The peer has forgotten which messages it received, so resending could deliver them twice.
     Forgotten,
     /// The sender has shut down.
     ShutDown,
@@ -64,7 +66,8 @@ pub enum Loss {
 #[derive(Debug)]
 struct Letter {
     number: u64,
-    /// Whether its sender still waits, and so has not been told that it is accepted.
+    /// Whether the sender still waits for the message to be sent, and so has not been told that it
+    /// is accepted.
     is_awaited: bool,
     message: WaitingCall,
 }
@@ -73,29 +76,31 @@ struct Letter {
 pub(crate) struct Mailbox {
     waiting: VecDeque<Letter>,
     waiting_len: usize,
-    /// Bytes of those for which no sender waits.
+    /// Bytes of the queued messages that no sender waits for.
     unawaited_len: usize,
-    /// The messages that are sent and not settled: the number of each, and its part of the window.
+    /// The messages that are sent and not acknowledged: the number of each, and the bytes of the
+    /// window that it uses.
     in_flight: VecDeque<(u64, usize)>,
     in_flight_len: usize,
     pub(crate) accepted: u64,
     lost: u64,
-    /// Those of the lost messages that never left.
+    /// The count of lost messages that were never sent.
     pub(crate) never_sent: u64,
     loss: Option<Loss>,
-    /// The first message that still waited when the connection ended, or shut its peer out.
+    /// The number of the first message that was still queued when the connection ended or shut its
+    /// peer out.
     unsent: Option<u64>,
-    /// The number after that of the last message that was detached.
+    /// One past the highest number of a detached message (one whose sender stopped waiting for it).
     detached_until: u64,
-    /// When a message was last settled, or was accepted while all others were.
+    /// The time at which a message was last settled, or was accepted while all others were settled.
     pub(crate) moved_at: Option<Instant>,
     pub(crate) is_paused: bool,
-    /// The first message waits for the peer's request budget.
+    /// Whether the first queued message is blocked on the peer's request budget.
     pub(crate) lacks_budget: bool,
 }
 
 impl Mailbox {
-    /// Bytes that wait.
+    /// Returns the bytes of the queued messages.
     pub(crate) fn len(&self) -> usize {
         self.waiting_len
     }
@@ -117,8 +122,9 @@ impl Mailbox {
         MailboxProgress { accepted, sent, settled, lost, loss, has_detached, moved_at }
     }
 
-    /// Whether the window and the peer's request budget have room for the next message, which has
-    /// `len` bytes and this part of the window. There are no `limits` before the peer's hello.
+    /// Returns whether a message of `len` bytes, which uses `part` bytes of the window, fits both
+    /// the window and the peer's request budget. Updates `lacks_budget`. `limits` is `None` before
+    /// the peer's hello, and then nothing fits.
     pub(crate) fn has_room(&mut self, limits: Option<CallLimits>, len: usize, part: usize) -> bool {
         let Some(limits) = limits else { return false };
         let has_window = self.has_window(part);
@@ -127,12 +133,13 @@ impl Mailbox {
         has_window && has_budget
     }
 
-    /// Whether the window has room for so many bytes.
+    /// Returns whether sending is not paused and the window has `part` bytes free.
     pub(crate) fn has_window(&self, part: usize) -> bool {
         !self.is_paused && self.in_flight_len + part <= MAILBOX_WINDOW
     }
 
-    /// Lets the next message wait. Returns `false`, and discards it, if too many bytes do.
+    /// Queues `message` until there is capacity. Returns `false`, and discards it, if the queue
+    /// would exceed its byte limits.
     pub(crate) fn keep(
         &mut self,
         message: WaitingCall,
@@ -151,14 +158,16 @@ impl Mailbox {
         true
     }
 
-    /// The number of the first message that waits, its bytes, and its part of the window.
+    /// Returns the first queued message's number, its content length, and the bytes of the window
+    /// that it needs.
     pub(crate) fn first(&self) -> Option<(u64, usize, usize)> {
         let Letter { number, message, .. } = self.waiting.front()?;
         let len = message.content_len();
         Some((*number, len, part_of_window(len, &message.headers)))
     }
 
-    /// Lets a message wait without its sender, if such messages then have at most `len_max` bytes.
+    /// Marks the queued message `number` as no longer awaited by its sender. Returns `false` if it
+    /// is not queued, or if unawaited messages would then exceed `len_max` bytes.
     pub(crate) fn detach(&mut self, number: u64, len_max: usize) -> bool {
         let Some(at) = self.find(number) else { return false };
         let Letter { is_awaited, message, .. } = &mut self.waiting[at];
@@ -174,19 +183,20 @@ impl Mailbox {
         self.waiting.binary_search_by_key(&number, |letter| letter.number).ok()
     }
 
-    /// Takes out the message of this number, if it waits.
+    /// Removes and returns the message `number`, if it is still queued.
     pub(crate) fn take(&mut self, number: u64) -> Option<WaitingCall> {
         let letter = self.waiting.remove(self.find(number)?)?;
         self.waiting_len -= letter.message.len();
         self.unawaited_len -= usize::from(!letter.is_awaited) * letter.message.len();
         if self.waiting.is_empty() {
-            // One burst must not be paid for for ever.
+            // Free the queue's memory, which a burst may have grown.
             self.waiting = VecDeque::new();
         }
         Some(letter.message)
     }
 
-    /// A message is sent.
+    /// Records that the message `number` was sent, and uses `part` bytes of the window. Counts it
+    /// as lost if the peer sends no reports (`is_reported` is false).
     pub(crate) fn begin(&mut self, number: u64, part: usize, is_reported: bool) {
         if is_reported {
             self.in_flight.push_back((number, part));
@@ -196,7 +206,8 @@ impl Mailbox {
         }
     }
 
-    /// The oldest messages that were sent leave the window.
+    /// Frees the window of the oldest `more.settled` sent messages, and counts `more.dropped` as
+    /// lost. Fails if the peer acknowledges more messages than are in flight.
     pub(crate) fn settle(&mut self, now: Instant, more: Report) -> Result<(), &'static str> {
         let count =
             usize::try_from(more.settled).ok().filter(|&count| count <= self.in_flight.len());
@@ -218,7 +229,7 @@ impl Mailbox {
         }
     }
 
-    /// Takes out the messages whose senders wait.
+    /// Discards the queued messages whose senders still wait. They do not count as lost.
     pub(crate) fn withdraw_awaited(&mut self, trash: &mut Trash) {
         for letter in core::mem::take(&mut self.waiting) {
             if letter.is_awaited {
@@ -230,7 +241,8 @@ impl Mailbox {
         }
     }
 
-    /// Nothing more is sent.
+    /// Discards all queued messages, because nothing more will be sent. Those that no sender waits
+    /// for count as lost.
     pub(crate) fn end_waiting(&mut self, trash: &mut Trash) {
         self.unsent = self.unsent.or(self.waiting.front().map(|letter| letter.number));
         self.withdraw_awaited(trash);
@@ -239,7 +251,8 @@ impl Mailbox {
         (self.waiting_len, self.unawaited_len, self.lacks_budget) = (0, 0, false);
     }
 
-    /// The connection has ended.
+    /// Discards all messages when the connection ends. Sent but unacknowledged ones count as lost,
+    /// as do queued ones that no sender waits for.
     pub(crate) fn close(&mut self, trash: &mut Trash) {
         self.lose(self.in_flight.len() as u64, Loss::Closed);
         (self.in_flight, self.in_flight_len) = Default::default();
@@ -247,7 +260,8 @@ impl Mailbox {
     }
 }
 
-/// What a message of `len` bytes takes of the window. The request budget counts a large body.
+/// Returns the bytes of the one-way window that a message of `len` bytes uses. Its body counts only
+/// up to 8 KiB, because the request budget limits larger ones.
 pub(crate) fn part_of_window(len: usize, headers: &Headers) -> usize {
     headers.encoded_len() + len.min(COPY_LEN_MAX) + MESSAGE_CHARGE
 }

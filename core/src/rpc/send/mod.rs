@@ -1,4 +1,4 @@
-//! Calls and one-way messages of this side, until they are written.
+//! The queues and tables that hold this side's calls and one-way messages until they are written.
 
 pub(super) mod calls;
 pub(super) mod flows;

@@ -1,9 +1,9 @@
-//! [`Overload`]: a queue that has made calls miss their deadlines stays short
-//! (`docs/protocol.md` §5.12.12).
+//! [`Overload`]: sheds load from a queue whose calls miss their deadlines (`docs/protocol.md`
+//! §5.12.12).
 //!
-//! If more calls come than the peer can answer, a queue grows until each call spends its time in
-//! it, and none succeeds. Refusing the calls that have waited long keeps the peer busy with calls
-//! that can. Serving the newest call first would do so too, but would give up their order.
+//! If calls arrive faster than the peer answers, the queue grows until every call times out in it.
+//! Refusing the calls that have waited long keeps the peer busy with calls that can still succeed.
+//! Serving the newest call first would do that too, but would lose their order.
 
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
@@ -12,71 +12,80 @@ use core::time::Duration;
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 
-/// The part of its timeout for which a call may wait in a short queue: a tenth.
+/// A call may wait in an overloaded queue for its timeout divided by this number.
 const WAIT_DIVISOR: u32 = 10;
 
-/// Calls that must begin from the queue to make up for one miss. A few handlers that hang say
-/// nothing about the queue.
+/// The number of calls that must begin from the queue to cancel out one missed deadline. So a few
+/// hanging handlers do not trigger load shedding.
 const MISS_WEIGHT: u32 = 32;
 
-/// The most open calls that misses are weighed against, so nine in a row are always enough.
+/// The cap on the count of open calls that `debt` must exceed before load is shed. So nine missed
+/// deadlines in a row always trigger it.
 const OPEN_MAX: u32 = 8 * MISS_WEIGHT;
 
-/// The misses of one queue since it was last empty, and the refusals that follow from them.
+/// The load-shedding state of one queue of calls: the deadlines missed since it was last empty, and
+/// the calls to refuse early.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
-    /// Weighted misses, less the calls that have begun since.
+    /// The overload score: `MISS_WEIGHT` for each missed deadline, minus 1 for each call that
+    /// began.
     debt: u32,
-    /// The longest timeout of the calls that are refused early; zero while none is.
+    /// Calls with a timeout up to this are refused early. Zero while no load is shed.
     timeout_max: Duration,
-    /// When each such call is refused. Some have begun or ended.
+    /// The calls to refuse early, by the time of refusal. Some may have begun or ended since.
     refusals: BinaryHeap<Reverse<(Instant, CallId)>>,
 }
 
 impl Overload {
-    /// Whether a call has waited for longer than a short queue would have let it.
+    /// Returns whether a call has `waited` for more than a tenth of its `timeout`.
     pub(crate) fn is_long_wait(waited: Duration, timeout: Duration) -> bool {
         waited > timeout / WAIT_DIVISOR
     }
 
-    /// A call begins from the queue.
+    /// Lowers the overload score by one, for a call that left the queue and began.
     pub(crate) fn handle_begun(&mut self) {
         self.debt = self.debt.saturating_sub(1);
     }
 
-    /// A call has run out of time after a long wait, beside `open` others that have begun. Returns
-    /// whether each waiting call has to be [watched](Self::watch) anew.
+    /// Raises the overload score for a call that missed its deadline after a long wait. `open` is
+    /// the number of calls in progress.
+    ///
+    /// Returns `true` if load shedding starts or extends to longer timeouts. Every waiting call
+    /// must then be [watched](Self::watch) again.
     pub(crate) fn handle_miss(&mut self, timeout: Duration, open: u32) -> bool {
         self.debt = (self.debt + MISS_WEIGHT).min(2 * OPEN_MAX);
         let is_wider = self.debt > open.min(OPEN_MAX) && timeout > self.timeout_max;
         if is_wider {
-            // With a margin, because the timeouts of nested calls differ a little.
+            // Add a margin, because the timeouts of nested calls differ a little.
             self.timeout_max = timeout.saturating_add(timeout / 8);
             self.refusals.clear();
         }
         is_wider
     }
 
-    /// Sets the time at which a call that waits is refused, if it is.
+    /// Schedules the refusal of `call` for a tenth of its `timeout` after `since`, if calls with
+    /// that timeout are being shed.
     pub(crate) fn watch(&mut self, now: Instant, call: CallId, since: Instant, timeout: Duration) {
-        // A batch that is about to run out of time ends with one status, and not with two.
+        // Skip calls that are about to expire, so that a batch of them all fails with the same
+        // status.
         if timeout <= self.timeout_max && now.since(since) < timeout - timeout / 64 {
             self.refusals.push(Reverse((since + timeout / WAIT_DIVISOR, call)));
         }
     }
 
-    /// When the next refusal may be due.
+    /// Returns the time of the earliest scheduled refusal. Its call may no longer be waiting.
     pub(crate) fn next_at(&self) -> Option<Instant> {
         self.refusals.peek().map(|&Reverse((at, _))| at)
     }
 
-    /// Takes out a call that is to be refused if it still waits.
+    /// Removes and returns a call whose refusal is due. The call may no longer be waiting.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<CallId> {
         self.next_at().filter(|&at| at <= now)?;
         self.refusals.pop().map(|Reverse((_, call))| call)
     }
 
-    /// Forgets the calls that no longer wait, once they outnumber the `waiting` others.
+    /// Purges the refusals of calls that no longer wait, once there are far more refusals than
+    /// `waiting` calls.
     pub(crate) fn sweep(&mut self, waiting: usize, is_waiting: impl Fn(CallId) -> bool) {
         if self.refusals.len() > 2 * waiting + 64 {
             self.refusals.retain(|&Reverse((_, call))| is_waiting(call));

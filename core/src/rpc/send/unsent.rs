@@ -1,5 +1,5 @@
-//! [`Unsent`]: calls that their connection will not send, until they move to the next one
-//! (`docs/protocol.md` §5.9.8).
+//! [`Unsent`]: holds the calls that a closing connection will not send, until they move to the next
+//! connection (`docs/protocol.md` §5.9.8).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -10,31 +10,33 @@ use crate::rpc::types::ids::CallId;
 use crate::rpc::types::status::Status;
 use crate::time::Instant;
 
-/// The calls that have been set aside. They are no longer open, and have had no event.
+/// The calls set aside for the next connection to the peer. They are no longer open here, and no
+/// `Response` event was emitted for them.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
-    /// Whether the driver moves calls. Otherwise none is set aside.
+    /// Whether the driver moves calls between connections. If not, no call is set aside.
     pub(crate) is_enabled: bool,
-    /// Whether the peer's hello has come, and the driver has not rejected that peer.
+    /// Whether the peer's hello has arrived, and the driver has not rejected that peer.
     pub(crate) was_established: bool,
     pub(crate) calls: BTreeMap<CallId, UnsentCall>,
 }
 
-/// A call that no handler has seen.
+/// A call that no handler has seen, kept to be sent on another connection.
 #[derive(Debug)]
 pub(crate) struct UnsentCall {
     pub(crate) class: Class,
     pub(crate) request: Box<WaitingCall>,
-    /// Whether its caller has finished sending chunks, of which it has sent none.
+    /// Whether the caller has ended its half of the stream, without sending any chunk.
     pub(crate) is_finished: bool,
-    /// Whether it was set aside because its dial has failed.
+    /// Whether the call was set aside because its connection was never established.
     pub(crate) has_dial_failed: bool,
-    /// How it ends if it does not move.
+    /// The status with which the call fails if it does not move to another connection.
     pub(crate) status: Status,
 }
 
 impl UnsentCall {
-    /// Whether it may wait for a dial. Any call may move to an established connection.
+    /// Returns whether the call may wait for a new connection attempt. If not, it can only move to
+    /// an established connection.
     pub(crate) fn may_dial(&self, now: Instant) -> bool {
         !self.has_dial_failed || matches!(self.request.dials, Dials::Until(until) if now < until)
     }

@@ -1,4 +1,4 @@
-//! [`WaitQueue`]: the calls of one class that wait for room, and whose turn it is
+//! [`WaitQueue`]: a queue of calls that wait for capacity, served round-robin by caller
 //! (`docs/protocol.md` §5.12.2).
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -6,26 +6,26 @@ use alloc::collections::{BTreeMap, VecDeque};
 use crate::rpc::types::ids::CallId;
 use crate::time::Instant;
 
-/// A call in its queue.
+/// The queue entry of a call that waits for capacity.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiter {
     pub(crate) call: CallId,
-    /// Who makes the call.
+    /// The id of the client or handler that made the call.
     pub(crate) caller: u64,
     pub(crate) since: Instant,
 }
 
-/// Calls that wait, and whose callers take turns.
+/// Calls that wait for capacity. Callers are served round-robin, and each caller's calls in order.
 ///
-/// It does not hear of calls that are given up: they are left out where they are met, and swept
-/// out when they are more than the others.
+/// The queue is not told when a call is cancelled. Stale entries are skipped when they reach the
+/// front, or removed by `sweep`.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueue {
-    /// All of them, in the order in which they were made. Some are over, or have begun.
+    /// All entries, oldest first. Some calls may have ended or begun already.
     by_age: VecDeque<Waiter>,
-    /// The calls of each caller, in the order in which they were made: each is in `by_age` too.
+    /// Each caller's entries, oldest first. Every entry is also in `by_age`.
     callers: BTreeMap<u64, CallerQueue>,
-    /// The callers by the number of their next turn.
+    /// The round-robin order: a map from turn number to caller id. The lowest turn goes next.
     turns: BTreeMap<u64, u64>,
     next_turn: u64,
 }
@@ -37,7 +37,7 @@ struct CallerQueue {
 }
 
 impl WaitQueue {
-    /// Entries, those of calls that are over too.
+    /// Returns the number of entries, including stale ones.
     pub(crate) fn len(&self) -> usize {
         self.by_age.len()
     }
@@ -46,7 +46,7 @@ impl WaitQueue {
         self.by_age.is_empty()
     }
 
-    /// The last of its caller's calls begins to wait.
+    /// Appends a call behind the other calls of its caller. A new caller gets the last turn.
     pub(crate) fn push(&mut self, waiter: Waiter) {
         self.by_age.push_back(waiter);
         let (turns, next_turn) = (&mut self.turns, &mut self.next_turn);
@@ -59,8 +59,8 @@ impl WaitQueue {
         queue.calls.push_back(waiter);
     }
 
-    /// The oldest call of the caller whose turn it is, and the oldest of all, of those of which
-    /// `is_waiting` is true.
+    /// Returns the call to begin next (the oldest of the caller whose turn it is), and the oldest
+    /// call overall. Removes neither, but drops front entries for which `is_waiting` is false.
     pub(crate) fn next(&mut self, is_waiting: impl Fn(CallId) -> bool) -> Option<(Waiter, Waiter)> {
         let oldest = loop {
             let oldest = *self.by_age.front()?;
@@ -79,8 +79,8 @@ impl WaitQueue {
         }
     }
 
-    /// This call begins, which is the oldest of its caller: the caller's next turn comes after
-    /// those of all others.
+    /// Dequeues `waiter`, which must be its caller's oldest call, and moves that caller to the end
+    /// of the rotation.
     pub(crate) fn begin(&mut self, waiter: Waiter) {
         self.pop_of(waiter.caller);
         if let Some(queue) = self.callers.get_mut(&waiter.caller) {
@@ -91,7 +91,7 @@ impl WaitQueue {
         }
     }
 
-    /// Takes out the oldest of all.
+    /// Removes and returns the oldest entry, which may be stale.
     pub(crate) fn pop_oldest(&mut self) -> Option<Waiter> {
         let oldest = self.by_age.pop_front()?;
         let first = self.callers.get(&oldest.caller).and_then(|queue| queue.calls.front());
@@ -101,7 +101,7 @@ impl WaitQueue {
         Some(oldest)
     }
 
-    /// Takes out the oldest of one caller, who leaves with the last one.
+    /// Removes the oldest entry of `caller`. A caller without entries leaves the rotation.
     fn pop_of(&mut self, caller: u64) {
         let Some(queue) = self.callers.get_mut(&caller) else { return };
         queue.calls.pop_front();
@@ -111,7 +111,7 @@ impl WaitQueue {
         }
     }
 
-    /// Forgets the calls of which `is_waiting` is not true.
+    /// Removes the entries for which `is_waiting` is false.
     pub(crate) fn sweep(&mut self, is_waiting: impl Fn(CallId) -> bool) {
         self.by_age.retain(|waiter| is_waiting(waiter.call));
         let turns = &mut self.turns;
@@ -124,12 +124,12 @@ impl WaitQueue {
         });
     }
 
-    /// All entries, oldest first. Some are over.
+    /// Returns all entries, oldest first, including stale ones.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Waiter> {
         self.by_age.iter().copied()
     }
 
-    /// Since when the oldest waits. It may be over.
+    /// Returns the time at which the oldest entry began to wait. That entry may be stale.
     pub(crate) fn oldest_since(&self) -> Option<Instant> {
         Some(self.by_age.front()?.since)
     }

@@ -1,5 +1,5 @@
-//! [`WaitingCall`]: a request or a one-way message that waits, as data (`docs/protocol.md`
-//! §5.12.1).
+//! [`WaitingCall`]: an owned copy of a request or one-way message that waits for capacity
+//! (`docs/protocol.md` §5.12.1).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,21 +18,22 @@ use crate::rpc::types::trash::Trash;
 use crate::rpc::wire::content::content_len;
 use crate::time::{Instant, Now};
 
-/// What a call that waits counts against `waiting_len_max` beside its parts.
+/// Bytes of overhead that each waiting call counts against `waiting_len_max`, beside its contents.
 pub(crate) const WAITING_OVERHEAD: usize = 256;
 
-/// Which failed dials a call outlasts (§5.9.8).
+/// Whether a waiting call survives a failed attempt to connect to the peer (§5.9.8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dials {
-    /// None, until it has waited on an established connection.
+    /// The call fails with a failed dial. That changes once it has waited on an established
+    /// connection.
     NoneYet,
-    /// None, because its caller has other peers to try.
+    /// The call always fails with a failed dial, because its caller has other peers to try.
     Never,
-    /// Those before this time.
+    /// The call survives dials that fail before this time.
     Until(Instant),
 }
 
-/// A request or a one-way message that owns all it needs to be sent later.
+/// A request or one-way message that owns all its data, so that it can be sent later.
 #[derive(Debug)]
 pub(crate) struct WaitingCall {
     service: String,
@@ -45,16 +46,17 @@ pub(crate) struct WaitingCall {
     depth: u8,
     pub(crate) chunk_len_max: u32,
     pub(crate) deadline: Option<Instant>,
-    /// When the call was made.
+    /// The time at which the call was made.
     pub(crate) since: Instant,
-    /// Who makes the call.
+    /// The id of the client or handler that made the call.
     pub(crate) caller: u64,
-    /// What it draws, if it is not the application that holds it back by waiting.
+    /// The memory reserved for the call while it waits. Only nested and detached calls have a
+    /// reservation: the application limits the others by awaiting them.
     pub(crate) charge: Option<Charge>,
-    /// Whether nobody waits for the call.
+    /// Whether no task awaits the call's response.
     pub(crate) is_detached: bool,
     pub(crate) dials: Dials,
-    /// How often its request has been queued for the socket before.
+    /// The number of earlier attempts to send this request.
     pub(crate) repeats: u8,
 }
 
@@ -80,8 +82,8 @@ impl WaitingCall {
         }
     }
 
-    /// The request as it was made, with the time that is left. Its headers and its body are taken
-    /// out.
+    /// Returns the request for sending, with the time that is left until its deadline. Moves the
+    /// headers and the body out of `self`.
     pub(crate) fn take_request(&mut self, now: Instant) -> Request<'_> {
         Request {
             service: &self.service,
@@ -98,7 +100,7 @@ impl WaitingCall {
         }
     }
 
-    /// Returns the same request, to be sent if this one never runs.
+    /// Returns a copy of the request, to be resent if this attempt never runs.
     pub(crate) fn to_repeat(&self) -> Self {
         Self {
             service: self.service.clone(),
@@ -112,30 +114,31 @@ impl WaitingCall {
         }
     }
 
-    /// Lets the call outlast failed dials until its deadline, or until `limit` if it has none.
+    /// Lets the call survive failed dials until its deadline, or until `limit` if it has none. Has
+    /// no effect on a call marked `Dials::Never`.
     pub(crate) fn outlast_dials(&mut self, limit: Instant) {
         if self.dials != Dials::Never {
             self.dials = Dials::Until(self.deadline.unwrap_or(limit));
         }
     }
 
-    /// The time from when the call was made to its deadline.
+    /// Returns the time from when the call was made to its deadline.
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.deadline.map(|deadline| deadline.since(self.since))
     }
 
-    /// Bytes of its body and its attachments.
+    /// Returns the bytes of the body and the attachments.
     pub(crate) fn content_len(&self) -> usize {
         content_len(self.body.len(), &self.attachments)
     }
 
-    /// What it counts against `waiting_len_max`.
+    /// Returns the bytes that the call counts against `waiting_len_max`.
     pub(crate) fn len(&self) -> usize {
         let names = self.service.len() + self.method.len();
         names + self.headers.encoded_len() + self.content_len() + WAITING_OVERHEAD
     }
 
-    /// It will not be sent.
+    /// Moves the body and the attachments to `trash`, which the driver drops outside its locks.
     pub(crate) fn discard(self, trash: &mut Trash) {
         trash.put(self.body);
         trash.extend(self.attachments);

@@ -1,4 +1,4 @@
-//! What waits in a flow: [`Message`], whose it is, and what all of it counts.
+//! The parts of a flow: its owner, its queue of [`Message`]s, and the totals of queued bytes.
 
 use alloc::collections::VecDeque;
 
@@ -7,19 +7,19 @@ use crate::rpc::wire::frame::Kind;
 use crate::rpc::wire::message::Message;
 use crate::rpc::wire::numbered::MailboxId;
 
-/// Whose messages.
+/// The call or mailbox that a flow (an ordered queue of outgoing messages) belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Owner {
-    /// A call made here.
+    /// An outbound call. Its flow carries the request and the caller's chunks.
     Call(CallId),
-    /// A call of the peer.
+    /// A call from the peer, by its id on the wire. Its flow carries chunks and the response.
     Inbound(u32),
-    /// The one-way messages to one mailbox, which keep their order among themselves.
+    /// A mailbox at the peer. Its flow carries the one-way messages to it, in order.
     Mailbox(MailboxId),
 }
 
 impl Owner {
-    /// The owner of the one-way messages that belong to no channel.
+    /// The owner of the one-way messages that are sent without a channel's sequence number.
     pub(crate) const UNNUMBERED: Self = Self::Mailbox(MailboxId::SHARED);
 }
 
@@ -32,22 +32,23 @@ impl From<StreamRef> for Owner {
     }
 }
 
-/// The messages of a flow, in order. The first has its place here, so that a flow of a single one,
-/// as of a call that does not stream, allocates nothing.
+/// The messages of a flow, in order. The first is stored inline, so that a flow with a single
+/// message, such as that of a unary call, does not allocate.
 #[derive(Debug)]
 pub(super) struct Queue {
-    /// `None` only when the last message has left, and the flow is about to end.
+    /// The front message. `None` only after the last message was sent, just before the flow is
+    /// removed.
     first: Option<Message>,
     others: VecDeque<Message>,
 }
 
-/// Bytes of bodies and headers that wait.
+/// Totals of queued bytes, counting bodies and frame headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lens {
     pub(crate) all: usize,
-    /// Of answers.
+    /// The part of `all` that belongs to responses.
     pub(crate) answers: usize,
-    /// Of answers that wait for credit, not for the socket.
+    /// The part of `answers` that waits for credit, not for the socket.
     pub(crate) parked: usize,
 }
 
@@ -69,32 +70,32 @@ impl Queue {
         self.others.push_back(message);
     }
 
-    /// Drops the first message, which has left.
+    /// Removes the first message, after it has been sent.
     pub(super) fn pop_front(&mut self) {
         self.first = self.others.pop_front();
     }
 
-    /// All of them.
+    /// Returns all messages, in order.
     pub(super) fn into_messages(self) -> impl Iterator<Item = Message> {
         self.first.into_iter().chain(self.others)
     }
 }
 
 impl Lens {
-    /// A message waits, which is so long.
+    /// Adds `len` queued bytes of `message` to the totals.
     pub(crate) fn add(&mut self, message: &Message, len: usize) {
         self.all += len;
         self.answers += if message.header.kind == Kind::Response { len } else { 0 };
     }
 
-    /// So much of a message waits no more.
+    /// Subtracts `len` sent or discarded bytes of `message` from the totals.
     pub(crate) fn sub(&mut self, message: &Message, len: usize) {
         self.all -= len;
         self.answers -= if message.header.kind == Kind::Response { len } else { 0 };
     }
 }
 
-/// The hash of a flow of this owner.
+/// Returns the hash by which the flow of `owner` is looked up.
 pub(crate) fn hash(owner: Owner) -> u64 {
     crate::rng::mix(match owner {
         Owner::Call(call) => u64::from(call.serial) | 2 << 32,

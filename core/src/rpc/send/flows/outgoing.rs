@@ -1,4 +1,4 @@
-//! [`Outgoing`]: a message that is to be sent, and whether it waits in a flow.
+//! [`Outgoing`]: a message to send, and the choice between the outbox and the queue of its flow.
 
 use core::time::Duration;
 
@@ -15,43 +15,45 @@ use crate::rpc::wire::message::Message;
 use crate::rpc::wire::outbox::Outbox;
 use crate::time::Instant;
 
-/// A message that is to be sent. Headers and body have been checked against their limits.
+/// A message to send. Its headers and body have been checked against the peer's limits.
 #[derive(Debug)]
 pub(crate) struct Outgoing<'a> {
     pub(crate) owner: Owner,
     pub(crate) header: FrameHeader,
-    /// A chunk has none.
+    /// The sender's HLC timestamp. Unused for a chunk.
     pub(crate) stamp: Timestamp,
-    /// Microseconds left.
+    /// Microseconds until the deadline.
     pub(crate) timeout: Option<u64>,
     pub(crate) headers: &'a Headers,
     pub(crate) body: Body<'a>,
     pub(crate) attachments: &'a [Bytes],
-    /// As in [`Message`].
+    /// The largest chunk that a streaming request declares, in bytes, or 0. See [`Message`].
     pub(crate) chunk_len_max: u32,
 }
 
 impl Flows {
-    /// Whether so much waits for the socket that what can wait elsewhere does (§5.7.4).
+    /// Returns whether the bytes queued for the socket have reached `outbound_len_max`, so that
+    /// senders should hold back (§5.7.4).
     #[inline]
     pub(crate) fn is_socket_behind(&self, outbox: &Outbox) -> bool {
         outbox.len() + self.socket_len() >= self.outbound_len_max
     }
 
-    /// Whether another chunk of this stream may wait for the socket: one may always (§5.7.4).
+    /// Returns whether the stream `owner` may queue another chunk. A stream with nothing queued
+    /// always may, even if the socket is backed up (§5.7.4).
     pub(crate) fn takes_chunk(&self, owner: Owner, outbox: &Outbox) -> bool {
         !self.is_socket_behind(outbox) || !self.has(owner)
     }
 
-    /// Whether another one-way message may wait for the socket. One may unless small messages fill
-    /// the outbox, so that answers do not keep all of them out.
+    /// Returns whether `owner` may queue another one-way message. With nothing queued it may unless
+    /// small messages fill the outbox, so that large responses cannot block all one-way messages.
     pub(crate) fn takes_one_way(&self, owner: Owner, outbox: &Outbox) -> bool {
         outbox.len() < self.outbound_len_max && self.takes_chunk(owner, outbox)
     }
 
-    /// Puts a message into the outbox if it is small and `is_next`: nothing of its call is to go
-    /// before it. Any other waits at the end of its call's flow. Returns where in the stream it
-    /// begins, unless it waits.
+    /// Writes a small message straight to `outbox` if `is_next` (nothing has to be sent before it),
+    /// and returns its offset in the outgoing byte stream. Appends any other message to its owner's
+    /// flow, and returns `None`.
     ///
     /// Always inlined, so that the parts of a small message stay in registers.
     #[inline(always)]
@@ -77,7 +79,8 @@ impl Flows {
         Some(position)
     }
 
-    /// The same for a message that has several parts, or waits.
+    /// The slow path of `send`, for a message that is large, has attachments or a declared chunk
+    /// size, or must be queued. Converts it to an owned `Message` first.
     fn send_parts(
         &mut self,
         now: Instant,
@@ -95,7 +98,9 @@ impl Flows {
         self.send_message(now, outbox, owner, message, is_next)
     }
 
-    /// The same for a message that owns its parts.
+    /// Writes an owned message straight to `outbox` if it is small and `is_next`, and returns its
+    /// offset in the outgoing byte stream. Otherwise appends it to the flow of `owner`, and returns
+    /// `None`.
     #[inline]
     pub(crate) fn send_message(
         &mut self,
