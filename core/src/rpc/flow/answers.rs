@@ -1,7 +1,8 @@
-//! [`Answers`]: the memory of large answers that wait for the socket (`docs/protocol.md` §5.12.7).
+//! [`Answers`]: memory accounting for large responses that are queued for the socket
+//! (`docs/protocol.md` §5.12.7).
 //!
-//! Answers need no credit: a caller has asked for them. The window that the hello names is opened
-//! for good when the first large one comes.
+//! Responses need no credit, because the caller has asked for them. The hello still names a window
+//! for them, so this side grants unlimited credit when the first large response arrives.
 
 use alloc::sync::Arc;
 
@@ -10,14 +11,15 @@ use crate::rpc::types::config::Config;
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::outbox::Outbox;
 
-/// The number of the window in a grant.
+/// The window number by which a `Credit` frame refers to the window for responses.
 pub(crate) const ANSWERS: u16 = 3;
 
 #[derive(Debug)]
 pub(crate) struct Answers {
-    /// Bytes that may wait without drawing on the node.
+    /// Bytes of responses that may be queued without using the node's overflow budget.
     queued_max: usize,
-    /// What waits beyond that, of the node's overflow. `None` if there is no node.
+    /// The reservation in the node's overflow budget for queued bytes beyond `queued_max`. `None`
+    /// if the connection has no node budget.
     beyond: Option<Charge>,
     pub(crate) has_granted: bool,
     pub(crate) is_grant_due: bool,
@@ -29,13 +31,14 @@ impl Answers {
         Self { queued_max: config.answers_out_max, beyond, has_granted: false, is_grant_due: false }
     }
 
-    /// Answers of `len` bytes in all are to wait. Returns whether there is memory for them.
+    /// Reserves memory for a total of `len` bytes of queued responses. Returns `false` if there is
+    /// not enough.
     pub(crate) fn queue(&mut self, len: usize) -> bool {
         let beyond = len.saturating_sub(self.queued_max);
         self.beyond.as_mut().map_or(beyond == 0, |charge| charge.resize(beyond))
     }
 
-    /// No more than `len` bytes wait any longer.
+    /// Releases the reserved memory that is not needed for a total of `len` queued bytes.
     #[inline]
     pub(crate) fn shrink(&mut self, len: usize) {
         if let Some(charge) = &mut self.beyond {
@@ -43,12 +46,12 @@ impl Answers {
         }
     }
 
-    /// A large answer begins to arrive.
+    /// Records that a large response has begun to arrive. The first one makes the grant due.
     pub(crate) fn begin(&mut self) {
         self.is_grant_due = !self.has_granted;
     }
 
-    /// Sends the grant, if it is due.
+    /// Queues the one `Credit` frame that grants unlimited credit for responses, if it is due.
     pub(crate) fn send_grant(&mut self, outbox: &mut Outbox) {
         if core::mem::take(&mut self.is_grant_due) {
             self.has_granted = true;

@@ -1,42 +1,45 @@
-//! [`Budget`]: bytes that many may hold together, and [`Charge`]: what one of them holds
-//! (`docs/protocol.md` §5.12.3, §5.12.9).
+//! [`Budget`]: a shared memory limit, and [`Charge`]: one reservation in it (`docs/protocol.md`
+//! §5.12.3, §5.12.9).
 //!
-//! Nobody waits on a budget: what does not fit is refused, and a sender that wants to know asks.
-//! So giving back notifies nobody, takes no lock, and may happen anywhere, in the drop of a user's
-//! value too.
+//! No task waits on a budget: a reservation that does not fit is refused, and a blocked sender
+//! polls. So releasing bytes wakes no task and takes no lock. It is safe anywhere, also in the drop
+//! of a user's value.
 
 use alloc::sync::Arc;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 
-/// Quarters of a budget that may be used: all of it.
+/// The `quarters` argument that lets a reservation use the whole budget.
 pub(crate) const ALL_OF_IT: usize = 4;
 
-/// Half of a budget, in quarters.
+/// The `quarters` argument that lets a reservation use half of the budget.
 pub(crate) const HALF_OF_IT: usize = 2;
 
-/// So many quarters of a number of bytes.
+/// Returns `max * quarters / 4`, computed without overflow.
 pub(crate) fn share(max: usize, quarters: usize) -> usize {
     max / 4 * quarters + max % 4 * quarters / 4
 }
 
-/// A number of bytes that is drawn on by many: by all connections of a node, or by the messages of
-/// one connection. `Relaxed` is enough: nothing but the number itself is read because of it.
+/// A memory limit in bytes, shared by all connections of a node or by the messages of one
+/// connection.
+///
+/// `Relaxed` ordering is enough for its counter, which guards no other data.
 #[derive(Debug)]
 pub struct Budget {
     held: AtomicUsize,
     max: usize,
-    /// What is drawn here is drawn there, too.
+    /// The enclosing budget. Every reservation in this budget is also made in the parent.
     parent: Option<Arc<Self>>,
-    /// Whether a draw may use all of it, whatever share of its parent it may use.
+    /// Whether a reservation may use this whole budget. Its `quarters` then limit only the parent.
     is_undivided: bool,
-    /// Of a node: as many bytes again, for what exceeds the [`Allowance`] of a connection.
+    /// A second budget of the same size, for connections that exceed an [`Allowance`]. Only a
+    /// node's budget has one.
     overflow: Option<Arc<Self>>,
 }
 
-/// Bytes that a connection may hold by itself. Beyond them it draws on the overflow of its node
-/// (`docs/protocol.md` §5.12.9).
+/// A memory limit of one connection. Reservations that exceed it go to the overflow budget, which
+/// all connections of the node share (`docs/protocol.md` §5.12.9).
 #[derive(Debug)]
 pub(crate) struct Allowance {
     own: Arc<Budget>,
@@ -54,7 +57,7 @@ impl Allowance {
         self.own.draw(amount, ALL_OF_IT).or_else(beyond)
     }
 
-    /// Bytes that are held, without those of the overflow.
+    /// Returns the reserved bytes, without those in the node's overflow budget.
     #[cfg(test)]
     pub(crate) fn held(&self) -> usize {
         self.own.held()
@@ -62,9 +65,10 @@ impl Allowance {
 }
 
 impl Budget {
-    /// A budget of `max` bytes. One of a node is handed to
-    /// [`Connection::draw_on`](crate::rpc::Connection::draw_on) of each of its connections. It comes
-    /// with an overflow of as many bytes again, for answers and calls that wait.
+    /// Returns a node's budget of `max` bytes. Pass it to
+    /// [`Connection::draw_on`](crate::rpc::Connection::draw_on) for each connection of the node.
+    ///
+    /// It includes an overflow budget of another `max` bytes, for queued responses and calls.
     pub fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { overflow: Some(Self::within(max, None)), ..Self::bare(max, None) })
     }
@@ -73,7 +77,8 @@ impl Budget {
         Arc::new(Self::bare(max, parent))
     }
 
-    /// A budget of `max` bytes with the same parent, all of which every draw may use.
+    /// Returns a new budget of `max` bytes with the same parent. Every reservation may use all of
+    /// it, regardless of `quarters`.
     pub(crate) fn undivided(&self, max: usize) -> Arc<Self> {
         Arc::new(Self { is_undivided: true, ..Self::bare(max, self.parent.clone()) })
     }
@@ -86,7 +91,7 @@ impl Budget {
         self.overflow.as_ref()
     }
 
-    /// Whether so many quarters of this budget have room for `amount`, whatever its parent has.
+    /// Returns whether `amount` more bytes fit within `limit(quarters)`. Ignores the parent.
     pub(crate) fn has_room(&self, amount: usize, quarters: usize) -> bool {
         self.held().checked_add(amount).is_some_and(|sum| sum <= self.limit(quarters))
     }
@@ -95,17 +100,18 @@ impl Budget {
         if self.is_undivided { self.max } else { share(self.max, quarters) }
     }
 
-    /// Bytes that are held now.
+    /// Returns the number of bytes that are currently reserved.
     pub fn held(&self) -> usize {
         self.held.load(Relaxed)
     }
 
-    /// Bytes that may be held.
+    /// Returns the size of the budget in bytes.
     pub fn max(&self) -> usize {
         self.max
     }
 
-    /// Draws `amount`, if so many quarters of the budget, and of those above it, have room for it.
+    /// Reserves `amount` bytes here and in every parent. Returns `None` if any would exceed its
+    /// `limit(quarters)`.
     pub(crate) fn draw(self: &Arc<Self>, amount: usize, quarters: usize) -> Option<Charge> {
         self.add(amount, quarters)
             .then(|| Charge { budget: self.clone(), amount: AtomicUsize::new(amount) })
@@ -133,7 +139,7 @@ impl Budget {
     }
 }
 
-/// Bytes drawn on a budget. Dropping it gives them back.
+/// A reservation of bytes in a budget. Dropping it releases them.
 #[derive(Debug)]
 pub(crate) struct Charge {
     budget: Arc<Budget>,
@@ -141,7 +147,8 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    /// Draws as much more, if so many quarters of the budget have room for it.
+    /// Grows the reservation by `more` bytes. Returns `false`, and changes nothing, if the budget
+    /// or a parent would exceed its `limit(quarters)`.
     pub(crate) fn add(&self, more: usize, quarters: usize) -> bool {
         let has_room = self.budget.add(more, quarters);
         if has_room {
@@ -150,14 +157,15 @@ impl Charge {
         has_room
     }
 
-    /// Holds `amount` from now on, if the budget has room for it.
+    /// Sets the reservation to `amount` bytes. Returns `false`, and changes nothing, if the budget
+    /// cannot cover an increase.
     pub(crate) fn resize(&mut self, amount: usize) -> bool {
         self.shrink(amount);
         let more = amount - *self.amount.get_mut();
         more == 0 || self.add(more, ALL_OF_IT)
     }
 
-    /// Gives back what it holds beyond `amount`.
+    /// Reduces the reservation to at most `amount` bytes.
     #[inline]
     pub(crate) fn shrink(&mut self, amount: usize) {
         let held = self.amount.get_mut();
@@ -173,7 +181,7 @@ impl Drop for Charge {
     }
 }
 
-/// Bytes of a message with what they are charged.
+/// A message's bytes together with their budget reservation, so that both are dropped at once.
 struct Charged {
     bytes: Bytes,
     _charge: Charge,
@@ -185,8 +193,8 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-/// The bytes of a message, attachments included, that hold what they are charged until the last
-/// view of them is dropped (§5.12.4).
+/// Ties `charge` to `bytes` (a message with its attachments). The reservation is released when the
+/// last clone or slice of the result is dropped (§5.12.4).
 pub(crate) fn charged(bytes: Bytes, charge: Option<Charge>) -> Bytes {
     match charge {
         Some(charge) => Bytes::from_owner(Charged { bytes, _charge: charge }),

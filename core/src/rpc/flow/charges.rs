@@ -1,5 +1,5 @@
-//! [`Charges`]: what the large messages of the peer are charged (`docs/protocol.md` §5.12.3,
-//! §5.12.7).
+//! [`Charges`]: memory accounting for large messages received from the peer (`docs/protocol.md`
+//! §5.12.3, §5.12.7).
 
 use alloc::sync::Arc;
 
@@ -8,13 +8,14 @@ use crate::rpc::types::config::{COPY_LEN_MAX, Config};
 use crate::rpc::types::sizes::{LANES, charge_of};
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 
-/// The budgets, and what those have of them that are coming in: one that comes whole, and one on each
-/// lane.
+/// Memory budgets for the peer's large messages, and the reservations of partly received ones: one
+/// unfragmented message, and one fragmented message per lane.
 #[derive(Debug)]
 pub(crate) struct Charges {
-    /// What requests and one-way messages hold, whoever holds them.
+    /// The budget for received requests and one-way messages. They count until their bytes are
+    /// dropped, also while the application holds them.
     pub(crate) budget: Arc<Budget>,
-    /// What answers hold until they are taken.
+    /// The budget for received responses that the application has not taken yet.
     pub(crate) untaken: Allowance,
     whole: Option<Charge>,
     lanes: [Option<Charge>; LANES as usize],
@@ -27,13 +28,16 @@ impl Charges {
         Self { budget, untaken, whole: None, lanes: Default::default() }
     }
 
-    /// The peer keeps to the shares of the depths by itself. Its requests overtake each other, so
-    /// only their sum is checked.
+    /// Replaces the per-depth limits on requests with one limit on their total.
+    ///
+    /// Used if the peer enforces the per-depth limits itself. They cannot be checked here, because
+    /// its requests overtake each other.
     pub(crate) fn trust_shares(&mut self, config: &Config) {
         self.budget = self.budget.undivided(config.requests_held_max());
     }
 
-    /// Why a request was not charged.
+    /// Returns the error text for a request that `draw` refused. It names the full
+    /// budget: the node's or this connection's.
     pub(crate) fn refusal(&self, header: FrameHeader) -> &'static str {
         let charge = charge_of_message(header) as usize;
         match self.budget.has_room(charge, quarters_of(depth_of(header))) {
@@ -46,7 +50,8 @@ impl Charges {
         if header.is_fragmented() { &mut self.lanes[header.lane()] } else { &mut self.whole }
     }
 
-    /// A message begins: it is charged whole. `false`: the budget has no room for it.
+    /// Reserves memory for the whole message that begins with `header`. Returns `false` if its
+    /// budget is too full.
     pub(crate) fn draw(&mut self, header: FrameHeader) -> bool {
         let charge = charge_of_message(header) as usize;
         let charge = match header.kind {
@@ -58,7 +63,7 @@ impl Charges {
         has_room
     }
 
-    /// The message is whole, or is aborted.
+    /// Takes the reservation of a message that is complete or aborted. A small message has none.
     pub(crate) fn take(&mut self, header: FrameHeader) -> Option<Charge> {
         if !is_large(header) {
             return None;
@@ -66,13 +71,14 @@ impl Charges {
         self.of(header).take()
     }
 
-    /// No more of any message comes.
+    /// Releases the reservations of all partly received messages.
     pub(crate) fn clear(&mut self) {
         (self.whole, self.lanes) = Default::default();
     }
 }
 
-/// Whether a message has a buffer of its own, and is charged.
+/// Returns whether the body is over 8 KiB. Such a message gets its own buffer and counts against a
+/// budget.
 pub(crate) fn is_large(header: FrameHeader) -> bool {
     header.body_len as usize > COPY_LEN_MAX
 }
@@ -81,12 +87,14 @@ pub(crate) fn charge_of_message(header: FrameHeader) -> u32 {
     charge_of(header.body_len as usize)
 }
 
-/// Calls around a request or a one-way message (§5.12.3).
+/// Returns the nesting depth of a request or one-way message: the number of handlers that it was
+/// made within (§5.12.3).
 pub(crate) fn depth_of(header: FrameHeader) -> u8 {
     u8::try_from(header.code).unwrap_or(u8::MAX)
 }
 
-/// How many quarters of the request budget requests of this depth may use (§5.12.3).
+/// Returns how many quarters of the request budget requests at this nesting depth may use
+/// (§5.12.3).
 fn quarters_of(depth: u8) -> usize {
     match depth {
         0 => 2,
@@ -95,12 +103,13 @@ fn quarters_of(depth: u8) -> usize {
     }
 }
 
-/// Bytes of a request budget that requests of this depth may use (§5.12.3).
+/// Returns how many of the `budget` bytes requests at this nesting depth may use (§5.12.3).
 pub(crate) fn share_of_budget(budget: usize, depth: u8) -> usize {
     share(budget, quarters_of(depth))
 }
 
-/// What a request with a body of this length is charged: nothing if it is small.
+/// Returns the bytes that a request counts against the receiver's request budget: 0 for a body of
+/// at most 8 KiB.
 pub(crate) fn charge_of_request(body_len: usize) -> u32 {
     if body_len > COPY_LEN_MAX { charge_of(body_len) } else { 0 }
 }

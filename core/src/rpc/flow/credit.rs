@@ -1,29 +1,31 @@
-//! [`Inflow`] and [`Outflow`]: one window as its receiver and as its sender keep it
+//! [`Inflow`] and [`Outflow`]: the receiver's and the sender's state of a flow-control window
 //! (`docs/protocol.md` §5.12).
 //!
-//! Both count bytes since the connection, or the stream, began. The receiver grants what was
-//! released plus the window. A chunk begins when its whole charge fits. An answer to a caller that
-//! keeps a window for them begins while anything is left, so that a larger one goes too, alone.
+//! Both count bytes since the connection or the stream began. The receiver grants a total: the
+//! released bytes plus the window. A chunk may be sent only if its whole charge (padded length plus
+//! overhead) fits. A response may be sent while any credit is left, so that a response larger than
+//! the window can still go, alone.
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
-/// A window whose messages come in.
+/// The receiver's state of a flow-control window. All counts are in bytes.
 #[derive(Debug)]
 pub(crate) struct Inflow {
     window: u64,
-    /// The charge of the largest chunk.
+    /// The bytes of credit that the largest allowed chunk needs.
     largest: u64,
     received: u64,
     released: u64,
     granted: u64,
-    /// When, and at what `released`, the window was last weighed.
+    /// The time, and the value of `released`, at the start of the current measurement of the
+    /// reader's speed.
     weighed_at: Instant,
     weighed: u64,
 }
 
-/// The peer began a message without credit (§5.12.6).
+/// The error that the peer sent a message without enough credit (§5.12.6).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Overdrawn;
 
@@ -41,7 +43,8 @@ impl Inflow {
         }
     }
 
-    /// A message begins, all of whose charge must fit.
+    /// Counts `charge` bytes for a message that begins to arrive. Fails if they exceed the granted
+    /// credit.
     pub(crate) fn begin_within(&mut self, charge: u32) -> Result<(), Overdrawn> {
         if self.received + u64::from(charge) > self.granted {
             return Err(Overdrawn);
@@ -50,8 +53,8 @@ impl Inflow {
         Ok(())
     }
 
-    /// What a message was charged is free again. Returns whether the window would be twice as large
-    /// if it may be: a whole window was released within two round trips (§5.12.6).
+    /// Frees the `charge` bytes of a consumed message. Returns whether the window should grow,
+    /// because a whole window was released within two round trips (§5.12.6).
     pub(crate) fn release(
         &mut self,
         now: Instant,
@@ -69,7 +72,7 @@ impl Inflow {
         is_fast
     }
 
-    /// Makes the window at least this large.
+    /// Grows the window to at least `window` bytes.
     pub(crate) fn widen(&mut self, window: u64) {
         self.window = self.window.max(window);
     }
@@ -78,33 +81,33 @@ impl Inflow {
         self.window
     }
 
-    /// Bytes of messages that have begun and are not released.
+    /// Returns the bytes of messages that have begun to arrive and are not released yet.
     pub(crate) fn held(&self) -> u64 {
         self.received - self.released
     }
 
-    /// Whether a grant is worth a frame: it has risen by half the window, or the sender may be
-    /// waiting with a chunk that does not fit the last one (§5.12.8).
+    /// Returns whether to send a new grant: the total has risen by half the window, or the last
+    /// grant may be too small for the sender's next chunk (§5.12.8).
     pub(crate) fn is_grant_due(&self) -> bool {
         let may_wait = self.granted < self.released + self.largest;
         may_wait || self.released + self.window >= self.granted + (self.window / 2).max(1)
     }
 
-    /// The total to grant now.
+    /// Raises the granted total to the released bytes plus the window, and returns it.
     pub(crate) fn grant(&mut self) -> u64 {
         self.granted = self.released + self.window;
         self.granted
     }
 }
 
-/// A window whose messages go out.
+/// The sender's state of a flow-control window: the total bytes sent and granted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outflow {
     sent: u64,
     granted: u64,
 }
 
-/// The peer took back what it had granted (§5.12.8).
+/// The error that the peer granted a lower total than before (§5.12.8).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TakenBack;
 
@@ -117,23 +120,23 @@ impl Outflow {
         Self { granted: u64::from(window), ..Self::default() }
     }
 
-    /// Whether a message may begin, of whatever size.
+    /// Returns whether any credit is left.
     pub(crate) fn is_open(&self) -> bool {
         self.sent < self.granted
     }
 
-    /// Whether all of a message's charge fits.
+    /// Returns whether at least `charge` bytes of credit are left.
     pub(crate) fn has_room(&self, charge: u32) -> bool {
         self.sent + u64::from(charge) <= self.granted
     }
 
-    /// A message begins.
+    /// Uses `charge` bytes of credit for a message that is about to be sent.
     pub(crate) fn begin(&mut self, charge: u32) {
         debug_assert!(self.is_open(), "asked before");
         self.sent += u64::from(charge);
     }
 
-    /// The peer grants this total.
+    /// Records the peer's new granted `total` of bytes. Fails if it is lower than the previous one.
     pub(crate) fn raise(&mut self, total: u64) -> Result<(), TakenBack> {
         if total < self.granted {
             return Err(TakenBack);

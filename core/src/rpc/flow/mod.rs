@@ -1,4 +1,5 @@
-//! Flow control: budgets, windows, and the reports that free them.
+//! Flow control: memory budgets, credit windows, and the reports that tell a sender of freed
+//! capacity.
 
 pub(super) mod answers;
 pub(super) mod budget;

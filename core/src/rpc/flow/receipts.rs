@@ -1,8 +1,9 @@
-//! The receipts of one connection: [`Owed`] to the peer, and [`Heard`] from it (`docs/protocol.md`
-//! §5.6.3).
+//! Receipts, which acknowledge numbered one-way messages: those [`Owed`] to the peer, and those
+//! [`Heard`] from it (`docs/protocol.md` §5.6.3).
 //!
-//! A connection keeps no numbered message. It only stays open until the messages that it has
-//! carried are confirmed, so that a node which leaves can confirm them.
+//! A connection does not store numbered messages; their channel does. The connection only stays
+//! open until the messages that it carried are acknowledged, so that a leaving node can acknowledge
+//! them.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -11,17 +12,17 @@ use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Record, Token};
 use crate::wire::Reader;
 
-/// Receipts in one frame. The frame's body stays below [`COPY_LEN_MAX`].
+/// The maximum number of receipts in one frame, chosen to keep its body below [`COPY_LEN_MAX`].
 const RECEIPTS_OF_FRAME_MAX: usize = COPY_LEN_MAX / Receipt::LEN - 1;
 
-/// One channel, as far as it has used this connection.
+/// The acknowledgement state of the one-way messages that one channel sent over this connection.
 #[derive(Debug, Default)]
 struct Carried {
     receipt: Receipt,
-    /// The number after that of the last message. A drop resets it, because the messages after a
-    /// drop are not taken.
+    /// One past the number of the last message carried. Reset to 0 when the receiver drops a
+    /// message, because it then ignores the later ones too.
     end: u64,
-    /// Whether the sender's channel keeps a message, sent or not.
+    /// Whether the sending channel still stores any message, sent or unsent.
     has_backlog: bool,
 }
 
@@ -38,15 +39,16 @@ impl Carried {
     }
 }
 
-/// The receiver's half.
+/// The receiver's state: the receipts to send for the peer's one-way messages.
 #[derive(Debug, Default)]
 pub(crate) struct Owed {
     pub(crate) origin: Option<Origin>,
-    /// The labels of the `OneWay` events that the driver has not taken, if both sides number.
+    /// The label (mailbox and number) of each `OneWay` event, until the driver takes it. Filled
+    /// only if both sides support channels.
     pub(crate) labels: VecDeque<Option<Label>>,
     token: Option<Token>,
     is_due: bool,
-    /// Each channel, and whether its receipt has changed since it was sent.
+    /// The state of each channel, and whether its receipt has changed since it was last sent.
     channels: BTreeMap<MailboxId, (Carried, bool)>,
 }
 
@@ -56,14 +58,16 @@ impl Owed {
         self.token.get_or_insert(token);
     }
 
-    /// Notes a message that the driver gets. Returns `false` if the peer uses too many channels.
+    /// Records that a message is passed to the driver and needs a receipt. Returns `false` if the
+    /// peer would exceed `channels_max` channels.
     pub(crate) fn arrive(&mut self, label: Label, channels_max: u16) -> bool {
         let Some((carried, _)) = self.channel(label.mailbox, channels_max) else { return false };
         carried.end = carried.end.max(label.number.saturating_add(1));
         true
     }
 
-    /// Queues a receipt, unless it has no news. Returns whether it settles a further message.
+    /// Queues `receipt` for sending, unless it adds nothing to the previous one. Returns whether it
+    /// acknowledges at least one more message.
     pub(crate) fn add(&mut self, mailbox: MailboxId, receipt: Receipt, channels_max: u16) -> bool {
         let has_token = self.token.is_some();
         let Some((carried, is_due)) = self.channel(mailbox, channels_max) else { return false };
@@ -82,12 +86,13 @@ impl Owed {
         }
     }
 
-    /// Whether the peer waits for a receipt of this channel on this connection.
+    /// Returns whether a message to `mailbox` arrived on this connection and is not acknowledged
+    /// yet.
     pub(crate) fn is_awaited(&self, mailbox: MailboxId) -> bool {
         self.channels.get(&mailbox).is_some_and(|(carried, _)| carried.is_unsettled())
     }
 
-    /// Whether a receipt is still to be sent, now or later.
+    /// Returns whether a receipt is due now, or will be once a received message is settled.
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
         !self.channels.is_empty()
@@ -112,29 +117,31 @@ impl Owed {
     }
 }
 
-/// The room that a blocked channel waits for.
+/// The capacity that a blocked channel needs before it can send its next messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Need {
-    /// Bytes of large bodies.
+    /// Bytes of bodies over 8 KiB, which need the peer's request budget.
     pub(crate) large: usize,
-    /// Bytes of the window.
+    /// Bytes of the flow-control window for one-way messages.
     pub(crate) window: usize,
 }
 
-/// The sender's half.
+/// The sender's state: the receipts received for this side's one-way messages.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
-    /// `None` until the peer has named its record, or has shown that it keeps none.
+    /// The identity of the record in which the peer tracks this node's message numbers. `None`
+    /// until the peer has sent its token, or its hello shows that it keeps no records.
     pub(crate) record: Option<Record>,
     pub(crate) has_news: bool,
     pub(crate) needs: BTreeMap<MailboxId, Need>,
     channels: BTreeMap<MailboxId, Carried>,
-    /// The unsettled messages to a peer that only counts, each with its number in the connection.
+    /// Unacknowledged messages to a peer without channels, which acknowledges only by count. Each
+    /// has its sequence number on this connection.
     counted: VecDeque<(u64, Label)>,
 }
 
 impl Heard {
-    /// Makes room for the receipts of this channel. Those of others are ignored.
+    /// Starts tracking receipts for `mailbox`. Receipts for untracked mailboxes are ignored.
     pub(crate) fn watch(&mut self, mailbox: MailboxId) {
         self.channels.entry(mailbox).or_default();
     }
@@ -149,12 +156,12 @@ impl Heard {
         }
     }
 
-    /// Whether any channel may still have to send, or to repeat, an accepted message.
+    /// Returns whether any channel stores a message that it may still have to send or resend.
     pub(crate) fn has_backlog(&self) -> bool {
         self.channels.values().any(|carried| carried.has_backlog)
     }
 
-    /// Whether a message of this channel is sent and not settled.
+    /// Returns whether a message to `mailbox` was sent and is not acknowledged yet.
     pub(crate) fn is_unsettled(&self, mailbox: MailboxId) -> bool {
         self.channels.get(&mailbox).is_some_and(Carried::is_unsettled)
     }
@@ -168,8 +175,8 @@ impl Heard {
         self.channels.get_mut(&mailbox).map_or_else(Receipt::default, |it| it.receipt.take())
     }
 
-    /// Reads the end of a `Room` frame. Returns whether it settles a further message, or the rule
-    /// that it breaks.
+    /// Applies the token and receipts at the end of a `Room` frame. Returns whether they
+    /// acknowledge at least one more message. The error names the violated protocol rule.
     pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
         let mut rest = Reader::new(bytes);
         let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
@@ -189,13 +196,17 @@ impl Heard {
         Ok(has_moved)
     }
 
-    /// Notes that a message has gone to a peer without channels, as the connection's `number`.
+    /// Records that the message `label` went to a peer without channels, as the connection's
+    /// one-way message `number`.
     pub(crate) fn count(&mut self, number: u64, label: Label) {
         self.counted.push_back((number, label));
     }
 
-    /// Makes receipts of such a peer's counts. It does not say which messages it has dropped, so
-    /// each channel that has one among the settled ones takes them for its own.
+    /// Converts the counts of a peer without channels into receipts. `settled` is its total, and
+    /// `dropped` counts the drops among the newly settled messages.
+    ///
+    /// The peer does not say which messages it dropped. So every channel with newly settled
+    /// messages assumes that up to `dropped` of them were.
     pub(crate) fn settle_counted(&mut self, settled: u64, dropped: u64) {
         let count = self.counted.partition_point(|&(number, _)| number < settled);
         let mut blamed = BTreeMap::<MailboxId, u64>::new();
@@ -208,7 +219,7 @@ impl Heard {
                 receipt.refused_count += 1;
             }
         }
-        // All channels share such a peer's one mailbox.
+        // This peer has one mailbox for all channels, so any progress counts for each of them.
         self.channels.values_mut().for_each(|carried| carried.receipt.is_moving = true);
         self.has_news |= !self.channels.is_empty();
     }

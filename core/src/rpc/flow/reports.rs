@@ -1,5 +1,5 @@
-//! [`Reports`]: the `Room` frames in which each side tells the other what it has released
-//! (`docs/protocol.md` §5.12.11).
+//! [`Reports`]: the `Room` frames, in which each side reports the request memory that it has freed
+//! and the one-way messages that it has settled (`docs/protocol.md` §5.12.11).
 
 use core::time::Duration;
 
@@ -12,45 +12,49 @@ use crate::rpc::wire::outbox::Outbox;
 use crate::time::Instant;
 use crate::wire::Reader;
 
-/// How often a sender that waits for request budget asks. A view may be dropped anywhere, and
-/// that wakes nobody at the peer.
+/// The interval at which a sender that waits for request budget pings the peer for a report. It has
+/// to poll, because dropping a request's bytes wakes no task at the peer.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The totals of a `Room` frame, since the connection began.
+/// The running totals in a `Room` frame, counted since the connection began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// Bytes of the request budget that were released, or never drawn.
+    /// Bytes of large requests that the receiver has freed, or refused without reserving memory.
     released: u64,
-    /// One-way messages that have begun or were dropped.
+    /// The number of one-way messages whose handler has started, or that were dropped.
     pub(crate) settled: u64,
-    /// Those of them that were dropped.
+    /// The number of settled one-way messages that were dropped.
     pub(crate) dropped: u64,
 }
 
-/// Both directions of the reports.
+/// The state of the capacity reports (`Room` frames) that this side sends and receives.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// What this side's hello offers, if it offers reports.
+    /// The offer of reports in this side's hello, if it made one.
     pub(crate) offered: Option<Offer>,
-    /// The peer's offer, if both have made one. Without it, no report travels.
+    /// The peer's offer, if both hellos offered reports. While it is `None`, no reports are sent.
     pub(crate) agreed: Option<Offer>,
-    /// What the large requests and one-way messages of the peer were charged, refused ones too.
+    /// Total charged bytes of the peer's large requests and one-way messages, including refused
+    /// ones.
     pub(crate) arrived: u64,
-    /// The peer has gone away. It needs no request budget any more, and may be about to close.
+    /// Whether the peer has sent `GoAway`. It then needs no more request budget, and may be about
+    /// to close.
     pub(crate) has_peer_gone: bool,
-    /// One-way messages that the driver has got and not settled.
+    /// The number of one-way messages that the driver has received and not settled yet.
     unsettled: u64,
-    /// The next report, but for `released`.
+    /// The totals for the next report. Its `released` is unused, and computed when sending.
     next: Report,
     /// The last report that was sent.
     told: Report,
-    /// What this side's large requests and one-way messages are charged at the peer.
+    /// Total bytes that this side's large requests and one-way messages count against the peer's
+    /// request budget.
     pub(crate) sent: u64,
-    /// The last report of the peer.
+    /// The last report received from the peer.
     heard: Report,
-    /// When the peer is next asked for a report.
+    /// The time of the next ping that prompts the peer for a report.
     pub(crate) ask_at: Option<Instant>,
-    /// The receipts of the peer's channels, and of this side's. They follow the totals of a report.
+    /// The receipts to send (`owed`) and those received (`heard_of`). Receipts follow the totals in
+    /// a `Room` frame.
     pub(crate) owed: Owed,
     pub(crate) heard_of: Heard,
 }
@@ -62,7 +66,8 @@ impl Report {
         [self.released, self.settled, self.dropped].map(u64::to_le_bytes)
     }
 
-    /// The report at the front of `body`. What follows it belongs to later versions.
+    /// Decodes the totals at the front of `body`, and ignores the bytes after them. Returns `None`
+    /// if `body` is too short.
     fn decode(body: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(body);
         Some(Self { released: rest.u64()?, settled: rest.u64()?, dropped: rest.u64()? })
@@ -72,19 +77,21 @@ impl Report {
 impl Reports {
     // ---- as the receiver ----
 
-    /// A one-way message was handed to the driver.
+    /// Counts a one-way message that was passed to the driver, which must settle it later.
     pub(crate) fn deliver(&mut self) {
         self.unsettled += u64::from(self.agreed.is_some());
     }
 
-    /// A one-way message is not handed to the driver.
+    /// Counts a one-way message that is dropped before the driver sees it, for `stats` and for the
+    /// next report.
     pub(crate) fn drop_one_way(&mut self, stats: &mut Stats) {
         stats.one_way_dropped += 1;
         self.deliver();
         self.settle(0, 1);
     }
 
-    /// The driver has begun, and has dropped, so many of the messages that it got.
+    /// Adds one-way messages to the next report: `begun` whose handlers have started, and `dropped`
+    /// that will never run.
     pub(crate) fn settle(&mut self, begun: u64, dropped: u64) {
         let settled = begun.saturating_add(dropped).min(self.unsettled);
         self.unsettled -= settled;
@@ -92,12 +99,13 @@ impl Reports {
         self.next.dropped += dropped.min(settled);
     }
 
-    /// Whether the peer has not been told of some of its one-way messages.
+    /// Returns whether any of the peer's one-way messages is unsettled, or settled but not
+    /// reported.
     pub(crate) fn owes(&self) -> bool {
         self.unsettled > 0 || self.next.settled != self.told.settled
     }
 
-    /// Whether anything has changed since the last report. `requests` is the request budget.
+    /// Returns whether there is anything new to report. `requests` is this side's request budget.
     #[inline]
     pub(crate) fn is_due(&self, requests: &Budget) -> bool {
         self.next.settled != self.told.settled
@@ -108,7 +116,7 @@ impl Reports {
                 && self.released(requests) != self.told.released
     }
 
-    /// Sends the report, if one is due.
+    /// Queues a `Room` frame with the current totals and receipts, if there is anything new.
     pub(crate) fn send(&mut self, requests: &Budget, outbox: &mut Outbox) {
         if self.is_due(requests) {
             self.told = Report { released: self.released(requests), ..self.next };
@@ -124,13 +132,14 @@ impl Reports {
 
     // ---- as the sender ----
 
-    /// Bytes of its request budget that the peer holds at most.
+    /// Returns an upper bound on the bytes that this side's requests occupy in the peer's request
+    /// budget.
     pub(crate) fn held(&self) -> u64 {
         self.sent.saturating_sub(self.heard.released)
     }
 
-    /// Takes in a report of the peer. Returns what it adds to the last one, or the rule that it
-    /// breaks.
+    /// Applies a `Room` frame from the peer. Returns the increase of each total since the previous
+    /// report. The error names the violated protocol rule.
     pub(crate) fn hear(&mut self, body: &[u8]) -> Result<Report, &'static str> {
         let report = Report::decode(body).ok_or("a report of room has three numbers")?;
         let more = |now: u64, before| now.checked_sub(before).ok_or("reported totals only grow");
@@ -146,12 +155,13 @@ impl Reports {
         Ok(more)
     }
 
-    /// Starts or stops the timer by which the peer is asked.
+    /// Starts the timer that pings the peer for a report if `is_wanted`, and stops it otherwise. A
+    /// running timer is not restarted.
     pub(crate) fn want(&mut self, now: Instant, is_wanted: bool) {
         let is_asked = is_wanted && self.agreed.is_some();
         self.ask_at = is_asked.then(|| self.ask_at.unwrap_or(now + ASK_INTERVAL));
     }
 }
 
-/// A rule of §5.12.11.
+/// The protocol error for a report whose totals exceed what this side has sent (§5.12.11).
 pub(crate) const TOO_MUCH: &str = "no more is reported than was sent";

@@ -1,100 +1,106 @@
-//! [`Shares`]: what the open calls hold at the peer, whether one more may begin, and whether a
-//! wait for room is certain to end (`docs/protocol.md` §5.12.2, §5.12.3).
+//! [`Shares`]: tracks the peer's capacity that open calls use. It decides whether another call may
+//! begin, and whether a wait for capacity is certain to end (`docs/protocol.md` §5.12.2, §5.12.3).
 //!
-//! A handler waits only for deeper calls. So each depth leaves room for the deeper ones, and the
-//! first call of a depth may go beyond its share. A call that waits for calls at least as deep as
-//! itself is then part of no cycle.
+//! A call's depth is the number of handlers that it is nested in, so a handler waits only for
+//! deeper calls. Each depth therefore leaves capacity for the deeper ones, and the first call of a
+//! depth may exceed its share. A call that waits only for calls at least as deep as itself cannot
+//! deadlock.
 
 use super::charges::share_of_budget;
 use crate::rpc::types::config::{BRIEF_SLOTS, SLOTS_MAX};
 use crate::rpc::types::sizes::LEVELS;
 
-/// What decides which slots, and how much of the peer's budgets, a call may have.
+/// The properties of a call that determine which call slots, and how much of the peer's budgets, it
+/// may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Class {
     pub(crate) is_streaming: bool,
-    /// Whether it streams without a deadline, and so may never end.
+    /// Whether the call is a stream without a deadline, and so may never end.
     pub(crate) is_endless: bool,
-    /// Whether it has the slots of calls with a long timeout or none, if the slots are divided.
+    /// Whether the call has over 10 s left, or no deadline. Such calls have their own pool of slots
+    /// if both ends have `SLOTS_MAX` slots.
     pub(crate) is_patient: bool,
-    /// Calls around it.
+    /// The number of handlers that the call is nested in.
     pub(crate) depth: u8,
-    /// What its request is charged at the peer; 0 for one of at most 8 KiB.
+    /// Bytes that the request counts against the peer's request budget; 0 if it has at most 8 KiB.
     pub(crate) charge: u32,
-    /// What the peer reserves for its chunks; 0 if it sends none.
+    /// Bytes that the peer reserves for the caller's chunks; 0 if the caller sends none.
     pub(crate) reserve: u32,
 }
 
-/// What both ends, and what waits for the socket, allow the calls made here.
+/// The current limits on starting outbound calls, from both ends' settings and the send backlog.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallLimits {
     pub(crate) in_flight_max: u32,
     pub(crate) request_budget: u32,
-    /// `None` if the peer does not report its room.
+    /// The peer's memory use and limits. `None` if the peer sends no capacity reports.
     pub(crate) reported: Option<Reported>,
-    /// So much waits for the socket that no further small request begins, or no large one.
+    /// Whether the send backlog is so long that new small requests must wait. `holds_large` is the
+    /// same for large requests.
     pub(crate) holds_small: bool,
     pub(crate) holds_large: bool,
 }
 
-/// What is known of a peer that reports its room.
+/// The memory use and limits of a peer that sends capacity reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reported {
-    /// Bytes of its request budget that it holds at most.
+    /// An upper bound on the bytes in use in the peer's request budget.
     pub(crate) held: u64,
-    /// What its largest message is charged.
+    /// Bytes of request budget that the largest message accepted by the peer would use.
     pub(crate) charge_max: u32,
-    /// Its `stream_reserve_max`.
+    /// The peer's `stream_reserve_max`: the bytes that it reserves for incoming chunks of all
+    /// streams.
     pub(crate) reserve_max: u32,
 }
 
-/// What a call waits for.
+/// The resource that a waiting call is blocked on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lack {
     Slot,
     StreamSlot,
     Budget,
-    /// The reserve of the chunks that it sends.
+    /// Memory at the peer for the chunks that the call will send.
     PeerReserve,
-    /// The reserve of the chunks that it receives.
+    /// Memory on this node for the chunks that the call will receive.
     OwnReserve,
     Socket,
 }
 
-/// What some calls hold together.
+/// The slots and the bytes of the peer's budgets that a set of calls uses.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
     calls: u32,
     streams: u32,
-    /// The patient ones among those calls and streams.
+    /// The parts of `calls` and `streams` that have a long timeout or none.
     patient_calls: u32,
     patient_streams: u32,
     charged: u64,
     reserved: u64,
 }
 
-/// What the calls hold that have begun.
+/// The slots and bytes of the peer's budgets used by begun outbound calls, in total and per nesting
+/// depth.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     all: Tally,
     levels: [Tally; LEVELS],
-    /// The part of each level that may never end.
+    /// The part of each entry of `levels` that belongs to streams without a deadline.
     endless: [Tally; LEVELS],
 }
 
 impl Shares {
-    /// Calls that have begun.
+    /// Returns the number of open calls that have a slot.
     pub(crate) fn count(&self) -> u32 {
         self.all.calls
     }
 
-    /// A call begins.
+    /// Counts the slot and bytes of a call that begins.
     #[inline(always)]
     pub(crate) fn add(&mut self, class: Class) {
         self.change(class, Tally::plus);
     }
 
-    /// A call that was added ends.
+    /// Subtracts the slot and bytes of a call that was counted with `add`.
     #[inline(always)]
     pub(crate) fn remove(&mut self, class: Class) {
         self.change(class, Tally::minus);
@@ -110,7 +116,7 @@ impl Shares {
         }
     }
 
-    /// What keeps a call of this class from beginning, if anything does.
+    /// Returns the resource that blocks a new call of this class, or `None` if the call may begin.
     #[inline(always)]
     pub(crate) fn lack(&self, limits: CallLimits, class: Class) -> Option<Lack> {
         let own = self.levels[class.level()];
@@ -121,12 +127,12 @@ impl Shares {
         self.all.lack(own, limits, class).or(is_held.then_some(Lack::Socket))
     }
 
-    /// Whether a call that lacks this could wait for ever: it would not fit even if all calls had
-    /// ended that are at least as deep and certain to end.
+    /// Returns whether a call blocked on `lack` could wait forever. That is so if it would not fit
+    /// even after all calls at least as deep had ended, other than streams without a deadline.
     pub(crate) fn may_stall(&self, limits: CallLimits, class: Class, lack: Lack) -> bool {
         let level = class.level();
         if lack == Lack::Socket || level == LEVELS - 1 {
-            // Calls of the last level may wait for each other.
+            // The last level holds all greater depths, so its calls may wait for each other.
             return lack != Lack::Socket;
         }
         let of_levels = self.levels[level..].iter().zip(&self.endless[level..]);
@@ -177,7 +183,8 @@ impl Tally {
         }
     }
 
-    /// The calls and the streams among these that share slots with a call of this class.
+    /// Returns the numbers of calls and of streams in this tally that use the same pool of slots as
+    /// `class`.
     #[inline(always)]
     fn rivals(self, limits: CallLimits, class: Class) -> (u32, u32) {
         match (limits.is_divided(), class.is_patient) {
@@ -187,7 +194,8 @@ impl Tally {
         }
     }
 
-    /// What a call lacks at the peer beside these calls, of which `own` are those of its level.
+    /// Returns the resource that a new call would lack at the peer while the calls in this tally
+    /// are open. `own` is the part of the tally at the new call's depth.
     #[inline(always)]
     fn lack(self, own: Self, limits: CallLimits, class: Class) -> Option<Lack> {
         let (limit, level) = (limits.slots_of(class), class.level());
@@ -197,7 +205,7 @@ impl Tally {
         let deeper = u32::try_from(LEVELS - 1 - level).expect("there are few levels");
         let left = limit.saturating_sub(streams) >> (level + 2);
         let left = if is_first || deeper == 0 { left.min(deeper) } else { left };
-        // Three quarters, rounded up.
+        // Streams may use three quarters of the slots, rounded up.
         let has_stream_slot = streams < limit - limit / 4 || is_first && level > 0;
         if class.is_streaming && !has_stream_slot {
             Some(Lack::StreamSlot)
@@ -220,7 +228,8 @@ impl Tally {
                 held + charge <= u64::from(budget) + class.level() as u64 * u64::from(charge_max)
             }
             Some(Reported { held, .. }) => held + charge <= share,
-            // An estimate. The last quarter is for requests that are answered and not dropped yet.
+            // Without reports the peer's usage is an estimate. A quarter of the share is left for
+            // requests that the peer has answered but not dropped yet.
             None => {
                 let most = if is_first { share } else { share / 4 * 3 };
                 self.charged == 0 || self.charged + charge <= most
@@ -228,7 +237,10 @@ impl Tally {
         }
     }
 
-    /// The last eighth is for streams that have ended, and whose chunks the peer still holds.
+    /// Returns whether the peer can reserve memory for this stream's chunks.
+    ///
+    /// Unless the stream is the first of its depth, an eighth of the limit is left for ended
+    /// streams whose chunks the peer still holds.
     fn fits_reserves(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
         let Some(Reported { reserve_max, .. }) = limits.reported else { return true };
         let most = if is_first { reserve_max } else { reserve_max - reserve_max / 8 };
@@ -237,13 +249,14 @@ impl Tally {
 }
 
 impl CallLimits {
-    /// Whether patient calls have slots of their own.
+    /// Returns whether the slots form two pools: one for calls with a short timeout, and one for
+    /// calls with a long timeout or none.
     #[inline(always)]
     fn is_divided(self) -> bool {
         self.in_flight_max == SLOTS_MAX
     }
 
-    /// The slots that a call of this class shares with others.
+    /// Returns the size of the pool of slots that a call of this class uses.
     #[inline(always)]
     fn slots_of(self, class: Class) -> u32 {
         match (self.is_divided(), class.is_patient) {
@@ -253,8 +266,10 @@ impl CallLimits {
         }
     }
 
-    /// Whether a one-way message that is charged so much may be sent. One-way messages have the
-    /// share of depth 0. The first may go beyond that, and leaves room for the largest call.
+    /// Returns whether a one-way message of `charge` bytes fits the peer's request budget.
+    ///
+    /// One-way messages use the share of depth 0. With `is_first` (no other message is unsettled),
+    /// the message may use the whole budget except the space for one largest call.
     pub(crate) fn fits_one_way(self, charge: u32, is_first: bool) -> bool {
         let Some(Reported { held, charge_max, .. }) = self.reported else { return true };
         let budget = self.request_budget;
@@ -269,14 +284,14 @@ impl Class {
         usize::from(self.depth).min(LEVELS - 1)
     }
 
-    /// Whether its request is charged.
+    /// Returns whether the request is large enough to count against the peer's request budget.
     pub(crate) fn is_charged(self) -> bool {
         self.charge > 0
     }
 }
 
 impl Lack {
-    /// What is full, with the name of its setting.
+    /// Returns error text that names the exhausted resource and its setting.
     pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Slot => "as many calls are open to the peer as may be (`in_flight_max`)",
