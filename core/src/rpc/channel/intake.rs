@@ -3,27 +3,29 @@
 use crate::rpc::types::status::Code;
 use crate::rpc::wire::numbered::{Label, Receipt};
 
-/// The numbers that a receiver has taken and settled of one channel. The driver queues the messages
-/// that it takes, and settles them in that order.
+/// The receiver's state of one channel: the next message number that it expects, and the messages
+/// that it has settled (started or refused). The driver queues the messages that it takes, and
+/// settles them in that order.
 #[derive(Clone, Debug, Default)]
 pub struct Intake {
     next: u64,
     receipt: Receipt,
 }
 
-/// The place of a message that has arrived, relative to those taken before.
+/// The position of an arriving message relative to the messages already taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// [Take](Intake::take) it, or answer with a [dropped](Receipt::dropped) receipt.
+    /// The message is the next in order. [Take](Intake::take) it, or answer with a
+    /// [dropped](Receipt::dropped) receipt.
     Next,
-    /// It was taken before. Answer with the receipt.
+    /// The message is a duplicate of one already taken. Answer with the current receipt.
     Copy,
     /// An earlier message is missing. Answer with a [dropped](Receipt::dropped) receipt.
     Early,
 }
 
 impl Intake {
-    /// Returns what to do with a message that has this label.
+    /// Returns whether the message with this label is the next in order, a duplicate, or too early.
     pub const fn judge(&self, label: Label) -> Arrival {
         if label.number < self.next {
             Arrival::Copy
@@ -34,13 +36,15 @@ impl Intake {
         }
     }
 
-    /// Takes a message that is [next](Arrival::Next).
+    /// Records a message that is [next](Arrival::Next) as taken, so that the following number is
+    /// expected.
     pub fn take(&mut self, label: Label) {
         debug_assert_eq!(self.judge(label), Arrival::Next, "the driver has asked");
         self.next = label.number.saturating_add(1);
     }
 
-    /// Settles the oldest message that was taken: it has begun, or was refused with this code.
+    /// Records the outcome of the oldest unsettled message, `number`: its handler has started, or
+    /// it was refused with the code in `refusal`.
     pub fn settle(&mut self, number: u64, refusal: Option<Code>) {
         self.receipt.settled = number.saturating_add(1);
         if refusal.is_some() {
@@ -50,7 +54,7 @@ impl Intake {
         }
     }
 
-    /// Returns the report for the sender.
+    /// Returns the receipt that acknowledges the settled messages to the sender.
     pub const fn receipt(&self) -> Receipt {
         self.receipt
     }

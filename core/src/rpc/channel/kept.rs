@@ -1,4 +1,4 @@
-//! [`Kept`]: the accepted messages of a channel, until they are settled or lost.
+//! [`Kept`]: the send buffer of a channel, which stores each message until it is settled or lost.
 //!
 //! ```text
 //!   first          cursor            sent
@@ -10,21 +10,21 @@ use alloc::vec::Vec;
 
 use super::message::{Load, Message};
 
-/// Entries for which a channel at rest keeps memory.
+/// The queue capacity, in entries, above which an idle channel frees its queue.
 const RESTING_CAPACITY: usize = 16;
 
 /// The way in which a message was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// Its sender has waited for room.
+    /// The message was accepted within the window. Its sender waited for capacity if necessary.
     Awaited,
-    /// It was queued without regard to the window.
+    /// The message was queued regardless of the window.
     Queued,
 }
 
 #[derive(Debug)]
 pub(super) struct Item {
-    /// `None` once a local reader has taken it.
+    /// The message, or `None` once a receiver on this node has taken it.
     pub(super) message: Option<Message>,
     pub(super) load: Load,
     pub(super) entry: Entry,
@@ -33,21 +33,22 @@ pub(super) struct Item {
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     items: VecDeque<Item>,
-    /// The number of the first item.
+    /// The sequence number of the first item.
     first: u64,
-    /// Items that have gone over the current connection, and their load.
+    /// The count of items sent over the current connection. `in_flight` is their total size.
     cursor: usize,
     in_flight: Load,
-    /// Items that have gone over any connection.
+    /// The count of items sent at least once, over any connection.
     sent: usize,
     /// Bytes of the items that were never sent.
     unsent_len: u64,
-    /// The load of the awaited items.
+    /// The total size of the stored `Entry::Awaited` items.
     awaited: Load,
-    /// The load of all items that were ever queued, and of those of them that are gone.
+    /// The total size of all `Entry::Queued` items ever added. `queued_out` is the part that has
+    /// been removed since.
     queued_in: Load,
     queued_out: Load,
-    /// Messages that are gone. Their drop may run user code, so the driver does it.
+    /// Messages that are settled or lost. The driver drops them, because that may run user code.
     pub(super) finished: Vec<Message>,
 }
 
@@ -72,7 +73,7 @@ impl Kept {
         self.sent
     }
 
-    /// Whether every item has gone over the current connection.
+    /// Returns whether every item has been sent over the current connection.
     pub(super) fn is_in_flight(&self) -> bool {
         self.cursor == self.items.len()
     }
@@ -85,13 +86,14 @@ impl Kept {
         self.items.front()
     }
 
-    /// Returns a mark for [`Kept::load_before`].
+    /// Returns the total size of all `Entry::Queued` items so far, as a mark for
+    /// [`Kept::load_before`].
     pub(super) const fn mark(&self) -> Load {
         self.queued_in
     }
 
-    /// The load that a sender waits behind, which has begun to wait at `mark`. Messages queued
-    /// since then do not count, so that they cannot keep it out for ever.
+    /// Returns the size of the stored messages ahead of a sender that began to wait at `mark`.
+    /// `Entry::Queued` items added since then do not count, so that they cannot starve the sender.
     pub(super) fn load_before(&self, mark: Load) -> Load {
         self.awaited + (mark - self.queued_out)
     }
@@ -106,15 +108,15 @@ impl Kept {
         self.items.push_back(Item { message: Some(message), load, entry });
     }
 
-    /// Returns the item that is sent next, if the window has room for it; with its number, and
-    /// whether it was sent before.
+    /// Returns the next item to send, with its sequence number and whether it was sent before.
+    /// Returns `None` if there is none, or the window is full.
     pub(super) fn next(&mut self) -> Option<(u64, bool, &mut Item)> {
         let item = self.items.get_mut(self.cursor)?;
         let has_room = self.in_flight.has_room_for(item.load) || self.cursor == 0;
         has_room.then_some((self.first + self.cursor as u64, self.cursor < self.sent, item))
     }
 
-    /// The [next](Kept::next) item is sent.
+    /// Marks the [next](Kept::next) item as sent.
     pub(super) fn advance(&mut self) {
         let load = self.items[self.cursor].load;
         self.in_flight += load;
@@ -125,7 +127,7 @@ impl Kept {
         }
     }
 
-    /// All items are to be sent again.
+    /// Moves the cursor back to the oldest item, so that all items are sent again.
     pub(super) fn rewind(&mut self) {
         self.cursor = 0;
         self.in_flight = Load::default();
@@ -151,7 +153,7 @@ impl Kept {
         self.sent = self.sent.saturating_sub(count);
     }
 
-    /// Whether it is empty, and still has the memory of a burst.
+    /// Returns whether the queue is empty but still holds the memory that a burst allocated.
     pub(super) fn can_shrink(&self) -> bool {
         self.items.is_empty() && self.items.capacity() > RESTING_CAPACITY
     }

@@ -1,8 +1,8 @@
-//! [`Line`]: the senders that wait for room in a channel (`docs/protocol.md` §5.6.1).
+//! [`Line`]: the queue of senders that wait for capacity in a channel (`docs/protocol.md` §5.6.1).
 //!
-//! A waiting sender keeps its message, so a wait that ends has sent nothing. Senders are called in
-//! order, and the room of one that is called is held for it until it comes. They may come in any
-//! order, except within a [`Group`].
+//! A waiting sender keeps its message, so a cancelled wait has sent nothing. Senders are *called*
+//! in order: capacity is reserved for them until they submit their message. Called senders may
+//! submit in any order, except within a [`Group`].
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,20 +11,22 @@ use core::time::Duration;
 use super::message::Load;
 use crate::time::Instant;
 
-/// How long room is held for a sender that was called. Its future may never be polled again.
+/// How long capacity stays reserved for a woken sender. There is a limit because its future may
+/// never be polled again.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Senders whose messages are accepted in the order of their arrival, as those of one client.
+/// The id of a set of senders whose messages are accepted in the order of their arrival, such as
+/// the sends of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(pub u64);
 
-/// The place of a sender in the line of its channel.
+/// A sender's place in the queue of senders that wait for capacity in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket(u64);
 
 impl Ticket {
-    /// Returns the value of [`Channel::called`](super::Channel::called) from which on the sender
-    /// has to look at its [`Standing`]. No other ticket of the channel has the same.
+    /// Returns the value that [`Channel::called`](super::Channel::called) must reach before the
+    /// sender has to check its [`Standing`]. The value is unique within the channel.
     pub const fn due_at(self) -> u64 {
         self.0 + 1
     }
@@ -33,24 +35,28 @@ impl Ticket {
 /// The state of a [`Ticket`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// There is no room for the sender yet.
+    /// There is no capacity for the sender yet.
     Waiting,
-    /// Room is held for the sender, and it is the first of its group.
+    /// Capacity is reserved for the sender, and it is the first of its group. It may submit its
+    /// message.
     First,
-    /// Room is held for the sender, but an earlier one of its group has not come yet.
+    /// Capacity is reserved for the sender, but an earlier sender of its group has not submitted
+    /// its message yet.
     Behind,
-    /// The ticket is void: it was not used in time, or the line was dismissed.
+    /// The ticket is no longer valid: it was not used in time, or all waiting senders were
+    /// dismissed.
     Void,
 }
 
 #[derive(Debug)]
 struct Waiter {
     load: Load,
-    /// The channel's mark when the sender came.
+    /// The value of `Kept::mark` when the sender began to wait. Messages queued without waiting
+    /// after that do not count against it.
     mark: Load,
     called_at: Instant,
     group: Group,
-    /// Whether it wants to know when it may go on.
+    /// Whether the sender has asked to be woken, through `promoted`, when it may proceed.
     is_parked: bool,
 }
 
@@ -58,16 +64,18 @@ struct Waiter {
 pub(super) struct Line {
     waiters: BTreeMap<u64, Waiter>,
     by_group: BTreeSet<(Group, u64)>,
-    /// Parked senders that have to look again.
+    /// Tickets of parked senders that the driver must wake, so that they check their standing
+    /// again.
     pub(super) promoted: Vec<Ticket>,
-    /// Whether there is no carrier, so that called senders cannot use their room.
+    /// Whether no connection takes new messages, so that senders cannot use their reserved
+    /// capacity.
     is_suspended: bool,
     next: u64,
-    /// Tickets below this have been called.
+    /// The ticket number below which senders have been *called*: capacity was reserved for them.
     called: u64,
-    /// The room that is held for them.
+    /// The capacity reserved for called senders that have not submitted their message yet.
     held: Load,
-    /// Waiters that have not been called.
+    /// The number of waiters for which no capacity is reserved yet.
     uncalled: usize,
     /// Bytes of the messages of all waiters.
     len: u64,
@@ -90,7 +98,9 @@ impl Line {
         self.called
     }
 
-    /// Returns the room that is held for others, if a sender of `group` may pass all in the line.
+    /// Returns the capacity reserved for other senders, if a new sender of `group` may skip the
+    /// queue. Returns `None` if any sender still waits for capacity, or one of `group` is in the
+    /// queue.
     #[inline]
     pub(super) fn held_if_passable(&self, group: Group) -> Option<Load> {
         let may_pass = self.is_empty() || !self.has_uncalled() && self.first_of(group).is_none();
@@ -102,7 +112,7 @@ impl Line {
         (found == group).then_some(ticket)
     }
 
-    /// Whether the sender is in the line, behind another of its group.
+    /// Returns whether the ticket is in the queue, behind another ticket of the same group.
     pub(super) fn is_behind(&self, ticket: Ticket) -> bool {
         self.waiters.get(&ticket.0).is_some_and(|it| self.first_of(it.group) != Some(ticket.0))
     }
@@ -111,8 +121,8 @@ impl Line {
         self.waiters.entry(ticket.0).and_modify(|waiter| waiter.is_parked = true);
     }
 
-    /// Notes whether there is a carrier. The senders that were called keep their places until
-    /// there is one again.
+    /// Records whether the channel lacks a usable connection. Reservations do not expire meanwhile.
+    /// On resuming, restarts their timers and wakes their parked senders.
     #[inline]
     pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
         if core::mem::replace(&mut self.is_suspended, is_suspended) && !is_suspended {
@@ -163,8 +173,8 @@ impl Line {
         }
     }
 
-    /// Calls senders in order while they fit. `fits` gets the room that is held already, the load
-    /// of the sender's message, and the sender's mark.
+    /// Reserves capacity for waiting senders, in order, until `fits` returns `false`. `fits` gets
+    /// the capacity already reserved, the size of the sender's message, and the sender's `mark`.
     pub(super) fn call(&mut self, now: Instant, mut fits: impl FnMut(Load, Load, Load) -> bool) {
         for (&ticket, waiter) in self.waiters.range_mut(self.called..) {
             if !fits(self.held, waiter.load, waiter.mark) {
@@ -177,13 +187,14 @@ impl Line {
         }
     }
 
-    /// When the room of the first sender is held no longer.
+    /// Returns the time at which the oldest reservation expires. Returns `None` if there is none,
+    /// or while suspended.
     pub(super) fn lapses_at(&self) -> Option<Instant> {
         let (_, first) = self.waiters.range(..self.called).next()?;
         (!self.is_suspended).then(|| first.called_at + HOLD_MAX)
     }
 
-    /// Voids the tickets of called senders that have not come. Returns whether there were any.
+    /// Removes the senders whose reservations have expired unused. Returns whether there were any.
     pub(super) fn lapse(&mut self, now: Instant) -> bool {
         let count = self.waiters.len();
         while self.lapses_at().is_some_and(|at| at <= now)
@@ -194,7 +205,7 @@ impl Line {
         self.waiters.len() < count
     }
 
-    /// Voids all tickets.
+    /// Invalidates all tickets, and marks the parked senders to be woken.
     pub(super) fn dismiss(&mut self) {
         let mut promoted = core::mem::take(&mut self.promoted);
         let parked = self.waiters.iter().filter(|(_, waiter)| waiter.is_parked);

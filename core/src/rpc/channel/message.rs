@@ -1,4 +1,4 @@
-//! [`Message`]: a one-way message as its sender keeps it; and [`Load`], its size in a window.
+//! [`Message`]: a one-way message as its sender stores it, and [`Load`]: its size for flow control.
 
 use alloc::vec::Vec;
 use core::ops::{Add, AddAssign, Sub, SubAssign};
@@ -15,17 +15,18 @@ use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::methods::MethodName;
 use crate::time::Instant;
 
-/// Bytes of bodies over 8 KiB that a channel may have unsettled, unless it is one message. So 64
-/// senders fit into the share that a node's default `held_max` has for messages.
+/// Bytes of bodies over 8 KiB that a channel may have unacknowledged. A single message may exceed
+/// this. With this value, 64 senders fit into the part of a node's default `held_max` that messages
+/// may use.
 const LARGE_WINDOW: u64 = 8 * 1024 * 1024;
 
-/// Bytes that a waiting message counts beside its load: about the rest of its entry.
+/// Bytes of bookkeeping that a queued message counts in addition to its `Load`.
 const ENTRY_LEN: u64 = 128;
 
 /// A one-way message that owns its contents.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// The method that handles it. Its fingerprint carries the layouts.
+    /// The method that handles the message. Its fingerprint carries the layout hashes.
     pub name: MethodName<'static>,
     /// The headers of the message.
     pub headers: Headers,
@@ -33,7 +34,7 @@ pub struct Message {
     pub body: Bytes,
     /// The byte strings attached to the body.
     pub attachments: Vec<Bytes>,
-    /// The time from which it is refused.
+    /// The time after which the message is refused instead of handled.
     pub deadline: Option<Instant>,
 }
 
@@ -59,7 +60,8 @@ impl Message {
     }
 }
 
-/// The bytes that messages take of a channel's two windows.
+/// The bytes that messages use of a channel's two windows: `window` for headers and up to 8 KiB of
+/// each body, and `large` for bodies over 8 KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
     window: u64,
@@ -67,13 +69,13 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Whether the windows have room for one message of load `next` beside this.
+    /// Returns whether a message of size `next` fits both windows while `self` is in use.
     pub(super) fn has_room_for(self, next: Self) -> bool {
         let fits_large = self.large == 0 || self.large + next.large <= LARGE_WINDOW;
         self.window + next.window <= MAILBOX_WINDOW as u64 && (next.large == 0 || fits_large)
     }
 
-    /// Bytes of memory that one message of this load counts while it waits.
+    /// Returns the bytes of memory that one queued message of this size counts against the limits.
     pub(super) fn held_len(self) -> u64 {
         self.window + self.large + ENTRY_LEN
     }
@@ -92,7 +94,7 @@ impl Add for Load {
     }
 }
 
-/// Stops at zero.
+/// Subtracts each field, saturating at zero.
 impl Sub for Load {
     type Output = Self;
 

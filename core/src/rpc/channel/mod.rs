@@ -6,12 +6,12 @@
 //!     ^------------------------------- receipts --------------------------/
 //! ```
 //!
-//! A [`Channel`] holds one node's messages to one mailbox of one run of a peer. It keeps each
-//! message until the receiver has begun or refused it, and sends it again over the next
-//! connection. An [`Intake`] takes each number once and in order. A receiver keeps the intakes of
-//! each sender in its [`Records`].
+//! A [`Channel`] holds one node's messages to one mailbox of one run (process lifetime) of a peer.
+//! It stores each message until it is *settled*: the receiver has started its handler or refused
+//! it. Unsettled messages are resent over the next connection. An [`Intake`] takes each number once
+//! and in order. A receiver keeps the intakes of each sender in its [`Records`].
 //!
-//! Not here: dialling, deciding that a run is gone, and running handlers. Those are the driver's.
+//! The driver does the rest: dialling, deciding that a run is gone, and running handlers.
 
 mod intake;
 mod kept;

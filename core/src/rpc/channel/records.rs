@@ -1,4 +1,5 @@
-//! [`Records`]: a receiver's memory of its senders (`docs/protocol.md` §5.6.4).
+//! [`Records`]: the state that a receiver keeps for each sender, to detect duplicate messages
+//! (`docs/protocol.md` §5.6.4).
 
 use alloc::collections::BTreeMap;
 
@@ -6,21 +7,23 @@ use crate::rng::mix;
 use crate::rpc::types::config::Config;
 use crate::rpc::wire::numbered::{MailboxId, Origin, Token};
 
-/// Bytes of records without a connection that are kept: those of about 13,000 senders.
+/// The byte limit on the records of disconnected senders. It is enough for about 13,000 senders.
 const IDLE_LEN_MAX: usize = 16 * 1024 * 1024;
-/// Bytes that a record counts, and that each of its channels adds.
+/// The estimated bytes of one record. Each of its channels adds `CHANNEL_LEN`.
 const RECORD_LEN: usize = 256;
 const CHANNEL_LEN: usize = 1_024;
 
-/// One record for each sender, with a `T` for each of its channels. A `T` holds the channel's
-/// [`Intake`](super::Intake) and its waiting messages.
+/// A receiver's state for each sender of one-way messages, with one `T` per channel. A `T` holds
+/// the channel's [`Intake`](super::Intake) and its queued messages.
 #[derive(Debug)]
 pub struct Records<T> {
     records: BTreeMap<Origin, Record<T>>,
-    /// The records without a connection, oldest first, and their bytes.
+    /// The senders without a connection, longest idle first. `idle_len` is the bytes of their
+    /// records.
     idle: BTreeMap<u64, Origin>,
     idle_len: usize,
-    /// Rises with each record that is made or becomes idle.
+    /// A counter that rises when a sender connects or becomes idle. It yields tokens and the keys
+    /// of `idle`.
     serial: u64,
     seed: u64,
     channels_max: usize,
@@ -30,13 +33,13 @@ pub struct Records<T> {
 struct Record<T> {
     token: Token,
     connections: usize,
-    /// Its key in `idle`, while it has no connection.
+    /// The record's key in `idle`, while its sender has no connection.
     idle_since: u64,
     channels: BTreeMap<MailboxId, T>,
 }
 
 impl<T> Records<T> {
-    /// Returns no records. Tokens are derived from `seed`, which must differ after a restart.
+    /// Returns an empty table. Tokens are derived from `seed`, which must differ after a restart.
     pub fn new(config: &Config, seed: u64) -> Self {
         Self {
             records: BTreeMap::new(),
@@ -48,7 +51,8 @@ impl<T> Records<T> {
         }
     }
 
-    /// A connection of this sender has opened. Returns the token of its record.
+    /// Registers a new connection from the sender `origin`, creating its record if needed. Returns
+    /// the record's token.
     pub fn connect(&mut self, origin: Origin) -> Token {
         self.serial += 1;
         let record = self.records.entry(origin).or_insert_with(|| Record {
@@ -64,7 +68,8 @@ impl<T> Records<T> {
         record.token
     }
 
-    /// Returns a channel of a sender that is connected; `None` if it has `methods_max` others.
+    /// Returns the sender's channel to `mailbox`, creating it with `make` if needed. Returns `None`
+    /// if the sender is not connected, or already has `methods_max` other channels.
     pub fn channel(
         &mut self,
         origin: Origin,
@@ -79,8 +84,9 @@ impl<T> Records<T> {
         }
     }
 
-    /// A connection of this sender has ended. If records without one take too much memory, the
-    /// oldest are forgotten, except those with a channel that `has_waiting` messages.
+    /// Unregisters a connection from the sender `origin`. If the records of disconnected senders
+    /// exceed their limit, removes the oldest, except those with a channel for which `has_waiting`
+    /// is true.
     pub fn disconnect(&mut self, origin: Origin, has_waiting: impl Fn(&T) -> bool) {
         let Some(record) = self.records.get_mut(&origin).filter(|it| it.connections > 0) else {
             return;

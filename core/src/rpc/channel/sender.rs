@@ -18,53 +18,58 @@ use crate::rpc::wire::methods::are_names_valid;
 use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record};
 use crate::time::{Instant, Now};
 
-/// The wait before messages are repeated that the receiver had no memory for. It doubles while none
-/// is settled, and stays well below the default timeout of a sender.
+/// The initial delay before resending messages that the receiver dropped for lack of memory. It
+/// doubles until a message is settled, up to `BACKOFF_MAX`, which is well below a sender's default
+/// timeout.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How long an empty channel keeps the memory of a burst.
+/// How long an empty channel waits before it frees the queue memory that a burst allocated.
 const REST_AFTER: Duration = Duration::from_secs(1);
 
-/// The way by which a channel reaches its receiver at the moment.
+/// The transport over which a channel currently reaches its receiver.
 #[derive(Debug)]
 pub enum Carrier<'a> {
-    /// There is no connection that takes messages.
+    /// No connection accepts messages at the moment.
     None,
     /// The receiver is this node, and [reads](Channel::read) the channel itself.
     Local,
     /// The connection to which the channel is [attached](Channel::attach).
     Connection(&'a mut Connection),
-    /// That connection, while it only [finishes](Connection::finishes_channels) accepted messages.
+    /// The attached connection, which is draining. It only
+    /// [finishes](Connection::finishes_channels) sending the messages already accepted.
     Finishing(&'a mut Connection),
 }
 
-/// Accepted messages that may not have begun.
+/// A batch of accepted one-way messages whose handlers may never have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lost {
     /// The number of messages.
     pub count: u64,
-    /// The reason for the last of them.
+    /// The reason why the last of these messages was lost.
     pub why: Loss,
-    /// The code with which the receiver has refused the last of them, if it has given one.
+    /// The code with which the receiver refused the last of these messages, if it gave one.
     pub code: Option<Code>,
 }
 
 impl Lost {
-    /// Returns a loss for which the receiver has given no code.
+    /// Returns a loss of `count` messages, without a code from the receiver.
     pub const fn new(count: u64, why: Loss) -> Self {
         Self { count, why, code: None }
     }
 }
 
-/// One node's messages to one mailbox of one run of a peer.
+/// The sending end for one node's one-way messages to one mailbox of one run (process lifetime) of
+/// a peer.
 ///
-/// A sender that waits asks [`has_room`](Self::has_room), or else [`join`](Self::join)s the line
-/// until it is called, and then calls [`accept`](Self::accept). One that does not wait calls
-/// [`queue`](Self::queue). The driver [attaches](Self::attach) a connection, and lets the channel
-/// [`hear`](Self::hear) it when [`Connection::poll_channels`] has news. After every change it calls
-/// [`pump`](Self::pump), and takes the losses and the finished messages.
+/// A sender that can wait checks [`has_room`](Self::has_room). Without room, it
+/// [`join`](Self::join)s the queue of senders until capacity is reserved for it. Then it calls
+/// [`accept`](Self::accept). A sender that cannot wait calls [`queue`](Self::queue).
+///
+/// The driver [attaches](Self::attach) a connection, and calls [`hear`](Self::hear) when
+/// [`Connection::poll_channels`] returns `true`. After every change it calls [`pump`](Self::pump),
+/// and takes the losses and the finished messages.
 #[derive(Debug)]
 pub struct Channel {
     mailbox: MailboxId,
@@ -72,25 +77,29 @@ pub struct Channel {
     waiting_len_max: u64,
     kept: Kept,
     line: Line,
-    /// The record of the last connection, and the latest receipt from it.
+    /// The receiver's record of this sender, as named on the last attached connection. `heard` is
+    /// the latest receipt from that record.
     record: Option<Record>,
     heard: Receipt,
-    /// When the messages are repeated after a drop, and the wait after the next drop.
+    /// The time at which to resend after the receiver dropped a message. `backoff` is the delay
+    /// after the next drop.
     resend_at: Option<Instant>,
     backoff: Duration,
-    /// The number after that of the last message that a stalled handler has queued.
+    /// One past the number of the last message from `queue_stalled`. The channel counts as stalled
+    /// until that message is settled.
     stalled_end: u64,
     stalled_until: Instant,
     stall_len: Duration,
     moved_at: Instant,
-    /// Whether the last carrier was [finishing](Carrier::Finishing).
+    /// Whether the carrier at the last `pump` was [finishing](Carrier::Finishing).
     is_finishing: bool,
     losses: VecDeque<Lost>,
 }
 
 impl Channel {
     /// Returns an empty channel. `first_number` must be above every number that this node has used
-    /// for the same mailbox and run: the receiver would take those for copies.
+    /// for the same mailbox and run. Otherwise the receiver would discard new messages as
+    /// duplicates.
     pub fn new(config: &Config, mailbox: MailboxId, first_number: u64) -> Self {
         Self {
             mailbox,
@@ -113,8 +122,8 @@ impl Channel {
 
     // ---- senders ----
 
-    /// Returns whether `message` can be accepted and sent at once. It passes no sender that waits
-    /// for room, and none of its group.
+    /// Returns whether `message` can be accepted and sent at once. Returns `false` if it would
+    /// overtake a sender that waits for capacity, or an earlier sender of `group`.
     pub fn has_room(&self, group: Group, message: &Message, carrier: &mut Carrier<'_>) -> bool {
         let Some(held) = self.line.held_if_passable(group) else { return false };
         let load = message.load();
@@ -123,7 +132,8 @@ impl Channel {
             && carrier.ask_room(self.mailbox, held + load)
     }
 
-    /// Puts the sender of `message` at the end of the line; `None` beyond `waiting_len_max`.
+    /// Adds the sender of `message` to the queue of senders that wait for capacity, and returns its
+    /// ticket. Returns `None` if the waiting bytes would exceed `waiting_len_max`.
     pub fn join(&mut self, now: Instant, group: Group, message: &Message) -> Option<Ticket> {
         let load = message.load();
         self.may_wait(load).then(|| {
@@ -132,54 +142,61 @@ impl Channel {
         })
     }
 
-    /// Returns whether room is held for the sender.
+    /// Returns the state of a waiting sender: whether capacity is reserved, and whether it may use
+    /// it.
     pub fn standing(&self, ticket: Ticket) -> Standing {
         self.line.standing(ticket)
     }
 
-    /// Returns whether an earlier sender of the same group is in the line.
+    /// Returns whether an earlier sender of the same group is still waiting.
     pub fn is_behind(&self, ticket: Ticket) -> bool {
         self.line.is_behind(ticket)
     }
 
-    /// Has the ticket [promoted](Self::take_promoted) when it is no longer
-    /// [behind](Self::is_behind), when a carrier is back, or when it is void.
+    /// Asks for the ticket to be returned by [`take_promoted`](Self::take_promoted) when it is no
+    /// longer [behind](Self::is_behind), when a connection is usable again, or when it becomes
+    /// void.
     pub fn park(&mut self, ticket: Ticket) {
         self.line.park(ticket);
     }
 
-    /// Takes a sender out of the line, and frees the room that is held for it.
+    /// Removes a sender from the queue of waiting senders, and frees the capacity reserved for it.
     pub fn leave(&mut self, ticket: Ticket) {
         self.line.leave(ticket);
     }
 
-    /// Accepts a message for which there is room, or whose sender was called and has left the line.
+    /// Stores `message` for sending. Call it after `has_room` returned `true`, or after capacity
+    /// was reserved for the sender and it has called `leave`.
     pub fn accept(&mut self, now: Instant, message: Message) {
         self.wake(now);
         self.kept.push(message, Entry::Awaited);
     }
 
-    /// Returns whether `message` may be queued: within `request_budget` and `waiting_len_max`.
+    /// Returns whether the unsent bytes would stay within `request_budget` and `waiting_len_max` if
+    /// `message` were queued.
     pub fn may_queue(&self, message: &Message) -> bool {
         let load = message.load();
         self.kept.unsent_len() + load.held_len() <= self.queue_len_max && self.may_wait(load)
     }
 
-    /// Accepts a message that [may be queued](Self::may_queue), also beyond the window.
+    /// Stores `message` for sending, even if the window is full. Check
+    /// [`may_queue`](Self::may_queue) first.
     pub fn queue(&mut self, now: Instant, message: Message) {
         self.wake(now);
         self.kept.push(message, Entry::Queued);
     }
 
-    /// [Queues](Self::queue) the message of a handler that waits no longer. The channel
-    /// [is stalled](Self::is_stalled) until that message is settled, and for `room_wait_max`.
+    /// [Queues](Self::queue) the message of a handler that has given up waiting for capacity. The
+    /// channel then [is stalled](Self::is_stalled) until that message is settled, and for at least
+    /// `room_wait_max`.
     pub fn queue_stalled(&mut self, now: Instant, message: Message) {
         self.queue(now, message);
         self.stalled_end = self.kept.end();
         self.stalled_until = now + self.stall_len;
     }
 
-    /// A message that waits alone is never shed, whatever its size.
+    /// Returns whether a message of size `load` fits within `waiting_len_max`. A message of any
+    /// size fits if no other is waiting.
     fn may_wait(&self, load: Load) -> bool {
         let waiting = self.kept.unsent_len() + self.line.len();
         waiting == 0 || waiting + load.held_len() <= self.waiting_len_max
@@ -193,8 +210,8 @@ impl Channel {
 
     // ---- the receiver ----
 
-    /// Returns whether [attaching](Self::attach) `connection` would lose no message. Otherwise wait
-    /// until the old connection has ended: it may still bring receipts.
+    /// Returns whether [attaching](Self::attach) `connection` would lose no message. If it would,
+    /// wait until the old connection has ended, because that may still deliver receipts.
     pub fn can_move_to(&self, connection: &Connection) -> bool {
         self.kept.sent() == 0 || self.continues_on(connection)
     }
@@ -204,9 +221,9 @@ impl Channel {
         matches!(record, Some(Record::Named(_))) && record == self.record
     }
 
-    /// Sends over `connection` from now on, beginning with the oldest message. It must
-    /// [take channels](Connection::takes_channels). If its receiver cannot recognise copies, the
-    /// messages that were sent before are lost.
+    /// Switches to `connection`, and restarts sending from the oldest message. The connection must
+    /// [take channels](Connection::takes_channels). If its receiver cannot recognise duplicates,
+    /// the messages already sent count as lost.
     pub fn attach(&mut self, now: Instant, connection: &mut Connection) {
         if !self.continues_on(connection) {
             let is_named = matches!(self.record, Some(Record::Named(_)));
@@ -220,20 +237,22 @@ impl Channel {
         self.hear(now, connection);
     }
 
-    /// Lets `connection` go away without this channel's messages. Call it before another connection
-    /// is attached, and before the channel is dropped.
+    /// Tells `connection` that it need not delay its `GoAway` for this channel's messages. Call it
+    /// before attaching another connection, and before dropping the channel.
     pub fn detach(&mut self, connection: &mut Connection) {
         connection.set_backlog(self.mailbox, false);
     }
 
-    /// Takes the receipt that the attached connection has for this channel, also after its end.
+    /// Applies the latest receipt that the attached connection has received for this channel. This
+    /// also works after the connection has ended.
     pub fn hear(&mut self, now: Instant, connection: &mut Connection) {
         let receipt = connection.reports.heard_of.take(self.mailbox);
         let is_confirmed = connection.has_reports();
         self.settle(now, receipt, if is_confirmed { Loss::Dropped } else { Loss::Unconfirmed });
     }
 
-    /// Takes out the next message for a receiver on this node, with its number.
+    /// Takes the next message and its number, for a receiver on this node. Returns `None` if there
+    /// is none, or the window is full.
     pub fn read(&mut self) -> Option<(u64, Message)> {
         let (number, _, item) = self.kept.next()?;
         let message = item.message.take()?;
@@ -241,7 +260,7 @@ impl Channel {
         Some((number, message))
     }
 
-    /// Takes in a receipt of a receiver on this node.
+    /// Applies a receipt from a receiver on this node.
     pub fn handle_receipt(&mut self, now: Instant, receipt: Receipt) {
         self.settle(now, receipt, Loss::Dropped);
     }
@@ -266,7 +285,8 @@ impl Channel {
         }
     }
 
-    /// Sends the messages that have room, and calls the senders that have.
+    /// Sends the stored messages that fit, and then reserves capacity for the waiting senders that
+    /// fit.
     pub fn pump(&mut self, now: Now, carrier: &mut Carrier<'_>) {
         self.expire(now.mono);
         self.is_finishing = matches!(carrier, Carrier::Finishing(_));
@@ -285,7 +305,8 @@ impl Channel {
         }
     }
 
-    /// Returns `false` if the connection has refused a message.
+    /// Sends stored messages until none is left or the window is full. Returns `false` if
+    /// `connection` refused a message.
     fn transmit(&mut self, now: Now, connection: &mut Connection) -> bool {
         loop {
             let first = self.kept.first();
@@ -303,7 +324,8 @@ impl Channel {
         }
     }
 
-    /// Loses the oldest messages while they are late and were never sent.
+    /// Discards expired messages at the front and reports them as lost. Does nothing while any sent
+    /// message is unsettled.
     fn expire(&mut self, now: Instant) {
         while self.kept.sent() == 0
             && let Some(message) = self.kept.front().and_then(|item| item.message.as_ref())
@@ -313,12 +335,14 @@ impl Channel {
         }
     }
 
-    /// Voids the tickets of all waiting senders, because no further connection is to be expected.
+    /// Invalidates the tickets of all waiting senders. Call it when no further connection is
+    /// expected.
     pub fn dismiss_line(&mut self) {
         self.line.dismiss();
     }
 
-    /// Loses all messages, and dismisses the line: a run has ended.
+    /// Reports all stored messages as lost, and invalidates the tickets of all waiting senders.
+    /// Call it when the sender's or the receiver's run has ended.
     pub fn give_up(&mut self, why: Loss) {
         self.lose(self.kept.len(), why);
         self.line.dismiss();
@@ -342,12 +366,13 @@ impl Channel {
 
     // ---- time and output ----
 
-    /// Time has passed. Early calls are no-ops.
+    /// Runs the timers that are due: resending, expiry of reservations, and freeing idle memory.
+    /// Early calls are no-ops.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.resend_at.take_if(|at| *at <= now).is_some() {
             self.kept.rewind();
         }
-        // The senders behind those have waited for no receiver.
+        // An unused reservation is not the receiver's fault, so its expiry counts as progress.
         if self.line.lapse(now) {
             self.moved_at = now;
         }
@@ -356,7 +381,7 @@ impl Channel {
         }
     }
 
-    /// Returns when [`handle_timeout`](Self::handle_timeout) has something to do.
+    /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout) next.
     pub fn poll_timeout(&self) -> Option<Instant> {
         [self.resend_at, self.line.lapses_at(), self.rests_at()].into_iter().flatten().min()
     }
@@ -365,35 +390,38 @@ impl Channel {
         self.kept.can_shrink().then(|| self.moved_at + REST_AFTER)
     }
 
-    /// Returns the next loss. Record it before anybody learns of [`settled`](Self::settled).
+    /// Returns the next batch of lost messages. Record it before publishing
+    /// [`settled`](Self::settled), which counts lost messages too.
     pub fn poll_loss(&mut self) -> Option<Lost> {
         self.losses.pop_front()
     }
 
-    /// Takes out the messages that are settled or lost. Drop them where no lock is held: the drop
-    /// of a user's bytes may do anything.
+    /// Takes the messages that are settled or lost. Drop them where no lock is held, because
+    /// dropping a user's bytes may run any code.
     pub fn take_finished(&mut self) -> Vec<Message> {
         core::mem::take(&mut self.kept.finished)
     }
 
-    /// Takes out the [parked](Self::park) tickets whose senders have to look again.
+    /// Takes the [parked](Self::park) tickets whose senders must be woken to check their standing
+    /// again.
     pub fn take_promoted(&mut self) -> Vec<Ticket> {
         core::mem::take(&mut self.line.promoted)
     }
 
     // ---- getters ----
 
-    /// Returns the number below which all messages have begun or are lost.
+    /// Returns the number below which every message has started its handler or is lost.
     pub const fn settled(&self) -> u64 {
         self.kept.first()
     }
 
-    /// Returns the number of the next message.
+    /// Returns the number that the next accepted message will get.
     pub fn end(&self) -> u64 {
         self.kept.end()
     }
 
-    /// Returns how far the line has been called; see [`Ticket::due_at`].
+    /// Returns the number of tickets, counted from the first, that no longer wait for capacity. See
+    /// [`Ticket::due_at`].
     pub const fn called(&self) -> u64 {
         self.line.called()
     }
@@ -403,35 +431,37 @@ impl Channel {
         self.moved_at
     }
 
-    /// Whether a message is sent and not settled.
+    /// Returns whether any message is sent and not settled yet.
     pub const fn has_sent(&self) -> bool {
         self.kept.sent() > 0
     }
 
-    /// Whether the attached connection may still settle a message, as long as it is open.
+    /// Returns whether the attached connection may still settle a message, as long as it is open.
     pub fn awaits_receipt(&self) -> bool {
         self.has_sent() || self.is_finishing && self.kept.len() > 0
     }
 
-    /// Whether it has more to send, or a waiting sender. If not, it only waits for receipts, which
-    /// also a connection brings that goes away.
+    /// Returns whether the channel needs a connection that accepts messages: it has more to send,
+    /// or a sender is waiting. Otherwise it only awaits receipts, which a draining connection
+    /// delivers too.
     pub fn wants_carrier(&self) -> bool {
         !self.kept.is_in_flight()
             || !self.line.is_empty()
             || self.has_sent() && self.resend_at.is_some()
     }
 
-    /// Whether it has no message and no waiting sender.
+    /// Returns whether the channel has no stored message and no waiting sender.
     pub fn is_idle(&self) -> bool {
         self.kept.len() == 0 && self.line.is_empty()
     }
 
-    /// Whether handlers should [queue](Self::queue_stalled) their messages without waiting.
+    /// Returns whether handlers should [queue](Self::queue_stalled) their messages without waiting
+    /// for capacity, because a handler has recently given up waiting.
     pub fn is_stalled(&self, now: Instant) -> bool {
         self.kept.first() < self.stalled_end || now < self.stalled_until
     }
 
-    /// Whether [`take_promoted`](Self::take_promoted) has anything.
+    /// Returns whether [`take_promoted`](Self::take_promoted) would return any ticket.
     pub fn has_promoted(&self) -> bool {
         !self.line.promoted.is_empty()
     }
@@ -441,7 +471,7 @@ impl Carrier<'_> {
     /// Checks `message` against the limits of the connection's peer, if there is one.
     ///
     /// # Errors
-    /// The limit that it exceeds. If it were accepted, it would be lost.
+    /// Names the limit that `message` exceeds. If the message were accepted, it would be lost.
     #[inline]
     pub fn check(&mut self, message: &Message) -> Result<(), RequestError> {
         let Self::Connection(connection) = self else { return Ok(()) };
