@@ -1,43 +1,44 @@
-//! [`Arena`]: where small bodies are copied to, many to an allocation.
+//! [`Arena`]: storage for small received bodies, many of which share one allocation.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::rpc::types::config::ALIGN;
 use crate::rpc::types::sizes::padded;
 
-/// Bytes of the first chunk: enough for a connection that hardly speaks.
+/// Bytes of the arena's first allocation: enough for a nearly idle connection.
 const CHUNK_LEN_MIN: usize = 1_024;
-/// Bytes of a chunk, and so what a kept small body keeps alive at most: some hundred small bodies
-/// to an allocation, or two of the largest.
+/// Bytes of the arena's largest allocation, and so the most memory that one retained small body can
+/// pin. It holds a few hundred small bodies, or two of 8 KiB.
 pub(crate) const CHUNK_LEN_MAX: usize = 16 * 1_024;
 
-/// Copies bodies to 16-byte aligned places in a shared chunk. A chunk whose bodies are all gone is
-/// used again; one that somebody keeps a body of is left to them.
+/// An allocator that copies bodies to 16-byte aligned offsets in a shared chunk of memory. A full
+/// chunk is reused if all its bodies have been dropped. Otherwise a new one is allocated.
 #[derive(Debug, Default)]
 pub(crate) struct Arena {
-    /// The rest of the chunk: empty, its capacity aligned and free.
+    /// The unused rest of the current chunk. Its length is 0, and its capacity starts at an aligned
+    /// address.
     chunk: BytesMut,
-    /// Bytes of the chunk.
+    /// The full size of the current chunk, in bytes.
     chunk_len: usize,
-    /// Chunks since the beginning, for tests: an address does not tell which chunk it is of.
+    /// Counts of allocated and reused chunks, for tests, which cannot tell them apart by address.
     #[cfg(test)]
     counts: Counts,
 }
 
-/// Chunks that an [`Arena`] has used.
+/// Counts of the memory chunks that an [`Arena`] has used.
 #[cfg(test)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
-    /// Allocated.
+    /// The number of newly allocated chunks.
     made: usize,
-    /// Used again, once all of their bodies were gone.
+    /// The number of times that a chunk was reused after all its bodies were dropped.
     reused: usize,
 }
 
 impl Arena {
-    /// A copy of `bytes`.
+    /// Returns a 16-byte aligned copy of `bytes` in the shared chunk.
     pub(crate) fn copy(&mut self, bytes: &[u8]) -> Bytes {
-        /// An empty body is aligned too: a reader may ask before it looks at the length.
+        /// Aligned storage for the empty body. A reader may check the alignment before the length.
         #[repr(align(16))]
         struct Aligned([u8; ALIGN]);
         static EMPTY: Aligned = Aligned([0; ALIGN]);
@@ -58,7 +59,7 @@ impl Arena {
         body
     }
 
-    /// A copy of `bytes` that shares its memory with no other.
+    /// Returns a 16-byte aligned copy of `bytes` in an allocation of its own.
     pub(crate) fn copy_alone(bytes: &[u8]) -> Bytes {
         let mut alone = Self {
             chunk: BytesMut::with_capacity(padded(bytes.len()) + ALIGN),
@@ -70,7 +71,7 @@ impl Arena {
         alone.copy(bytes)
     }
 
-    /// A chunk with room for `len` bytes.
+    /// Reclaims the current chunk or allocates a new one, so that at least `len` bytes are free.
     fn renew(&mut self, len: usize) {
         if self.chunk_len < CHUNK_LEN_MAX
             || len > self.chunk_len
@@ -91,19 +92,19 @@ impl Arena {
         align(&mut self.chunk);
     }
 
-    /// Gives the chunk back.
+    /// Releases the arena's hold on its current chunk.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Bytes held.
+    /// Returns the size of the current chunk, in bytes.
     pub(crate) fn held_len(&self) -> usize {
         self.chunk_len
     }
 }
 
-/// Moves the beginning of an empty buffer with at least [`ALIGN`] bytes of capacity to a multiple
-/// of it.
+/// Advances the start of `buffer` to an address that is a multiple of [`ALIGN`]. The buffer must be
+/// empty, and have at least that much capacity.
 fn align(buffer: &mut BytesMut) {
     let addr = buffer.as_ptr().addr();
     buffer.resize(addr.next_multiple_of(ALIGN) - addr, 0);

@@ -1,4 +1,5 @@
-//! [`Inbound`]: the peer's calls that wait for an answer (`docs/protocol.md` §5.4).
+//! [`Inbound`]: the table of the peer's calls that this side has not answered yet
+//! (`docs/protocol.md` §5.4).
 
 use crate::rpc::types::config::SLOTS_MAX;
 use crate::rpc::types::ids::InboundId;
@@ -10,15 +11,15 @@ struct Entry {
     ends: Ends,
 }
 
-/// What ends with a call.
+/// Flags for the extra state that must be removed when an inbound call ends: a deadline, a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ends {
     pub(crate) has_deadline: bool,
     pub(crate) is_streaming: bool,
 }
 
-/// Open calls by slot. The caller picks the slot, so finding a call is indexing, and the number of
-/// slots is the limit.
+/// The peer's open calls, indexed by slot. The caller picks the slot, so a lookup is an array
+/// access, and the number of slots limits the concurrent calls.
 #[derive(Debug)]
 pub(crate) struct Inbound {
     slots: Slots<Entry>,
@@ -31,17 +32,18 @@ impl Inbound {
         Self { slots: Slots::default(), slots_max, serial: 0 }
     }
 
-    /// Calls that wait for an answer.
+    /// Returns the number of calls that are not answered yet.
     pub(crate) fn open_count(&self) -> u32 {
         self.slots.count()
     }
 
-    /// Whether the peer may use the slot of this id now.
+    /// Returns whether the slot in the wire id `call` is within the limit and free.
     pub(crate) fn has_room(&self, call: u32) -> bool {
         slot(call) < self.slots_max as usize && self.slots.get(slot(call)).is_none()
     }
 
-    /// Opens a call; [`Inbound::has_room`] was asked.
+    /// Opens the call with the wire id `call`, and returns its local id. Check
+    /// [`Inbound::has_room`] first.
     #[inline]
     pub(crate) fn open(&mut self, call: u32, ends: Ends) -> InboundId {
         debug_assert!(self.has_room(call), "the slot is free");
@@ -51,23 +53,23 @@ impl Inbound {
         id
     }
 
-    /// Whether this call waits for an answer.
+    /// Returns whether the call still awaits its response.
     pub(crate) fn is_open(&self, id: InboundId) -> bool {
         self.slots.get(id.slot()).is_some_and(|entry| entry.id == id)
     }
 
-    /// The open call the peer means by `call`, and whether it streams.
+    /// Returns the open call whose id on the wire is `call`, and whether it is a stream.
     pub(crate) fn find(&self, call: u32) -> Option<(InboundId, bool)> {
         let entry = self.slots.get(slot(call))?;
         (entry.id.call == call).then_some((entry.id, entry.ends.is_streaming))
     }
 
-    /// Ends this call; `None` if it is over.
+    /// Removes the call and returns its cleanup flags. Returns `None` if it has ended already.
     pub(crate) fn end(&mut self, id: InboundId) -> Option<Ends> {
         Some(self.slots.take_if(id.slot(), |entry| entry.id == id)?.ends)
     }
 
-    /// Every call is over.
+    /// Removes all calls.
     pub(crate) fn clear(&mut self) {
         self.slots = Slots::default();
     }

@@ -1,4 +1,5 @@
-//! [`Lanes`]: messages that come in fragments (`docs/protocol.md` §5.10), four at most.
+//! [`Lanes`]: reassembles up to four fragmented messages at once, one per lane (`docs/protocol.md`
+//! §5.10).
 
 use super::pool::Pool;
 use super::receive::Large;
@@ -12,7 +13,7 @@ enum Lane {
     #[default]
     Idle,
     Taking(Large),
-    /// `rest` bytes are still to be thrown away.
+    /// The lane's message was refused, and `rest` more bytes of it have to be discarded.
     Skipping {
         rest: usize,
     },
@@ -21,14 +22,14 @@ enum Lane {
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     lanes: [Lane; LANES as usize],
-    /// The fragment whose bytes come next: its lane, and how many are missing.
+    /// The fragment being read: its lane, and its remaining bytes.
     piece: Option<(usize, usize)>,
-    /// The lane whose message has become whole.
+    /// The lane whose message is complete and not taken yet.
     whole: Option<usize>,
 }
 
 impl Lanes {
-    /// Bytes of memory held.
+    /// Returns the bytes allocated for partly received messages.
     pub(crate) fn held_len(&self) -> usize {
         let held =
             |lane: &Lane| if let Lane::Taking(large) = lane { large.buffer.len() } else { 0 };
@@ -48,12 +49,13 @@ impl Lanes {
         self.lanes[header.lane()] = Lane::Skipping { rest: header.body_len as usize };
     }
 
-    /// Whether bytes of a fragment come next.
+    /// Returns whether a fragment is partly read, so that the next input bytes belong to it.
     pub(crate) fn is_reading(&self) -> bool {
         self.piece.is_some()
     }
 
-    /// Where the bytes of the fragment go, and how many are missing.
+    /// Returns the message that the current fragment belongs to, and the fragment's remaining
+    /// bytes.
     pub(crate) fn reading(&mut self) -> Option<(&mut Large, usize)> {
         let (lane, rest) = self.piece?;
         match &mut self.lanes[lane] {
@@ -62,7 +64,8 @@ impl Lanes {
         }
     }
 
-    /// A fragment begins: whether it is wanted, or to be thrown away.
+    /// Validates the header of a fragment. Returns `true` and starts reading it if its message is
+    /// wanted, or `false` if its bytes must be skipped.
     pub(crate) fn admit(&mut self, header: FrameHeader) -> Result<bool, CloseReason> {
         let (at, len) = (header.lane(), header.body_len as usize);
         let rest = match &self.lanes[at] {
@@ -94,7 +97,8 @@ impl Lanes {
         }
     }
 
-    /// These bytes of the fragment are here already.
+    /// Copies `bytes`, which were already read from the socket, into the current fragment's
+    /// message.
     pub(crate) fn fill(&mut self, mut bytes: &[u8], pool: &mut Pool) {
         while !bytes.is_empty()
             && let Some((large, rest)) = self.reading()
@@ -107,7 +111,8 @@ impl Lanes {
         }
     }
 
-    /// `len` bytes were put into the room of the fragment.
+    /// Records that `len` bytes of the current fragment were written into its message's buffer.
+    /// Returns `len`, capped at the space that was offered.
     pub(crate) fn filled(&mut self, len: usize, pool: &mut Pool) -> usize {
         let Some((large, rest)) = self.reading() else {
             return 0;
@@ -127,7 +132,7 @@ impl Lanes {
         len
     }
 
-    /// The message that has become whole.
+    /// Takes the message whose last fragment has arrived, if any, and frees its lane.
     pub(crate) fn finished(&mut self) -> Option<Large> {
         match core::mem::take(&mut self.lanes[self.whole.take()?]) {
             Lane::Taking(large) => Some(large),
@@ -135,7 +140,8 @@ impl Lanes {
         }
     }
 
-    /// The message on this lane goes no further. Gives its header, if it was wanted.
+    /// Discards the partial message on the lane of `header`. Returns that message's header, or
+    /// `None` if it was being skipped. Fails if the lane is idle.
     pub(crate) fn abort(
         &mut self,
         header: FrameHeader,

@@ -1,4 +1,4 @@
-//! Frames out of the bytes that arrive, and the open calls of the peer.
+//! The receive path: parses incoming bytes into frames, and tracks the peer's open calls.
 
 pub(super) mod arena;
 pub(super) mod inbound;

@@ -1,14 +1,16 @@
-//! [`Plain`]: the head of a small request or answer without headers or attachments.
+//! [`Plain`]: the parsed start of a *plain* frame, which is a small request or response without
+//! headers or attachments.
 
 use crate::clock::Timestamp;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::sizes::padded;
 use crate::rpc::wire::frame::{EXTENSION_FIXED_LEN, FrameHeader};
 
-/// Header and extension of a plain frame.
+/// Bytes before the body of a plain frame: the frame header, the timestamp and the timeout.
 pub(crate) const HEAD_LEN: usize = FrameHeader::LEN + EXTENSION_FIXED_LEN;
 
-/// A plain frame at the front of the receiver.
+/// The parsed start of a small request or successful response that has no flags, headers or
+/// attachments. Such frames take the fast path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plain {
     pub(crate) header: FrameHeader,
@@ -17,7 +19,8 @@ pub(crate) struct Plain {
 }
 
 impl Plain {
-    /// The plain frame that begins with `head`, if it does.
+    /// Parses `head`. Returns `None` unless it starts a small request or successful response
+    /// without flags, headers or attachments.
     #[inline(always)]
     pub(crate) fn decode(head: &[u8; HEAD_LEN]) -> Option<Self> {
         let (header, extension) = head.split_first_chunk()?;
@@ -33,7 +36,7 @@ impl Plain {
         })
     }
 
-    /// Bytes of its body, and with the padding.
+    /// Returns the body's length in bytes, without and with padding.
     #[inline(always)]
     pub(crate) fn body_len(&self) -> (usize, usize) {
         (self.header.body_len as usize, padded(self.header.body_len as usize))

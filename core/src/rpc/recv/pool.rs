@@ -1,4 +1,4 @@
-//! [`Pool`]: the buffers that large bodies land in, used again once nobody reads them.
+//! [`Pool`]: receive buffers for large bodies, reused once all their readers have dropped them.
 
 use alloc::collections::VecDeque;
 
@@ -6,18 +6,21 @@ use bytes::{Bytes, BytesMut};
 
 use crate::rpc::types::config::{ALIGN, POOL_LEN_MAX};
 
-/// The latest buffers, oldest first. Each is a handle beside those of whoever reads it; when it is
-/// the only one, the buffer is free. A pooled buffer is used again with what is in it: fresh pages
-/// cost more than the reading of a body into them, and clearing it a quarter of that.
+/// Handles to recently used receive buffers, oldest first. A buffer is free when the pool holds its
+/// only handle.
+///
+/// A reused buffer is not cleared. Fresh pages cost more than reading a body into them, and
+/// clearing costs a quarter of that.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     buffers: VecDeque<Bytes>,
-    /// Bytes of all of them.
+    /// The total bytes of `buffers`.
     len: usize,
 }
 
 impl Pool {
-    /// A buffer of at least `len` bytes, though not far more, that nobody reads any more.
+    /// Takes a free buffer of at least `len` bytes, and at most a third more. Returns `None` if the
+    /// pool has none.
     pub(crate) fn take(&mut self, len: usize) -> Option<BytesMut> {
         let is_fitting =
             |buffer: &Bytes| (len..=len + len / 3).contains(&buffer.len()) && buffer.is_unique();
@@ -27,25 +30,26 @@ impl Pool {
         buffer.try_into_mut().ok()
     }
 
-    /// A new buffer of `len` bytes, 16-byte aligned, its length all of it.
+    /// Allocates a zeroed, 16-byte aligned buffer of length `len`.
     pub(crate) fn fresh(len: usize) -> BytesMut {
         let mut buffer = BytesMut::zeroed(len + ALIGN - 1);
         let addr = buffer.as_ptr().addr();
-        // Splitting also makes the handle a counted one, so that neither `freeze` nor `clone`
+        // Splitting also makes the buffer reference-counted, so that neither `freeze` nor `clone`
         // allocates.
         let mut buffer = buffer.split_off(addr.next_multiple_of(ALIGN) - addr);
         buffer.truncate(len);
         buffer
     }
 
-    /// The first `len` bytes of a buffer that is full, of which the pool keeps track.
+    /// Returns the first `len` bytes of `buffer` as a body. Keeps a handle to reuse the buffer
+    /// later, unless it exceeds `POOL_LEN_MAX`.
     pub(crate) fn share(&mut self, buffer: BytesMut, len: usize) -> Bytes {
         let buffer = buffer.freeze();
         let body = buffer.slice(..len);
         if buffer.len() <= POOL_LEN_MAX {
             self.len += buffer.len();
             self.buffers.push_back(buffer);
-            // The oldest are left to their readers, who may keep them for ever.
+            // Forget the oldest buffers, because their readers may never drop them.
             while self.len > POOL_LEN_MAX
                 && let Some(oldest) = self.buffers.pop_front()
             {
@@ -55,12 +59,12 @@ impl Pool {
         body
     }
 
-    /// Gives all back.
+    /// Drops the pool's handles to all buffers.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Bytes held, or read by others and kept track of.
+    /// Returns the total bytes of the pooled buffers, including those still in use.
     pub(crate) fn held_len(&self) -> usize {
         self.len
     }

@@ -1,4 +1,4 @@
-//! [`Receiver`]: where the stream's bytes land, and frames out of them
+//! [`Receiver`]: buffers the bytes read from the socket, and parses them into frames
 //! (`docs/protocol.md` §5.2, §5.7.3).
 //!
 //! ```text
@@ -6,9 +6,10 @@
 //!        \--> large body's own buffer, from the pool
 //! ```
 //!
-//! Small frames arrive many to a read in one slab. A body above [`COPY_LEN_MAX`] gets a buffer of
-//! its own, into which the rest of it is read directly. That buffer grows with what has arrived of
-//! this body and of recent ones, not with what was announced. The slab grows when reads fill it.
+//! The *slab* is the main read buffer. One read can put many small frames into it, and it grows
+//! when reads fill it. A body above [`COPY_LEN_MAX`] gets its own buffer, and the rest of the body
+//! is read directly into that. The buffer's size follows the bytes received of this and recent
+//! bodies, not the announced length.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -26,72 +27,78 @@ use crate::rpc::types::sizes::padded;
 use crate::rpc::wire::frame::{Extension, FrameHeader, Kind};
 use crate::time::Instant;
 
-/// Bytes of an extension beyond its headers that are read: its fixed fields, and fields of later
-/// versions.
+/// Bytes that a frame's extension may have beyond `headers_len_max`, for its fixed fields and for
+/// fields of later versions.
 const EXTENSION_SLACK: usize = 1_024;
-/// The slab at first: a hello fits, and a few small frames.
+/// The initial size of the read buffer, in bytes: enough for a hello and a few small frames.
 const SLAB_LEN_MIN: usize = 2_048;
-/// How much faster the slab, and a large body's buffer, may grow than bytes arrive. Four copies a
-/// third of a body in all; two would copy all of it once.
+/// The factor by which the read buffer and a large body's buffer grow. With 4, growing copies a
+/// third of a body in total. With 2, it would copy the whole body once.
 const GROWTH: usize = 4;
-/// What is read into the slab after a large frame: the next one's header, and little of its body. A
-/// batch of small frames that comes instead costs one read more.
+/// The byte limit on the read that follows a large frame. It covers the next header, but little of
+/// a large body, which would have to be copied out. If small frames follow instead, that costs one
+/// more read.
 const AFTER_LARGE_LEN: usize = 4 * 1_024;
-/// Room behind a large body: what is read there goes back to the slab. A read that does not fill
-/// what it is given tells runtimes that nothing more is there; one that does has them ask the
-/// system again.
+/// Spare bytes at the end of a large body's buffer. Bytes read into them are moved back to the main
+/// read buffer.
+///
+/// They save a system call: a runtime takes a short read to mean that the socket is empty, but
+/// reads again after a full one.
 const OVER_LEN: usize = 64;
-/// What a large body's buffer begins with if no large bodies came before it.
+/// The largest initial size of a large body's buffer, in bytes, unless large bodies arrived
+/// recently.
 const LARGE_FIRST_LEN: usize = 64 * 1024;
-/// Bytes of plain frames that are copied into the arena at once, unless the first is longer. An
-/// unusual frame among them has the rest copied again.
+/// The most bytes of consecutive plain (fast-path) frames that are copied into the arena at once,
+/// unless the first frame is longer. If one of them leaves the fast path, the rest are copied
+/// again.
 const RUN_LEN_MAX: usize = 2_048;
 
-/// A frame, whole.
+/// A completely received frame, or a message reassembled from its fragments.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) header: FrameHeader,
     pub(crate) extension: Extension,
     pub(crate) body: Bytes,
-    /// When its header was read: timeouts count from here.
+    /// The time at which the frame's header was read. Its timeout counts from then.
     pub(crate) since: Instant,
 }
 
-/// The extension's header block cannot be read: the connection ends (§5.3.3).
+/// The close reason for a frame with a malformed header block or attachment table (§5.3.3).
 const BAD_EXTENSION: CloseReason =
     CloseReason::Protocol("a header block holds whole pairs, and attachments are few");
 
-/// A message whose body has a buffer of its own, and is not whole yet.
+/// A partly received message whose body has its own buffer.
 pub(crate) struct Large {
     pub(crate) header: FrameHeader,
     extension: Extension,
     since: Instant,
-    /// Its length is what is initialised so far; `filled` of it have arrived, maybe with a little
-    /// of what comes after the body.
+    /// The body's buffer, which grows as bytes arrive. Its first `filled` bytes have been received,
+    /// and may include a few bytes of the next frame.
     pub(crate) buffer: BytesMut,
     pub(crate) filled: usize,
-    /// Body and padding.
+    /// The expected bytes of the body, including padding.
     pub(crate) target: usize,
 }
 
-/// What has arrived on the stream and is not handled yet. Whoever reads the stream owns it, beside
-/// the [`Connection`](crate::rpc::Connection), so that reading needs no lock.
+/// The receive buffers of a connection: bytes that have arrived and are not handled yet. The task
+/// that reads the socket owns it, separately from the [`Connection`](crate::rpc::Connection), so
+/// that reading needs no lock.
 pub struct Receiver {
     slab: Vec<u8>,
-    /// What the slab may grow to. Until the peer has said hello, it may not.
+    /// The size in bytes to which `slab` may grow once the peer's hello has arrived.
     slab_len_max: usize,
     has_greeted: bool,
-    /// The last read filled all that was offered: more is there.
+    /// Whether the last read filled the slab to its end, so that the slab should grow.
     is_short: bool,
-    /// The last frame was a large one. The next may be too, and what is read of it into the slab
-    /// has to be copied out.
+    /// Whether the last frame was large. The next read is then kept short, because another large
+    /// body would have to be copied out of the slab.
     is_after_large: bool,
-    /// Bytes of the slab in `start..end` wait to be parsed.
+    /// The start of the unparsed bytes, which are `slab[start..end]`.
     start: usize,
     end: usize,
     large: Option<Large>,
     lanes: Lanes,
-    /// Bytes of the stream still to be thrown away.
+    /// The number of incoming bytes that are still to be discarded.
     skip: usize,
     extension_len_max: usize,
     arena: Arena,
@@ -101,8 +108,8 @@ pub struct Receiver {
 impl Receiver {
     pub(crate) fn new(config: &Config) -> Self {
         let extension_len_max = config.headers_len_max as usize + EXTENSION_SLACK;
-        // A frame that is parsed in the slab must fit with room to read more, so that a full slab
-        // always moves on.
+        // The slab must hold the largest small frame with space to spare, so that parsing a full
+        // slab always makes progress.
         let frame_len_max = FrameHeader::LEN + padded(extension_len_max) + padded(COPY_LEN_MAX);
         Self {
             slab: Vec::new(),
@@ -121,7 +128,7 @@ impl Receiver {
         }
     }
 
-    /// Where the next bytes of the stream go. Never empty.
+    /// Returns the buffer into which to read the next bytes from the socket. It is never empty.
     pub fn buffer(&mut self) -> &mut [u8] {
         if self.large.is_none() && !self.lanes.is_reading() {
             self.make_room();
@@ -134,13 +141,14 @@ impl Receiver {
         }
     }
 
-    /// Bytes of the slab that the next read may fill.
+    /// Returns how many bytes the next read may put into the slab.
     fn room(&self) -> usize {
         let room = self.slab.len() - self.end;
         if self.is_after_large && self.end == 0 { room.min(AFTER_LARGE_LEN) } else { room }
     }
 
-    /// Bytes of memory held, those of large bodies that are still read by others included.
+    /// Returns the bytes of allocated memory, including pooled buffers that the application still
+    /// reads.
     pub fn held_len(&self) -> usize {
         let large = self.large.as_ref().map_or(0, |large| large.buffer.len());
         self.slab.len()
@@ -150,12 +158,13 @@ impl Receiver {
             + self.lanes.held_len()
     }
 
-    /// The peer said hello: room for frames.
+    /// Lets the read buffer grow. Called once the peer's hello is accepted.
     pub(crate) fn open(&mut self) {
         self.has_greeted = true;
     }
 
-    /// The connection ended: keep nothing but somewhere for ignored bytes to land.
+    /// Discards all input and frees the buffers, after the connection has ended. `buffer` still
+    /// works, for bytes that will be ignored.
     pub(crate) fn close(&mut self) {
         (self.start, self.end, self.skip) = (0, 0, 0);
         (self.large, self.has_greeted, self.is_short) = (None, false, false);
@@ -163,7 +172,8 @@ impl Receiver {
         self.rest();
     }
 
-    /// There is little to do: gives back what busier times needed.
+    /// Frees the buffers of an idle connection. Keeps the slab if it holds unparsed bytes, or a
+    /// large body is arriving.
     pub(crate) fn rest(&mut self) {
         if self.start == self.end && self.large.is_none() {
             (self.start, self.end) = (0, 0);
@@ -173,7 +183,7 @@ impl Receiver {
         self.pool.clear();
     }
 
-    /// Leaves at least one byte of room after `end`.
+    /// Grows or compacts the slab as needed, so that at least one byte is free after `end`.
     fn make_room(&mut self) {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -188,7 +198,7 @@ impl Receiver {
             self.slab = slab;
             (self.start, self.end) = (0, waiting);
         } else if self.slab.len() - self.end < COPY_LEN_MAX.min(self.slab.len() / 2) {
-            // Only a part of one frame is left here, so this moves less than a frame.
+            // Only part of one frame is left unparsed, so this copies less than a frame.
             self.slab.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, waiting);
         }
@@ -196,8 +206,8 @@ impl Receiver {
         debug_assert!(self.end < self.slab.len(), "a frame in the slab is smaller than the slab");
     }
 
-    /// `len` bytes were put at the front of [`Receiver::buffer`]. More than it holds counts as all
-    /// of it.
+    /// Records that `len` bytes were read into [`Receiver::buffer`]. Returns `len`, capped at the
+    /// length of that buffer.
     pub(crate) fn filled(&mut self, len: usize) -> usize {
         if let Some(large) = &mut self.large {
             let len = len.min(large.room(usize::MAX).len());
@@ -215,12 +225,12 @@ impl Receiver {
         len
     }
 
-    /// What waits in the slab.
+    /// Returns the unparsed bytes in the read buffer.
     pub(crate) fn waiting(&self) -> &[u8] {
         &self.slab[self.start..self.end]
     }
 
-    /// Throws the next `len` bytes away, those that are here and those that come.
+    /// Discards the next `len` bytes of input, including bytes that have not arrived yet.
     pub(crate) fn skip(&mut self, len: usize) {
         self.skip = self.skip.saturating_add(len);
         self.discard();
@@ -232,8 +242,8 @@ impl Receiver {
         self.skip -= here;
     }
 
-    /// The header of the frame at the front, unless bytes are being skipped or a large body is
-    /// coming in.
+    /// Returns the next frame's header without consuming it. Returns `None` if it is incomplete,
+    /// while bytes are being skipped, and while a large body or a fragment is arriving.
     pub(crate) fn header(&self) -> Option<FrameHeader> {
         if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
             return None;
@@ -241,7 +251,8 @@ impl Receiver {
         self.waiting().first_chunk().map(FrameHeader::decode)
     }
 
-    /// The frame at the front, if it is plain and whole.
+    /// Returns the start of the next frame without consuming it, if that frame is complete and
+    /// plain: a small request or response without headers or attachments.
     #[inline(always)]
     pub(crate) fn plain(&self) -> Option<Plain> {
         if self.skip > 0 || self.large.is_some() || self.lanes.is_reading() {
@@ -251,9 +262,10 @@ impl Receiver {
         Plain::decode(head).filter(|plain| plain.body_len().1 <= rest.len())
     }
 
-    /// Takes the body of [`Receiver::plain`], and the frame off the front.
-    /// `run` is empty, or is what the call for the frame before has left in it: a copy of this
-    /// frame and of the next ones.
+    /// Consumes the frame that [`Receiver::plain`] returned, and returns its body.
+    ///
+    /// `run` caches one copy of several consecutive frames. Pass it empty, or as the call for the
+    /// previous frame left it.
     #[inline(always)]
     pub(crate) fn take_plain(&mut self, plain: Plain, run: &mut Bytes) -> Bytes {
         let (len, padded) = plain.body_len();
@@ -270,7 +282,8 @@ impl Receiver {
         body
     }
 
-    /// Copies the slab from `at` to the end of the plain frames at the front.
+    /// Returns a copy of the slab from offset `at`, where the current frame's body starts, through
+    /// the complete plain frames that follow within `RUN_LEN_MAX` bytes.
     fn copy_run(&mut self, at: usize) -> Bytes {
         let mut rest = &self.slab[self.start..self.end.min(at + RUN_LEN_MAX).max(self.start)];
         let limit = self.start + rest.len();
@@ -282,19 +295,19 @@ impl Receiver {
         self.arena.copy(&self.slab[at..limit - rest.len()])
     }
 
-    /// Whether this frame's extension is one that is read at all.
+    /// Returns whether the frame's extension is within the length limit.
     pub(crate) fn is_extension_fitting(&self, header: FrameHeader) -> bool {
         usize::from(header.extension_len) <= self.extension_len_max
     }
 
-    /// The extension of the frame at the front, once it is here.
+    /// Returns the extension of the next frame, or `None` if it has not fully arrived.
     pub(crate) fn extension(&self, header: FrameHeader) -> Option<&[u8]> {
         let padded = self.waiting().get(FrameHeader::LEN..)?.get(..header.extension_padded())?;
         padded.get(..usize::from(header.extension_len))
     }
 
-    /// The first frame of a message that comes in fragments. Its extension is here, its length
-    /// acceptable, its lane free.
+    /// Consumes the opening frame of a fragmented message, and sets up its buffer. The extension
+    /// must have arrived, the length must be acceptable, and the lane must be free.
     pub(crate) fn begin(&mut self, header: FrameHeader, now: Instant) -> Result<(), CloseReason> {
         let extension = self.decode_extension(header)?;
         self.start += FrameHeader::LEN + header.extension_padded();
@@ -305,8 +318,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// Throws away the frame at the front. If it begins a message in fragments, its lane is free,
-    /// and the fragments are thrown away too (§5.10.4).
+    /// Discards the next frame. If it opens a fragmented message, its lane must be free, and its
+    /// fragments will be discarded too (§5.10.4).
     pub(crate) fn pass_over(&mut self, header: FrameHeader) {
         let head_len = FrameHeader::LEN + header.extension_padded();
         if header.is_fragmented() {
@@ -317,7 +330,8 @@ impl Receiver {
         }
     }
 
-    /// Checks that a message may begin that comes in fragments (§5.10.2). Any other may.
+    /// Checks that a fragmented message has a body and a free lane (§5.10.2). Other frames always
+    /// pass.
     pub(crate) fn check_fragmented(&self, header: FrameHeader) -> Result<(), &'static str> {
         if !header.is_fragmented() {
             Ok(())
@@ -330,7 +344,8 @@ impl Receiver {
         }
     }
 
-    /// A `Fragment` is at the front. Gives the message that it completes, if all of it is here.
+    /// Consumes the `Fragment` frame at the front, as far as it has arrived. Returns the
+    /// reassembled message if this completes it.
     pub(crate) fn piece(&mut self, header: FrameHeader) -> Result<Option<Frame>, CloseReason> {
         let len = header.body_padded();
         self.is_after_large = true;
@@ -346,27 +361,29 @@ impl Receiver {
         Ok(self.finished())
     }
 
-    /// Whether a next frame may be here: the fragment before it was.
+    /// Returns whether the last fragment was read completely, so that another frame may follow in
+    /// the buffer.
     pub(crate) fn has_more(&self) -> bool {
         !self.lanes.is_reading()
     }
 
-    /// A `Fragment` that aborts is at the front. Gives the message's header, if it was not being
-    /// thrown away anyway.
+    /// Consumes a `Fragment` frame with the abort flag, and discards the partial message. Returns
+    /// that message's header, or `None` if it was being skipped.
     pub(crate) fn abort(
         &mut self,
         header: FrameHeader,
     ) -> Result<Option<FrameHeader>, CloseReason> {
         let aborted = self.lanes.abort(header)?;
-        // §5.7.3: else each header with an abort behind it could cost a large buffer.
+        // §5.7.3: a full pool allows large initial buffers. Without this, each header followed by
+        // an abort could allocate one.
         self.pool.clear();
         self.pass_over(header);
         Ok(aborted)
     }
 
-    /// The frame at the front, whose header is `header` and whose lengths have been found
-    /// acceptable: `None` while bytes are missing. A large one moves to its own buffer as soon
-    /// as its extension is here.
+    /// Consumes and returns the next frame, or returns `None` while bytes are missing. `header` is
+    /// its header, whose lengths must have been checked. A large frame moves to its own buffer as
+    /// soon as its extension has arrived.
     pub(crate) fn take(
         &mut self,
         header: FrameHeader,
@@ -383,8 +400,8 @@ impl Receiver {
             };
             self.is_after_large = false;
             let body = match header.kind {
-                // Chunks may be kept for long, beside others' bodies that are not: each keeps
-                // itself alive and no more.
+                // The application may keep a chunk for long, so it must not pin memory that it
+                // shares with other bodies.
                 Kind::Data => Arena::copy_alone(&body[..body_len]),
                 _ => self.arena.copy(&body[..body_len]),
             };
@@ -407,8 +424,8 @@ impl Receiver {
         Ok(self.finished())
     }
 
-    /// Bytes that a new buffer may have before its body has arrived (§5.7.3). A peer that has just
-    /// sent long bodies is believed: a buffer that grows is cleared and copied at each step.
+    /// Returns the most bytes to allocate for a body before it has arrived (§5.7.3). The limit is
+    /// higher after recent large bodies, because each growth step clears and copies memory.
     fn first_len_max(&self) -> usize {
         LARGE_FIRST_LEN.max(self.pool.held_len())
     }
@@ -426,13 +443,13 @@ impl Receiver {
         decoded.ok_or(BAD_EXTENSION)
     }
 
-    /// The large frame, or the message in fragments, that was coming in, if it is whole.
+    /// Takes the large frame or fragmented message that was arriving, if it is now complete.
     pub(crate) fn finished(&mut self) -> Option<Frame> {
         let large = self.large.take_if(|large| large.filled >= large.target);
         if let Some(Large { buffer, filled, target, .. }) = &large
             && filled > target
         {
-            // The slab was empty when the rest of the body was read.
+            // Move the surplus bytes to the slab, which was empty while the body was read.
             (self.start, self.end) = (0, filled - target);
             self.slab[..self.end].copy_from_slice(&buffer[*target..*filled]);
         }
@@ -444,8 +461,8 @@ impl Receiver {
 }
 
 impl Large {
-    /// Where the next bytes go, `len_max` of them at most. Of a body in one frame, a little more
-    /// than is missing.
+    /// Returns the part of the buffer for the next read, at most `len_max` bytes. For an
+    /// unfragmented body it may reach a little past the body's end.
     pub(crate) fn room(&mut self, len_max: usize) -> &mut [u8] {
         let end = (self.target + OVER_LEN)
             .min(self.buffer.len())
@@ -453,13 +470,14 @@ impl Large {
         &mut self.buffer[self.filled..end]
     }
 
-    /// `len` bytes were put at the front of the room.
+    /// Records that `len` bytes were read into `room`, and grows the buffer if it is full.
     pub(crate) fn fill(&mut self, len: usize, pool: &mut Pool) {
         self.filled += len;
         self.grow(pool);
     }
 
-    /// A larger buffer when this one is full: at most [`GROWTH`] times what has arrived.
+    /// Moves an incomplete body to a larger buffer if its buffer is full. The new one has at most
+    /// [`GROWTH`] times the bytes received.
     fn grow(&mut self, pool: &mut Pool) {
         if self.filled == self.buffer.len() && self.filled < self.target {
             let len = len_of_buffer(self.target, self.filled * GROWTH);
@@ -470,7 +488,7 @@ impl Large {
     }
 }
 
-/// Leaves out what a buffer still holds of an earlier body.
+/// Prints only the received bytes. The rest of a reused buffer holds an earlier body.
 impl fmt::Debug for Large {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { header, extension, since, buffer, filled, target } = self;
@@ -479,17 +497,19 @@ impl fmt::Debug for Large {
     }
 }
 
-/// The length of a body's buffer that may have `len_max` bytes and the room behind: no longer than
-/// it will need to be.
+/// Returns the buffer size for a body of `target` bytes: the whole body plus `OVER_LEN` if `target`
+/// is at most `len_max`, otherwise `len_max`.
 fn len_of_buffer(target: usize, len_max: usize) -> usize {
     if target <= len_max { target + OVER_LEN } else { len_max }
 }
 
-/// For searches over connections.
+/// Support for the state-space search that tests connections.
 #[cfg(feature = "fuzzing")]
 impl Receiver {
-    /// All that waits in it and can matter later: not where the memory of bodies comes from. That
-    /// changes the size of reads only for bodies above 64 KiB, which searches do not have.
+    /// Returns the state that can affect later behaviour, for comparing states.
+    ///
+    /// The arena and the pool are left out. They change the size of reads only for bodies above 64
+    /// KiB, which the search does not use.
     #[doc(hidden)]
     pub fn state(&self) -> impl fmt::Debug {
         #[rustfmt::skip]
