@@ -14,24 +14,25 @@ use crate::rpc::types::status::Status;
 use crate::rpc::wire::hello::PeerHello;
 use crate::time::Instant;
 
-/// What happened. Bodies and attachments begin at 16-byte aligned addresses.
+/// An event that a connection reports to its driver. Bodies and attachments begin at 16-byte
+/// aligned addresses.
 #[derive(Debug)]
 pub enum Event {
-    /// The peer's hello is in and accepted. The first event of every connection that works.
+    /// The peer's hello has been accepted. This is the first event, unless the handshake fails.
     Connected(PeerHello),
-    /// The peer calls. Answer with [`respond`](crate::rpc::Connection::respond).
+    /// The peer has made a call. Answer it with [`respond`](crate::rpc::Connection::respond).
     Request {
         /// The id with which to answer the request.
         id: InboundId,
-        /// The peer's number for the method on this connection: from 0, dense, always of the same
-        /// names and layout, which [`Connection::method`](crate::rpc::Connection::method)
-        /// returns. What a driver has looked up for it can be kept in a plain table.
+        /// The peer's number for the method. [`Connection::method`](crate::rpc::Connection::method)
+        /// returns its names and layout, which never change on this connection. The numbers count
+        /// up from 0, so a driver can cache its lookups in an array.
         method_id: u16,
         /// The headers of the request.
         headers: Headers,
         /// The time at which the caller stops waiting.
         deadline: Option<Instant>,
-        /// The caller's clock when it sent; already observed.
+        /// The caller's HLC timestamp at sending. The local clock has already observed it.
         stamp: Timestamp,
         /// The body of the request.
         body: Bytes,
@@ -42,7 +43,7 @@ pub enum Event {
         /// The number of calls within which this one is nested.
         depth: u8,
     },
-    /// The peer says something that wants no answer.
+    /// The peer has sent a one-way message, which gets no response.
     OneWay {
         /// The number of the method, as in [`Event::Request`].
         method_id: u16,
@@ -50,7 +51,7 @@ pub enum Event {
         headers: Headers,
         /// The time at which the message expires.
         deadline: Option<Instant>,
-        /// The sender's clock when it sent; already observed.
+        /// The sender's HLC timestamp at sending. The local clock has already observed it.
         stamp: Timestamp,
         /// The body of the message.
         body: Bytes,
@@ -59,29 +60,29 @@ pub enum Event {
         /// The number of calls within which this one is nested.
         depth: u8,
     },
-    /// A call of the peer needs no answer any more: it was cancelled or its deadline passed.
-    /// Answering is an error that changes nothing.
+    /// A call from the peer was cancelled, or its deadline passed. Answering it now returns an
+    /// error and changes nothing.
     Cancelled(InboundId),
-    /// A call of ours ended. Exactly one for each call that [`request`](crate::rpc::Connection::request)
-    /// returned, except those ended by [`cancel`](crate::rpc::Connection::cancel).
+    /// An outbound call has ended. Emitted exactly once for each call that
+    /// [`request`](crate::rpc::Connection::request) returned, except those ended by
+    /// [`cancel`](crate::rpc::Connection::cancel).
     Response {
         /// The id of the call.
         call: CallId,
-        /// Metadata of the answer, also of one that is a status. None when the call ended on this
-        /// side.
+        /// The headers of the response, also of a failed one. Empty if the call ended locally.
         headers: Headers,
         /// The body of the answer, or the status with which the call failed.
         result: Result<Bytes, Status>,
-        /// Bytes beside the answer.
+        /// The byte strings attached to the response.
         attachments: Vec<Bytes>,
-        /// To be released when the caller has taken the answer.
+        /// The response's memory reservation. Release it when the caller has taken the response.
         held: Held,
     },
     /// Never emitted.
     #[deprecated(note = "an answer is kept until it is taken")]
     AnswerDropped(CallId),
-    /// A chunk of a stream. They come in order, each once, after the `Request` and before the
-    /// `Response` or `Cancelled` of their call.
+    /// A chunk of a stream has arrived. Chunks come in order and once each, after the `Request` and
+    /// before the `Response` or `Cancelled` of their call.
     Chunk {
         /// The stream that the chunk belongs to.
         stream: StreamRef,
@@ -89,38 +90,37 @@ pub enum Event {
         body: Bytes,
         /// The byte strings attached to the body.
         attachments: Vec<Bytes>,
-        /// To be released when the application has taken the chunk.
+        /// The chunk's flow-control credit. Release it when the application has taken the chunk.
         held: Held,
     },
     /// The peer has sent its last chunk of this stream.
     Finished(StreamRef),
-    /// A stream whose [`send`](crate::rpc::Connection::send) was `Blocked` may try again.
+    /// A stream whose [`send`](crate::rpc::Connection::send) returned `Blocked` may try again.
     Sendable(StreamRef),
     /// A gossip frame's payload, for `Membership::handle_stream`.
     Gossip(Bytes),
-    /// The peer takes no new calls; those open finish.
+    /// The peer accepts no new calls on this connection. Open calls continue.
     GoAway,
-    /// The end. Every call has had its event; calls of the peer are over without further events.
-    /// The last event.
+    /// The connection has ended, and no event follows. Every outbound call has had its `Response`.
+    /// The peer's calls end without events of their own.
     Closed(CloseReason),
 }
 
 impl Event {
-    /// A call that ended without an answer.
+    /// Returns the `Response` event for a call that failed locally with `status`.
     pub(crate) fn failed(call: CallId, status: Status) -> Self {
         let (headers, attachments) = (Headers::new(), Vec::new());
         Self::Response { call, headers, result: Err(status), attachments, held: Held::NOTHING }
     }
 }
 
-/// When what is queued should be written: small calls live from being
-/// batched.
+/// Advice on when to write the queued bytes. Small calls are much faster if they are batched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flush {
     /// Nothing is queued.
     Nothing,
-    /// Write now: nobody is about to add to the batch, or it is large.
+    /// Write now: the batch is large, or no other task is likely to add to it.
     Now,
-    /// Let the run queue turn once, then write whatever is there. Never wait twice.
+    /// Yield to the other tasks once, then write everything that is queued. Never yield twice.
     AfterTurn,
 }

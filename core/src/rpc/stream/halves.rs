@@ -13,64 +13,69 @@ use crate::rpc::types::ids::StreamRef;
 use crate::rpc::types::sizes::{charge_of, chunk_len_max};
 use crate::rpc::wire::frame::{FLAG_END, FLAG_FROM_CALLEE, FrameHeader, Kind};
 
-/// The half that sends, as the table of §5.11.3 has it. Its fifth state, ended, is that the call
-/// has no entry any more.
+/// The state of a stream's sending half (§5.11.3). The protocol's fifth state, ended, has no
+/// variant: the stream is removed then.
 #[derive(Debug)]
 pub(super) enum Sending {
-    /// The call's shape has no such half.
+    /// This side sends no chunks in a call of this shape.
     None,
-    /// The request waits.
+    /// The call's request is still queued, so no chunk may be sent yet.
     Held {
-        /// The end is to be sent when the request begins.
+        /// Whether `finish` was called, so that the end frame follows as soon as the request is
+        /// sent.
         finishes: bool,
     },
-    /// The request has begun: it is with the peer, or before the chunks in the queue.
+    /// Chunks may be sent within this credit. The request is sent, or is ahead of them in the
+    /// queue.
     Open(Outflow),
-    /// The end has been queued.
+    /// The end frame has been queued.
     Finished,
 }
 
-/// The half that receives.
+/// The receiving half of a stream, with its flow-control window.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) inflow: Inflow,
     pub(super) state: Reading,
     pub(super) window: Arc<WindowCharge>,
-    /// It is in the list of those whose grant is due.
+    /// Whether the stream is in `Streams::due`, the list of streams that have a credit grant to
+    /// send.
     pub(super) is_due: bool,
 }
 
-/// Where the half that receives stands.
+/// The state of a stream's receiving half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
     Open,
-    /// A long chunk comes in.
+    /// A fragmented chunk is partly received.
     Arriving,
     Finished,
-    /// A long chunk was aborted: the call is about to end.
+    /// The peer aborted a fragmented chunk, so the call is about to end.
     Aborted,
 }
 
-/// What the window of a direction is charged, by its receiver (§5.12.5, §5.12.6). It is given back
-/// when the direction has ended and no chunk of it is held.
+/// The memory that a receiver has reserved for one stream's window (§5.12.5, §5.12.6). It is
+/// released when the stream has ended and all its chunks have been taken.
 #[derive(Debug)]
 pub(crate) struct WindowCharge {
     pub(super) _reserve: Charge,
-    /// What the window is beyond the reserve.
+    /// The reservation in the connection's stream pool, for the window's growth beyond its initial
+    /// size.
     pub(super) pool: Charge,
-    /// The part of that for which the pool had no room, if there is a node.
+    /// The reservation in the node's overflow budget, for growth that did not fit the pool. `None`
+    /// if the connection has no node budget.
     pub(super) overflow: Option<Charge>,
 }
 
 impl Reader {
-    /// Widens the window to so many bytes, if the first half of the pool has room for it. Streams
-    /// that fall idle keep what they have, and so leave the other half to those that are fast.
+    /// Grows the window to `window` bytes, if the pool then stays at most half full. Idle streams
+    /// keep their windows, so the other half is saved for streams that are read fast.
     pub(super) fn widen_to(&mut self, window: u64) {
         self.widen(window, |charge, more| charge.pool.add(more, HALF_OF_IT));
     }
 
-    /// The same for a stream that is read fast: it may use all of the pool, and after that half
-    /// of the node's overflow.
+    /// Grows the window of a stream that is read fast to `window` bytes, if there is memory. It may
+    /// use the whole pool, and then half of the node's overflow budget.
     pub(super) fn speed_up_to(&mut self, window: u64) {
         self.widen(window, |WindowCharge { pool, overflow, .. }, more| {
             pool.add(more, ALL_OF_IT)
@@ -85,7 +90,8 @@ impl Reader {
         }
     }
 
-    /// Whether a grant is worth a frame, and was not before.
+    /// Returns `true` if a credit grant has newly become due, and sets `is_due`. The caller must
+    /// then add the stream to `Streams::due`.
     pub(super) fn owes_grant(&mut self) -> bool {
         self.inflow.is_grant_due() && !core::mem::replace(&mut self.is_due, true)
     }
@@ -94,28 +100,31 @@ impl Reader {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(super) of: StreamRef,
-    /// The number of its call on the wire; 0 until that has one.
+    /// The call's id on the wire; 0 until the call has a slot.
     pub(super) number: u32,
-    /// Bytes of the largest chunk, either way.
+    /// Bytes of the largest chunk allowed in either direction.
     pub(super) chunk_len_max: u32,
     pub(super) sending: Sending,
     pub(super) reader: Option<Reader>,
-    /// What the receiving half of a call of ours will have when its request begins.
+    /// The memory reserved for the receiving half, until the call begins and `reader` takes it
+    /// over.
     pub(super) reserved: Option<Charge>,
-    /// The request of a call of ours that has begun, until a chunk has passed either way (§5.9.8).
+    /// A copy of an outbound call's request, for a retry on another connection. It is discarded
+    /// once a chunk has been sent or received (§5.9.8).
     pub(super) repeat: Option<Box<WaitingCall>>,
-    /// Whether a receiving half is wanted.
+    /// Whether this side receives chunks in a call of this shape.
     pub(super) reads: bool,
-    /// `send` was refused, and nobody has said yet that it may try again.
+    /// Whether `send` returned `Blocked`, and no `Sendable` event has been emitted since.
     pub(super) is_blocked: bool,
-    /// The chunk that was refused needs so much of the stream's window.
+    /// Bytes of credit that the last blocked chunk needs.
     blocked_charge: u32,
-    /// It is in the list of those who wait.
+    /// Whether the stream is in `Streams::blocked`, the queue of streams that wait for the socket.
     pub(super) is_listed: bool,
 }
 
 impl Stream {
-    /// A stream that declares this largest chunk. Its receiving half opens when the request begins.
+    /// Returns a stream whose chunks have at most `declared` bytes; 0 selects the default. Its
+    /// receiving half opens later, when the call begins.
     pub(super) fn new(of: StreamRef, declared: u32, sending: Sending, reads: bool) -> Self {
         Self {
             of,
@@ -132,32 +141,32 @@ impl Stream {
         }
     }
 
-    /// The first window of either direction (§5.12.5).
+    /// Returns the initial window of either direction, in bytes (§5.12.5).
     pub(super) fn first_window(&self) -> u32 {
         reserve_of(self.chunk_len_max)
     }
 
-    /// Whether this side has said that it sends no more chunks.
+    /// Returns whether this side has called `finish`, and so sends no more chunks.
     pub(in crate::rpc) fn is_finished(&self) -> bool {
         matches!(self.sending, Sending::Finished | Sending::Held { finishes: true })
     }
 
-    /// The header of a frame about it.
+    /// Returns the header of a frame of `kind` for this stream.
     pub(super) fn header(&self, kind: Kind) -> FrameHeader {
         let is_inbound = matches!(self.of, StreamRef::Inbound(_));
         let flags = if is_inbound { FLAG_FROM_CALLEE } else { 0 };
         FrameHeader { flags, ..FrameHeader::new(kind, self.number) }
     }
 
-    /// The header of the frame that ends the sending half.
+    /// Returns the header of the frame that ends the sending half.
     fn end(&self) -> FrameHeader {
         let header = self.header(Kind::Data);
         FrameHeader { flags: header.flags | FLAG_END, ..header }
     }
 
-    /// Takes what a chunk of `len` bytes is charged out of the window, if it may be sent now
-    /// (§5.11.3, §5.12.6). `has_room` is whether the socket lets it. After `Blocked` the stream
-    /// waits to be notified.
+    /// Uses credit for a chunk of `len` bytes, and returns its frame header (§5.11.3, §5.12.6).
+    /// `has_room` says whether the socket's queue accepts a chunk. After the error `Blocked`, the
+    /// stream is owed a `Sendable` event.
     pub(super) fn begin_sending(
         &mut self,
         len: usize,
@@ -182,7 +191,8 @@ impl Stream {
         Err(StreamError::Blocked)
     }
 
-    /// Sends no more chunks: the header of the frame that says so, if the request has begun.
+    /// Ends the sending half. Returns the header of the end frame to send, or `None` if that must
+    /// wait until the request is sent.
     pub(crate) fn finish(&mut self) -> Result<Option<FrameHeader>, StreamError> {
         match &mut self.sending {
             Sending::Held { finishes } if !*finishes => {
@@ -197,7 +207,8 @@ impl Stream {
         }
     }
 
-    /// The request has begun, and chunks may go; or the end, whose header this returns.
+    /// Opens the sending half, once the request has started to go out. If `finish` was called
+    /// before, ends it instead and returns the header of the end frame to send.
     pub(crate) fn open_sending(&mut self) -> Option<FrameHeader> {
         match self.sending {
             Sending::Held { finishes: true } => {
@@ -212,18 +223,20 @@ impl Stream {
         None
     }
 
-    /// The peer takes this many bytes of chunks in all.
+    /// Applies the peer's grant of `total` bytes for this stream's chunks. The error names the
+    /// violated protocol rule.
     pub(crate) fn raise(&mut self, total: u64) -> Result<(), &'static str> {
         match &mut self.sending {
             Sending::Open(outflow) => outflow.raise(total).map_err(|TakenBack| TakenBack::RULE),
             Sending::Finished => Ok(()),
-            // Nobody grants for a call whose request has not begun.
+            // The peer cannot grant credit for an unsent request, or for a half that does not
+            // exist.
             Sending::None | Sending::Held { .. } => Err(super::ORDER),
         }
     }
 
-    /// Whether the chunk that was refused may go, as far as the stream's own window is concerned;
-    /// or nothing more may, which its sender is to find out.
+    /// Returns whether a blocked sender should retry: its chunk now fits the window, or the sending
+    /// half has finished, which the retry will report. Ignores the socket's backlog.
     pub(super) fn is_sendable(&self) -> bool {
         match &self.sending {
             Sending::Open(outflow) => outflow.has_room(self.blocked_charge),
@@ -233,7 +246,8 @@ impl Stream {
     }
 }
 
-/// What a direction is promised whose chunks have at most this many bytes (§5.12.5).
+/// Returns the bytes that a receiver reserves for one direction of a stream whose chunks have at
+/// most `chunk_len_max` bytes (§5.12.5).
 pub(crate) fn reserve_of(chunk_len_max: u32) -> u32 {
     charge_of(chunk_len_max as usize).max(RESERVE_LEN_MIN)
 }

@@ -7,45 +7,46 @@ use super::halves::WindowCharge;
 use crate::rpc::flow::budget::Charge;
 use crate::rpc::types::ids::StreamRef;
 
-/// Memory that the peer may fill again once it is free: given out with a chunk or an answer, and
-/// given back with [`Connection::release`](crate::rpc::Connection::release) when the application
-/// has taken it. It says nothing about who still reads the bytes.
+/// A token for the receive capacity that a chunk or a response uses. Pass it to
+/// [`Connection::release`](crate::rpc::Connection::release) when the application has taken the
+/// message, so that the peer may send more. It is independent of how long the bytes are kept.
 ///
-/// That of a chunk is never given back if it is dropped, and its sender stops in the end. It is not
-/// `Clone`, so nothing is given back twice.
+/// Dropping a chunk's token does not return its credit, so the sender eventually stops. The token
+/// is not `Clone`, so nothing is released twice.
 #[must_use = "what is held must be released, or the peer stops sending"]
 #[derive(Debug)]
 pub struct Held(pub(crate) HeldKind);
 
-/// What is held.
+/// The kind of receive capacity that a `Held` token stands for.
 #[derive(Debug)]
 pub(crate) enum HeldKind {
     Nothing,
-    /// A chunk.
+    /// The `charge` bytes of a stream's window that one received chunk uses.
     Chunk {
         stream: StreamRef,
         charge: u32,
-        /// What the window of its direction is charged for as long as any of its chunks is held.
+        /// The memory reservation of the stream's window, kept alive until all its chunks are
+        /// released.
         _window: Arc<WindowCharge>,
     },
-    /// A large answer.
+    /// The memory of a received response over 8 KiB.
     Answer {
         charge: u32,
-        /// What it draws until it is taken.
+        /// The response's budget reservation, kept until the application takes the response.
         _drawn: Charge,
     },
 }
 
 impl Held {
-    /// Nothing: releasing it does nothing, and needs no call.
+    /// The token that holds no capacity. It need not be released.
     pub const NOTHING: Self = Self(HeldKind::Nothing);
 
-    /// Whether there is nothing to release.
+    /// Returns whether there is nothing to release.
     pub const fn is_nothing(&self) -> bool {
         matches!(self.0, HeldKind::Nothing)
     }
 
-    /// What it counts against its window, in bytes.
+    /// Returns the bytes that the message counts against its window or budget.
     pub const fn charge(&self) -> u32 {
         match self.0 {
             HeldKind::Nothing => 0,

@@ -1,5 +1,5 @@
-//! [`Streams`]: the streaming calls that are open, and what their windows may hold together
-//! (`docs/protocol.md` §5.11, §5.12). Unary calls are not here.
+//! [`Streams`]: the open streaming calls, and the memory budgets for their windows
+//! (`docs/protocol.md` §5.11, §5.12). Unary calls have no entry here.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -26,15 +26,15 @@ use crate::rpc::wire::outbox::Outbox;
 use crate::slots::Slots;
 use crate::time::Instant;
 
-/// A rule of §5.11.4.
+/// The protocol error for a stream frame that is not allowed in the stream's state (§5.11.4).
 pub(crate) const ORDER: &str =
     "chunks come one after the other, in a direction that the call has, before its end";
 
-/// The least that counts as a round trip for a window below `stream_window`. On a short path the
-/// reader takes longer than the path does.
+/// The minimum round-trip time assumed when deciding whether to grow a window that is below
+/// `stream_window`. On a fast network the reader, not the network, is the bottleneck.
 const FIRST_TRIP_MIN: Duration = Duration::from_millis(50);
 
-/// Streams by the slots of their calls.
+/// The open streams, indexed by call slot: `ours` for outbound calls, `theirs` for the peer's.
 #[derive(Debug, Default)]
 struct Table {
     ours: Slots<Box<Stream>>,
@@ -45,22 +45,25 @@ struct Table {
 #[derive(Debug)]
 pub(crate) struct Streams {
     table: Table,
-    /// Those that were refused because of what waits for the socket, oldest first; some may be
-    /// gone, or notified already. Those that wait for credit alone are not here: they are notified
-    /// when it comes, and cost nothing at each write until then.
+    /// Streams whose `send` was blocked by the socket's backlog, oldest first. Some may have ended
+    /// or been notified since. Streams that wait only for credit are not listed, so they cost
+    /// nothing per write: the grant notifies them.
     pub(crate) blocked: VecDeque<StreamRef>,
-    /// Those whose grant is due; some may be gone.
+    /// Streams that have a credit grant to send. Some may have ended since.
     due: Vec<StreamRef>,
-    /// Whose chunk comes in on each lane: its call's id may name another call by the time it is
-    /// whole.
+    /// The stream whose fragmented chunk is arriving on each lane. It is stored because the wire id
+    /// may belong to another call by the time the chunk is complete.
     arriving: [Option<StreamRef>; LANES as usize],
-    /// What the directions of the peer's calls are promised, and those of this side's calls.
+    /// The budget for the initial receive windows of the peer's calls. `own_reserves` is the same
+    /// for outbound calls.
     pub(crate) reserves: Arc<Budget>,
     pub(crate) own_reserves: Allowance,
-    /// What their windows may have beyond that, and the overflow of the node.
+    /// The budget for growing receive windows beyond their initial size. Fast streams may also use
+    /// `overflow`, the node's overflow budget.
     pub(crate) pool: Arc<Budget>,
     overflow: Option<Arc<Budget>>,
-    /// What a window grows to once it is used, and what it may grow to (§5.12.6).
+    /// The size in bytes to which a busy stream's window grows. `window_max` is the limit for a
+    /// stream that is read fast (§5.12.6).
     window: u32,
     window_max: u32,
 }
@@ -103,15 +106,16 @@ impl Streams {
         }
     }
 
-    /// A streaming call of ours was made. Its halves open when its request begins.
+    /// Adds the stream of a new outbound call, whose chunks have at most `declared` bytes. Its
+    /// halves open when the request is sent.
     pub(crate) fn make(&mut self, call: CallId, shape: Shape, declared: u32) {
         let sending =
             if shape.streams_in { Sending::Held { finishes: false } } else { Sending::None };
         self.table.put(Stream::new(StreamRef::Call(call), declared, sending, shape.streams_out));
     }
 
-    /// A streaming call of the peer opens. `false`: there is no room for its reserve, and it does
-    /// not.
+    /// Opens the stream of a call from the peer. Returns `false`, and opens nothing, if there is no
+    /// memory for its initial receive window.
     pub(crate) fn accept(
         &mut self,
         id: InboundId,
@@ -134,8 +138,8 @@ impl Streams {
         is_open
     }
 
-    /// Draws the reserve of the receiving half, if there is one and it has none. Whether it has
-    /// room.
+    /// Reserves memory for the stream's initial receive window, if it needs one and has none yet.
+    /// Returns `false` if the budget is too full.
     pub(crate) fn reserve(&mut self, of: StreamRef) -> bool {
         let Some(stream) = self.table.get(of).filter(|stream| stream.reads) else { return true };
         if stream.reserved.is_none() {
@@ -148,7 +152,8 @@ impl Streams {
         stream.reserved.is_some()
     }
 
-    /// The call has this number on the wire: the receiving half opens, which has been reserved for.
+    /// Records `number` as the call's id on the wire, and opens the receiving half with the memory
+    /// from `reserve`.
     pub(crate) fn begin(&mut self, of: StreamRef, number: u32, now: Instant) {
         let Some(stream) = self.table.get(of) else { return };
         stream.number = number;
@@ -169,24 +174,24 @@ impl Streams {
         self.table.get(of)?.reader.as_mut()
     }
 
-    /// Returns the place of the request that is repeated if this call never runs.
+    /// Returns the field that stores the stream's request for a retry, in case the call never runs.
     pub(in crate::rpc) fn repeat(&mut self, call: CallId) -> Option<&mut Option<Box<WaitingCall>>> {
         Some(&mut self.table.get(StreamRef::Call(call))?.repeat)
     }
 
-    /// The call will not be repeated.
+    /// Discards the stream's stored request, so that the call will not be retried.
     pub(in crate::rpc) fn discard_repeat(&mut self, of: StreamRef, trash: &mut Trash) {
         if let Some(request) = self.table.get(of).and_then(|stream| stream.repeat.take()) {
             request.discard(trash);
         }
     }
 
-    /// The call is over.
+    /// Removes the stream of a call that has ended.
     pub(crate) fn end(&mut self, of: StreamRef) {
         let (slots, slot) = self.table.slots(of);
         slots.take_if(slot, |stream| stream.of == of);
-        // Streams that are refused, or have a grant due, and end, over and over while nothing can
-        // be written, must not fill the lists.
+        // Purge ended streams from the lists, which could otherwise grow without bound while the
+        // socket is blocked.
         let open = (self.table.ours.count() + self.table.theirs.count()) as usize;
         if self.blocked.len() + self.due.len() > 2 * open + 64 {
             self.blocked.retain(|&of| self.table.get(of).is_some());
@@ -194,7 +199,7 @@ impl Streams {
         }
     }
 
-    /// Every call is over.
+    /// Removes all streams.
     pub(crate) fn clear(&mut self) {
         self.table = Table::default();
         (self.blocked, self.due) = Default::default();
@@ -202,8 +207,9 @@ impl Streams {
 
     // ---- chunks that go out ----
 
-    /// The header of a chunk of `len` bytes, if it may be sent now. `has_room` says whether it may
-    /// as far as the socket is concerned.
+    /// Uses credit for a chunk of `len` bytes, and returns its frame header. `has_room` says
+    /// whether the socket's queue accepts a chunk. If not, the stream is queued for a `Sendable`
+    /// event.
     pub(crate) fn begin_sending(
         &mut self,
         of: StreamRef,
@@ -219,7 +225,8 @@ impl Streams {
         sent
     }
 
-    /// The stream waits for the socket, if it waits at all.
+    /// Adds a blocked stream to the queue of streams that wait for the socket, unless it is there
+    /// already.
     fn wait_for_socket(&mut self, of: StreamRef) {
         let Some(stream) = self.table.get(of).filter(|stream| stream.is_blocked) else { return };
         if !core::mem::replace(&mut stream.is_listed, true) {
@@ -227,8 +234,8 @@ impl Streams {
         }
     }
 
-    /// Notifies the streams that wait for the socket and may try again. One that waits for credit
-    /// leaves the list, and is notified when that comes.
+    /// Emits `Sendable` for the streams that waited for the socket and may now retry. A stream that
+    /// still lacks credit leaves the queue, and is notified when the credit arrives.
     #[inline(always)]
     pub(crate) fn notify_all(
         &mut self,
@@ -254,7 +261,8 @@ impl Streams {
         }
     }
 
-    /// Notifies this stream, if it was refused and may try again (§5.11.5).
+    /// Emits `Sendable` for a blocked stream that may now retry (§5.11.5). If the socket is still
+    /// backed up, queues the stream for a later notification.
     pub(crate) fn notify(
         &mut self,
         of: StreamRef,
@@ -274,8 +282,8 @@ impl Streams {
 
     // ---- chunks that come in ----
 
-    /// A chunk begins: all of it fits into what its sender was granted. Once half of the reserve is
-    /// outstanding, the window grows into the pool (§5.12.6).
+    /// Counts a chunk that begins to arrive against the stream's credit. Grows the window from the
+    /// pool once half of it is in use (§5.12.6). The error names the violated protocol rule.
     pub(crate) fn begin_chunk(
         &mut self,
         of: StreamRef,
@@ -303,14 +311,16 @@ impl Streams {
         Ok(())
     }
 
-    /// The chunk on this lane is whole: whose it is, or `None` if its call is over by now.
+    /// Marks the fragmented chunk on `lane` as complete. Returns its stream, or `None` if the call
+    /// has ended meanwhile.
     pub(crate) fn end_chunk(&mut self, lane: usize) -> Option<StreamRef> {
         let of = self.arriving[lane].take()?;
         self.reader(of)?.state = Reading::Open;
         Some(of)
     }
 
-    /// No more comes of the chunk on this lane.
+    /// Records that the peer aborted the fragmented chunk on `lane`. Its stream accepts no more
+    /// chunks.
     pub(crate) fn abort_chunk(&mut self, lane: usize) {
         if let Some(of) = self.arriving[lane].take()
             && let Some(reader) = self.reader(of)
@@ -319,21 +329,22 @@ impl Streams {
         }
     }
 
-    /// The peer has sent its last chunk.
+    /// Closes the receiving half after the peer's end frame. Fails if that half is not open.
     pub(crate) fn end_reading(&mut self, of: StreamRef) -> Result<(), &'static str> {
         let reader = self.reader(of).filter(|reader| reader.state == Reading::Open);
         reader.ok_or(ORDER)?.state = Reading::Finished;
         Ok(())
     }
 
-    /// What the application holds of a chunk until it takes it.
+    /// Returns the token through which the application later releases a received chunk's `charge`
+    /// bytes. Returns `None` if the stream has no receiving half.
     pub(crate) fn hold(&mut self, stream: StreamRef, charge: u32) -> Option<Held> {
         let window = self.reader(stream)?.window.clone();
         Some(Held(HeldKind::Chunk { stream, charge, _window: window }))
     }
 
-    /// A chunk has been taken: its sender may send as much again. A window that is used up fast is
-    /// doubled, as far as it may (§5.12.6).
+    /// Frees `charge` bytes of the window after the application has taken a chunk, and schedules a
+    /// grant if one is due. Grows a window that is consumed fast, within its limits (§5.12.6).
     pub(crate) fn release(
         &mut self,
         of: StreamRef,
@@ -345,7 +356,7 @@ impl Streams {
             return;
         };
         let window = reader.inflow.window();
-        // A window of one or two chunks is used up in two round trips at best.
+        // A window of one or two chunks takes at least two round trips to consume.
         let (wanted, trip) = match window < self.window.into() {
             true => {
                 (self.window.into(), Some(FIRST_TRIP_MIN.max(2 * round_trip.unwrap_or_default())))
@@ -364,7 +375,7 @@ impl Streams {
         !self.due.is_empty()
     }
 
-    /// Sends the grants that are due. Returns whether any was.
+    /// Queues a `Credit` frame for each stream whose grant is due. Returns whether any was due.
     pub(crate) fn send_grants(&mut self, outbox: &mut Outbox) -> bool {
         let was_due = self.is_grant_due();
         while let Some(of) = self.due.pop() {
