@@ -1,4 +1,5 @@
-//! [`AppError`]: an application's own error types, beside a [`Status`] (`docs/protocol.md` §5.5.5).
+//! [`AppError`]: an application's own error types, carried in a [`Status`] (`docs/protocol.md`
+//! §5.5.5).
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -21,17 +22,18 @@ use crate::layout::{LayoutHash, TypeLayout};
 use crate::rpc::types::headers::{Headers, HeadersError};
 use crate::rpc::types::status::{Code, Status};
 
-/// What the keys of headers begin with that carry an error. The header with just this key has the
-/// hash of the error's deep layout, so every node that passes the error on passes its hash on too.
+/// The prefix of the header keys that carry an application error. The header with exactly this key
+/// holds the hash of the error's deep layout, so a node that forwards the error forwards its hash
+/// too.
 const PREFIX: &str = "error.";
 
-/// How deeply an error's pointers may nest: as deeply as those of any message.
+/// The maximum nesting depth of pointers in an archived error. It is the same as for messages.
 const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
-/// An error of a service's own, which its callers get back as what it was.
+/// A service's own error type, which callers receive as a typed value.
 ///
-/// A handler returns it with `?` or `.into()`: it becomes a [`Status`] with [`Code::AppError`],
-/// whose message is what the error prints. The caller asks the status for it with
+/// A handler returns it with `?` or `.into()`. It becomes a [`Status`] with [`Code::AppError`],
+/// whose message is the error's `Display` text. The caller recovers the value with
 /// [`Status::app_error`].
 ///
 /// ```
@@ -62,9 +64,9 @@ const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 /// assert_eq!(status.app_error(), Some(BankError::Overdrawn { missing: 5 }));
 /// ```
 ///
-/// It travels as a header of the failed answer, so it has to fit the headers that the caller takes
-/// ([`Config::headers_len_max`](crate::rpc::Config::headers_len_max), 8 KiB by default): one that does
-/// not ends the call as [`Code::TooLarge`]. Put long data in a reply, not in an error.
+/// The error travels in a header of the failed response, so it must fit the caller's
+/// [`Config::headers_len_max`](crate::rpc::Config::headers_len_max), 8 KiB by default. A larger
+/// error ends the call as [`Code::TooLarge`]. Put long data in a reply, not in an error.
 pub trait AppError:
     fmt::Display
     + Sized
@@ -73,22 +75,24 @@ pub trait AppError:
                       + Deserialize<Self, HighDeserializer<Error>>,
     > + for<'a> Serialize<HighSerializer<AlignedVec, ArenaHandle<'a>, Error>>
 {
-    /// Its name on the wire, at most 249 bytes: never taken from the type, which may move. An error
-    /// whose layout changes needs another one if size and alignment of its archive stay the same.
+    /// The error's name on the wire, at most 249 bytes. It is explicit, so that the Rust type can
+    /// be moved or renamed. Choose a new name if the layout changes while the archived size and
+    /// alignment stay the same.
     const NAME: &'static str;
 
-    /// Its deep layout: `Some(TypeLayout::of::<Self>())` for a type that derives
-    /// [`Layout`](crate::layout::Layout). Where both ends have one and they differ,
+    /// The error's deep layout: `Some(TypeLayout::of::<Self>())` for a type that derives
+    /// [`Layout`](crate::layout::Layout). If both ends have a layout and they differ,
     /// [`Status::app_error`] returns `None`. Default: none.
     const LAYOUT: Option<TypeLayout> = None;
 
-    /// The hash of [`AppError::LAYOUT`]. `#[message]` replaces this with one that keeps the result.
+    /// Returns the hash of [`AppError::LAYOUT`]. `#[message]` overrides this to cache the result.
     #[doc(hidden)]
     fn layout_hash() -> Option<LayoutHash> {
         Self::LAYOUT.map(TypeLayout::hash)
     }
 
-    /// Why the value was not encoded. `#[message]` replaces this with one that names the field.
+    /// Returns text that explains why encoding failed. `#[message]` overrides this to name the
+    /// field.
     #[doc(hidden)]
     fn __explain(&self, error: &Error) -> String {
         error.to_string()
@@ -123,9 +127,8 @@ impl<E: AppError> From<E> for Status {
 }
 
 impl Status {
-    /// The handler's own error, if this is one of type `E`: of its name, with its layout, and
-    /// valid. A handler that returns a failure of a call of its own returns the error in it as
-    /// well.
+    /// Returns the handler's error, if this status carries a valid one with the name and layout of
+    /// `E`. A handler that returns the status of a failed nested call forwards its error too.
     pub fn app_error<E: AppError>(&self) -> Option<E> {
         let (known, bytes) = self.headers().get(&key::<E>())?.split_first_chunk::<4>()?;
         let deep = self.headers().get(PREFIX).and_then(LayoutHash::from_bytes);
@@ -142,8 +145,8 @@ impl Status {
         deserialize::<E, Error>(archived).ok()
     }
 
-    /// Adds the handler's own errors in this status to `headers`, beside which it is about to
-    /// travel; other headers of a status came with it and end here.
+    /// Copies the headers that carry this status's application errors to `headers`, which will be
+    /// sent with it. The status's other headers are not forwarded.
     ///
     /// # Errors
     /// [`HeadersError`] if they do not fit.
@@ -157,8 +160,8 @@ fn key<E: AppError>() -> String {
     format!("{PREFIX}{}", E::NAME)
 }
 
-/// A hash of the archive's size and alignment, and of rkyv's format in this build, so that another
-/// layout is no error of this type instead of a wrong one.
+/// Returns a hash of the archived size and alignment of `E`, and of this build's rkyv format. An
+/// error with another hash is ignored instead of being misread.
 fn layout<E: AppError>() -> u32 {
     let parts = [
         size_of::<E::Archived>(),

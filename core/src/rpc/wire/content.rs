@@ -1,5 +1,4 @@
-//! [`Content`]: the body of a message on its way out, with what is attached to it
-//! (`docs/protocol.md` §5.3.5).
+//! [`Content`]: the body and the attachments of an outgoing message (`docs/protocol.md` §5.3.5).
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -10,26 +9,29 @@ use crate::rpc::types::config::{ATTACHMENTS_MAX, COPY_LEN_MAX};
 use crate::rpc::types::sizes::padded;
 use crate::rpc::types::trash::Trash;
 
-/// Bytes of an encoded table of attachments at most: count, and a length for the body and each of
-/// them.
+/// The maximum bytes of an encoded attachment table: a count, and one length each for the body and
+/// the attachments.
 pub(crate) const TABLE_LEN_MAX: usize = 1 + 4 * (1 + ATTACHMENTS_MAX);
 
-/// The body proper, then the attachments. What has been taken is gone.
+/// The unsent bytes of a message: its body, then its attachments. `take` consumes them from the
+/// front.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     parts: SmallVec<[Bytes; 1]>,
-    /// The part that is next.
+    /// The index of the part to send next.
     at: usize,
 }
 
-/// Bytes of a frame's body with these parts.
+/// Returns the length of a frame body made of `body_len` bytes and `attachments`, including the
+/// padding between them.
 pub(crate) fn content_len(body_len: usize, attachments: &[Bytes]) -> usize {
     attachments.iter().fold(body_len, |len, attachment| padded(len) + attachment.len())
 }
 
 impl Content {
-    /// The parts as they will be taken. An empty one has nothing to be taken, so that its owner
-    /// would be dropped here in the end: it goes to `trash` at once.
+    /// Collects `body` and `attachments` for sending. Empty parts are replaced with `Bytes::new()`:
+    /// `take` would never move them to `trash`, so their owner would be dropped under the driver's
+    /// lock.
     pub(crate) fn new(body: Body<'_>, attachments: &[Bytes], trash: &mut Trash) -> Self {
         let mut parts = SmallVec::with_capacity(1 + attachments.len());
         if body.is_empty() {
@@ -43,12 +45,13 @@ impl Content {
         Self { parts, at: 0 }
     }
 
-    /// Bytes of it, all parts but the last padded.
+    /// Returns the remaining bytes, with every part but the last padded.
     pub(crate) fn len(&self) -> usize {
         content_len(self.parts[0].len(), &self.parts[1..])
     }
 
-    /// The table of attachments, in `table`; empty if there are none. Nothing has been taken yet.
+    /// Encodes the attachment count and the length of each part into `table`, and returns the used
+    /// prefix. That is empty without attachments. Call it before `take`.
     pub(crate) fn encode_table<'a>(&self, table: &'a mut [u8; TABLE_LEN_MAX]) -> &'a [u8] {
         debug_assert!(
             self.at == 0 && self.parts.len() <= 1 + ATTACHMENTS_MAX,
@@ -66,8 +69,8 @@ impl Content {
         &table[..1 + 4 * self.parts.len()]
     }
 
-    /// Moves the next `len` bytes, a multiple of 16 of the padded whole, to the end of `out`. What
-    /// is copied on the way goes to `trash`.
+    /// Moves the next `len` bytes, including padding, to the end of `out`. `len` must be a multiple
+    /// of 16. Small pieces are copied, and their originals go to `trash`.
     pub(crate) fn take(&mut self, len: usize, out: &mut Transmit, trash: &mut Trash) {
         debug_assert!(len.is_multiple_of(16), "pieces keep the alignment");
         let mut left = len;
@@ -91,7 +94,7 @@ impl Content {
         debug_assert_eq!(left, 0, "no more is taken than there is");
     }
 
-    /// What is left of it is not sent.
+    /// Moves the unsent parts to `trash`, which the driver drops outside its locks.
     pub(crate) fn discard(self, trash: &mut Trash) {
         trash.extend(self.parts);
     }

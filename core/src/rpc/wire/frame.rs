@@ -13,14 +13,14 @@ use crate::rpc::types::sizes::{LANES, padded};
 use crate::rpc::types::status::{Code, Status};
 use crate::wire::Reader;
 
-/// Bytes of the extension's fixed fields: stamp and timeout. One unit, so frames without headers
-/// carry no padding here.
+/// Bytes of the extension's fixed fields: timestamp and timeout. They fill one 16-byte unit, so an
+/// extension without headers needs no padding.
 pub(crate) const EXTENSION_FIXED_LEN: usize = 16;
 
-/// The timeout that means none.
+/// The value of the timeout field that means "no deadline".
 pub(crate) const NO_TIMEOUT: u64 = u64::MAX;
 
-/// What a frame is (§5.2.2).
+/// The type of a frame (§5.2.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Request,
@@ -78,31 +78,32 @@ impl Kind {
         }
     }
 
-    /// Whether it is a message, and has the extension of §5.3.
+    /// Returns whether frames of this kind carry a message, and so have an extension (§5.3).
     pub(crate) const fn has_extension(self) -> bool {
         matches!(self, Self::Request | Self::OneWay | Self::Response | Self::Data)
     }
 }
 
-/// Of a `Response`: no handler has run or will (§5.2.4).
+/// The `Response` flag that says that no handler has run or will run (§5.2.4).
 pub(crate) const FLAG_NEVER_RAN: u8 = 0x01;
-/// Of a `Request`: the caller will send chunks.
+/// The `Request` flag that says that the caller will send chunks.
 pub(crate) const FLAG_STREAMS_IN: u8 = 0x01;
-/// Of a `Request`: the other side may send chunks.
+/// The `Request` flag that says that the handler may send chunks.
 pub(crate) const FLAG_STREAMS_OUT: u8 = 0x02;
-/// Of a `Data`: the end of this half.
+/// The `Data` flag that ends the sender's half of the stream.
 pub(crate) const FLAG_END: u8 = 0x01;
-/// Of a `Data` or `Credit`: the call is one of the receiver's.
+/// The `Data` or `Credit` flag that says that the frame's receiver made the call.
 pub(crate) const FLAG_FROM_CALLEE: u8 = 0x02;
-/// Of a `Fragment`: no more of the message comes.
+/// The `Fragment` flag that aborts the partly sent message on its lane.
 pub(crate) const FLAG_ABORT: u8 = 0x01;
-/// Of a message: it comes in fragments (§5.10).
+/// The message flag that says that the body follows in `Fragment` frames (§5.10).
 pub(crate) const FLAG_MORE: u8 = 0x10;
-/// Of an unknown kind: do not skip (§5.2.3).
+/// The flag that makes a receiver close the connection, instead of skipping the frame, if it does
+/// not know the kind (§5.2.3).
 pub(crate) const FLAG_ESSENTIAL: u8 = 0x80;
 
 impl Shape {
-    /// As a `Request` says it (`docs/protocol.md` §5.2.4).
+    /// Returns the flags that encode this shape in a `Request` frame (`docs/protocol.md` §5.2.4).
     pub(crate) const fn flags(self) -> u8 {
         (if self.streams_in { FLAG_STREAMS_IN } else { 0 })
             | if self.streams_out { FLAG_STREAMS_OUT } else { 0 }
@@ -118,12 +119,12 @@ impl Shape {
 
 const LANE_SHIFT: u32 = 5;
 
-/// The flags that name a lane.
+/// Returns the flag bits that encode `lane`.
 pub(crate) const fn lane_flags(lane: u8) -> u8 {
     lane << LANE_SHIFT
 }
 
-/// The 16 bytes before each extension and body (§5.2.1).
+/// The 16-byte header that starts every frame (§5.2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) body_len: u32,
@@ -138,7 +139,7 @@ pub(crate) struct FrameHeader {
 impl FrameHeader {
     pub(crate) const LEN: usize = 16;
 
-    /// A header of this kind and call, everything else zero.
+    /// Returns a header with this kind and call id, and all other fields zero.
     pub(crate) const fn new(kind: Kind, call: u32) -> Self {
         Self { body_len: 0, call, kind, flags: 0, method: 0, extension_len: 0, code: 0 }
     }
@@ -151,8 +152,8 @@ impl FrameHeader {
         out
     }
 
-    /// The header as two little-endian words. Put together in registers: bytes that are stored one
-    /// by one and then copied as one block make the processor wait.
+    /// Returns the encoded header as two little-endian words. They are built in registers, because
+    /// storing single bytes and then copying them as a block stalls the processor.
     #[inline(always)]
     pub(crate) fn words(self) -> [u64; 2] {
         let front = u64::from(self.body_len) | u64::from(self.call) << 32;
@@ -161,7 +162,7 @@ impl FrameHeader {
         [front, kinds | u64::from(self.extension_len) << 32 | u64::from(self.code) << 48]
     }
 
-    /// Total: any 16 bytes are a header.
+    /// Decodes a header. This cannot fail: any 16 bytes are a header.
     pub(crate) const fn decode(b: &[u8; Self::LEN]) -> Self {
         Self {
             body_len: u32::from_le_bytes([b[0], b[1], b[2], b[3]]),
@@ -174,8 +175,8 @@ impl FrameHeader {
         }
     }
 
-    /// The kind of an encoded request or successful answer that has no flags and only the fixed
-    /// part of an extension. One comparison tests all of that.
+    /// Returns the frame's kind if it is a request or a successful response, without flags and with
+    /// only the fixed part of an extension. One masked comparison per kind tests all of that.
     #[inline(always)]
     pub(crate) fn plain_kind(encoded: &[u8; Self::LEN]) -> Option<Kind> {
         let back = u64::from_le_bytes(*encoded.last_chunk()?);
@@ -184,7 +185,7 @@ impl FrameHeader {
             let any = Self { method: u16::MAX, code: any_code, ..Self::new(Kind::Unknown(0), 0) };
             back & !any.words()[1] == Self { extension_len, ..Self::new(kind, 0) }.words()[1]
         };
-        // The code of a request is its depth.
+        // A request's code field holds its nesting depth, so any value is accepted.
         if is(Kind::Request, u16::MAX) {
             Some(Kind::Request)
         } else {
@@ -192,24 +193,24 @@ impl FrameHeader {
         }
     }
 
-    /// Whether its body comes in fragments.
+    /// Returns whether this frame opens a message whose body follows in fragments.
     pub(crate) const fn is_fragmented(self) -> bool {
         self.flags & FLAG_MORE != 0
             && matches!(self.kind, Kind::Request | Kind::OneWay | Kind::Response | Kind::Data)
     }
 
-    /// The lane it is on.
+    /// Returns the lane, 0 to 3, of a fragment or a fragmented message.
     pub(crate) const fn lane(self) -> usize {
         (self.flags >> LANE_SHIFT) as usize % LANES as usize
     }
 
-    /// Bytes of extension and its padding.
+    /// Returns the extension's length in bytes, including padding.
     pub(crate) const fn extension_padded(self) -> usize {
         padded(self.extension_len as usize)
     }
 
-    /// Bytes of body and its padding. Lengths near 4 GiB do not wrap on 32-bit hosts: they
-    /// saturate, and are refused as longer than can be skipped.
+    /// Returns the body's length in bytes, including padding. On 32-bit hosts, lengths near 4 GiB
+    /// saturate instead of wrapping, and are then refused as too long to skip.
     pub(crate) const fn body_padded(self) -> usize {
         match (self.body_len as usize).checked_next_multiple_of(ALIGN) {
             Some(len) => len,
@@ -218,24 +219,24 @@ impl FrameHeader {
     }
 }
 
-/// The extension of a frame that opens or answers a call (§5.3.1).
+/// The decoded metadata between a message frame's header and its body (§5.3.1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extension {
     pub(crate) stamp: Timestamp,
-    /// Microseconds left.
+    /// Microseconds until the deadline.
     pub(crate) timeout: Option<u64>,
     pub(crate) headers: Headers,
-    /// Lengths of the body proper and of each attachment; empty without attachments.
+    /// The byte lengths of the message body and of each attachment; empty without attachments.
     pub(crate) parts: Vec<u32>,
-    /// The largest chunk that a call declares; 0 if it says nothing.
+    /// The largest chunk that a streaming request declares, in bytes; 0 if absent.
     pub(crate) chunk_len_max: u32,
-    /// The number of a one-way message in its channel; 0 if it says nothing.
+    /// The sequence number of a one-way message in its channel; 0 if absent.
     pub(crate) number: u64,
 }
 
 impl Extension {
-    /// The extension in `bytes`, or `None` if its header block or its attachments are none. Missing
-    /// fields are absent, what follows is skipped.
+    /// Decodes an extension. Returns `None` if its header block or attachment table is malformed.
+    /// Missing fields get their defaults, and trailing bytes are ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(bytes);
         let stamp = Timestamp::from_raw(rest.u64().unwrap_or(0));
@@ -250,12 +251,12 @@ impl Extension {
         Some(Self { stamp, timeout, headers, parts, chunk_len_max, number })
     }
 
-    /// The extension of a `Data` (§5.3.6).
+    /// Decodes the extension of a `Data` frame, which has only an attachment table (§5.3.6).
     pub(crate) fn decode_data(bytes: &[u8]) -> Option<Self> {
         Some(Self { parts: decode_parts(&mut Reader::new(bytes))?, ..Self::default() })
     }
 
-    /// Bytes of an extension with these headers.
+    /// Returns the unpadded bytes of an extension that has the fixed fields and `headers`.
     pub(crate) fn len_with(headers: &Headers) -> usize {
         if headers.is_empty() {
             EXTENSION_FIXED_LEN
@@ -265,7 +266,8 @@ impl Extension {
     }
 }
 
-/// Lengths of the parts of a body, or `None` if they are more than there may be (§5.3.5).
+/// Reads an attachment table, and returns the lengths of the body and of each attachment. Returns
+/// `None` if it is truncated or lists too many attachments (§5.3.5).
 fn decode_parts(rest: &mut Reader<'_>) -> Option<Vec<u32>> {
     let count = usize::from(rest.u8().unwrap_or(0));
     if count == 0 {
@@ -277,7 +279,8 @@ fn decode_parts(rest: &mut Reader<'_>) -> Option<Vec<u32>> {
     (0..=count).map(|_| rest.u32()).collect()
 }
 
-/// The body proper and the attachments in a frame's body, or `None` if `parts` do not add up to it.
+/// Splits a frame's body into the message body and its attachments. Returns `None` if the lengths
+/// in `parts` do not add up to it.
 pub(crate) fn split(body: Bytes, parts: &[u32]) -> Option<(Bytes, Vec<Bytes>)> {
     if parts.is_empty() {
         return Some((body, Vec::new()));
@@ -298,8 +301,8 @@ pub(crate) fn split(body: Bytes, parts: &[u32]) -> Option<(Bytes, Vec<Bytes>)> {
     rest.is_empty().then(|| (pieces.remove(0), attachments))
 }
 
-/// Bytes of the header block that an extension announces, without decoding it: what the limit is
-/// about.
+/// Returns the length of the header block in an encoded extension, so that the limit can be checked
+/// before decoding.
 pub(crate) fn headers_len(extension: &[u8]) -> usize {
     match extension.get(EXTENSION_FIXED_LEN..EXTENSION_FIXED_LEN + 2) {
         Some(len) => usize::from(u16::from_le_bytes([len[0], len[1]])),
@@ -307,16 +310,16 @@ pub(crate) fn headers_len(extension: &[u8]) -> usize {
     }
 }
 
-/// The header of an answer that says how a call failed.
+/// Returns the header of the `Response` frame that fails `call` with `status`.
 pub(crate) fn failed(call: u32, status: &Status) -> FrameHeader {
-    // 0 is success and no code: one that claims it is kept a failure.
+    // On the wire 0 means success, so a failure with code 0 is sent as `Internal`.
     let code = if status.code.get() == 0 { Code::Internal.get() } else { status.code.get() };
     let flags = if status.may_have_run() { 0 } else { FLAG_NEVER_RAN };
     FrameHeader { code, flags, ..FrameHeader::new(Kind::Response, call) }
 }
 
-/// A timeout as it travels: whole microseconds, rounded down, so that it only shrinks (§5.3.4).
-/// More than the field holds is the largest that is not "none".
+/// Converts a timeout to its wire form: microseconds, rounded down so that it never grows (§5.3.4).
+/// The result saturates just below `NO_TIMEOUT`.
 pub(crate) fn micros(timeout: Duration) -> u64 {
     let whole = timeout.as_secs().saturating_mul(1_000_000);
     whole.saturating_add(timeout.subsec_micros().into()).min(u64::MAX - 1)

@@ -1,5 +1,5 @@
-//! The hello: who speaks, in which cluster, which versions, within which limits (`docs/protocol.md`
-//! §5.1).
+//! The hello, the first message on a connection: the sender's identity, cluster, versions and
+//! limits (`docs/protocol.md` §5.1).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,13 +12,15 @@ use crate::rpc::types::sizes::padded;
 use crate::rpc::types::status::clip;
 use crate::wire::Reader;
 
-/// What every stream begins with. It never changes.
+/// The first eight bytes of every hello. They never change.
 pub const MAGIC: [u8; 8] = *b"\xc7hinwag\n";
 
-/// How this build archives messages: bit 0 big endian, bits 1-2 the relative pointer's width (0: 16
-/// bits, 1: 32, 2: 64), bit 3 unaligned primitives, bits 4-7 rkyv's format generation, 8 for 0.8
-/// (§5.1). rkyv's format features are unified over the user's build, so this can only be found out,
-/// not chosen.
+/// Returns the byte that describes this build's rkyv format (§5.1): bit 0 big endian, bits 1-2 the
+/// relative pointer's width (0: 16 bits, 1: 32, 2: 64), bit 3 unaligned primitives, bits 4-7 rkyv's
+/// format generation, 8 for 0.8.
+///
+/// Cargo unifies rkyv's format features across the user's build, so chinwag can only detect the
+/// format, not choose it.
 pub fn archive_format() -> u8 {
     let pointer = match size_of::<rkyv::primitive::FixedUsize>() {
         2 => 0,
@@ -34,43 +36,44 @@ pub fn archive_format() -> u8 {
 /// The identity that this side presents to its peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The cluster's name; its [`Fence`] is derived. At most 255 bytes travel; the fence covers
-    /// all.
+    /// The cluster's name, from which its [`Fence`] is derived. Only the first 255 bytes are sent,
+    /// but the fence covers the whole name.
     pub cluster: String,
     /// The id of this node.
     pub id: NodeId,
-    /// This run of it.
+    /// The start time of this run (process lifetime) of the node.
     pub epoch: Epoch,
-    /// Where others reach it. A guest is not reached.
+    /// The address that this node advertises to others. A guest is never dialled.
     pub addr: SocketAddr,
-    /// Whether it is a guest: it calls members and is none (§5.15.1).
+    /// Whether this side is a guest: it calls members without being one (§5.15.1).
     pub is_guest: bool,
 }
 
-/// What the peer's hello said, and what was agreed.
+/// The identity and limits from the peer's hello, and the negotiated protocol version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerHello {
     /// The id of the peer.
     pub id: NodeId,
     /// The epoch of the peer's run.
     pub epoch: Epoch,
-    /// Where it says it is reached.
+    /// The address that the peer advertises.
     pub addr: SocketAddr,
-    /// Whether it is a guest, and no member (§5.15).
+    /// Whether the peer is a guest: it calls members without being one (§5.15).
     pub is_guest: bool,
-    /// The version agreed on.
+    /// The negotiated protocol version.
     pub version: u8,
-    /// Calls it accepts at once.
+    /// The number of concurrent calls that the peer accepts.
     pub in_flight_max: u32,
-    /// Bytes of a message it accepts.
+    /// Bytes of the largest message body that the peer accepts.
     pub message_len_max: u32,
-    /// Bytes of headers it accepts.
+    /// Bytes of the largest header block that the peer accepts.
     pub headers_len_max: u32,
-    /// Methods it lets this side name.
+    /// The number of distinct methods that this side may use on the connection.
     pub methods_max: u16,
-    /// Bytes of large responses it takes before any are taken from it (`docs/protocol.md` §5.12.7).
+    /// Bytes of large responses that may be sent to the peer before it grants more credit
+    /// (`docs/protocol.md` §5.12.7).
     pub response_window: u32,
-    /// Bytes of large requests that it holds (`docs/protocol.md` §5.12.3).
+    /// Bytes of large requests that the peer will hold for this side (`docs/protocol.md` §5.12.3).
     pub request_budget: u32,
 }
 
@@ -78,37 +81,38 @@ pub struct PeerHello {
 const PREFIX_LEN: usize = ALIGN;
 /// Bytes of the payload's fixed part, which never changes (§5.1.2).
 const FIXED_LEN: usize = 80;
-/// The flag of a guest's hello.
+/// The hello flag of a guest, which calls members without being one.
 const IS_GUEST: u32 = 1;
-/// The flag of a side that offers reports of its room (§5.12.11).
+/// The hello flag that offers capacity reports, sent as `Room` frames (§5.12.11).
 const REPORTS_ROOM: u32 = 2;
-/// The flag of a side that offers channels (§5.6). Its nonce follows the cluster's name.
+/// The hello flag that offers channels for one-way messages (§5.6). The node's nonce then follows
+/// the cluster's name.
 const HAS_CHANNELS: u32 = 4;
 
-/// What a hello says that offers reports.
+/// The extra fields of a hello that offers capacity reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
-    /// Its `stream_reserve_max`.
+    /// The sender's `stream_reserve_max`, in bytes.
     pub(crate) reserve_max: u32,
-    /// The random number of its node, if it also offers channels.
+    /// The random number that identifies the sender's node, if the hello also offers channels.
     pub(crate) nonce: Option<u64>,
 }
 
-/// A hello that was accepted.
+/// The result of accepting the peer's hello.
 pub(crate) struct Accepted {
     pub(crate) peer: PeerHello,
     pub(crate) offer: Option<Offer>,
-    /// Bytes that it took.
+    /// The hello's length on the wire, in bytes.
     pub(crate) len: usize,
 }
 
 impl Hello {
-    /// The hello as it travels, with what `config` adds to it.
+    /// Encodes the hello with the versions and limits from `config`, and no offer of reports.
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
         self.encode_with(config, None)
     }
 
-    /// The same, with an offer of reports if there is one.
+    /// Encodes the hello with the versions and limits from `config`, and with `offer` if given.
     pub(crate) fn encode_with(&self, config: &Config, offer: Option<Offer>) -> Vec<u8> {
         let name = clip(&self.cluster, NAME_LEN_MAX);
         let ip = match self.addr.ip() {
@@ -153,10 +157,11 @@ impl Hello {
         out
     }
 
-    /// Reads the peer's hello at the front of `bytes`: `None` while more is needed.
+    /// Parses and validates the peer's hello at the front of `bytes`. Returns `None` if it is
+    /// incomplete.
     ///
     /// # Errors
-    /// Why the connection must end (§5.1.3, §5.1.4).
+    /// The reason why the connection must end (§5.1.3, §5.1.4).
     pub(crate) fn accept(
         &self,
         config: &Config,
@@ -206,7 +211,7 @@ impl Hello {
     }
 }
 
-/// A hello's payload, read and not yet judged.
+/// The decoded payload of a hello, before it is validated.
 struct Payload {
     /// The lowest and the highest version that the peer speaks.
     versions: (u8, u8),
@@ -214,10 +219,10 @@ struct Payload {
     fence: Fence,
     epoch: u64,
     cluster: String,
-    /// Whether release f4f2c7d wrote it, which also calls its format version 1.
+    /// Whether the hello comes from the incompatible release f4f2c7d, which also claims version 1.
     is_too_old: bool,
     offer: Option<Offer>,
-    /// What it says of the peer. No version is agreed on yet.
+    /// The peer's identity and limits. Its `version` is 0, because none is negotiated yet.
     peer: PeerHello,
 }
 
@@ -229,7 +234,7 @@ impl Payload {
         let fence = Fence::from_raw(r.u64()?);
         let (id, epoch) = (NodeId::new(r.u64()?), r.u64()?);
         let ip = Ipv6Addr::from(r.array::<16>()?).to_canonical();
-        // In the order of the wire.
+        // The fields below are read in wire order.
         let flags;
         let peer = PeerHello {
             id,
@@ -238,7 +243,7 @@ impl Payload {
             version: 0,
             methods_max,
             in_flight_max: r.u32()?,
-            // Nobody reads a longer one (§5.7.2), whatever it says.
+            // No receiver accepts a longer message (§5.7.2), whatever its hello claims.
             message_len_max: r.u32()?.min(MESSAGE_LEN_CEILING),
             headers_len_max: r.u32()?,
             response_window: r.u32()?,

@@ -1,4 +1,4 @@
-//! [`Limits`]: what a message may be that is sent to the peer (`docs/protocol.md` §5.7.1).
+//! [`Limits`]: the size limits on messages sent to the peer (`docs/protocol.md` §5.7.1).
 
 use alloc::format;
 use alloc::string::String;
@@ -16,7 +16,8 @@ use crate::rpc::types::request::Request;
 use crate::rpc::types::sizes::chunk_len_max;
 use crate::rpc::types::status::{Code, Status};
 
-/// What the peer accepts; before its hello, what this side would.
+/// The largest body and header block that the peer accepts, in bytes. Until its hello arrives, this
+/// side's own limits stand in.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     message_len_max: u32,
@@ -34,14 +35,15 @@ impl Limits {
         Self { message_len_max, headers_len_max }
     }
 
-    /// Whether a message is accepted that has `len` bytes with its attachments.
+    /// Returns whether a message is within the limits. `len` is its body length including
+    /// attachments.
     pub(crate) fn accept(self, len: usize, attachments: &[Bytes], headers: &Headers) -> bool {
         attachments.len() <= ATTACHMENTS_MAX
             && !exceeds(len, self.message_len_max)
             && !exceeds(headers.encoded_len(), self.headers_len_max)
     }
 
-    /// What is wrong with a request, or a one-way message, if anything is.
+    /// Checks the names and sizes of a request or one-way message, and returns the first violation.
     pub(crate) fn check(self, request: &Request<'_>) -> Result<(), RequestError> {
         let len = content_len(request.body.len(), request.attachments);
         let headers_len = request.headers.encoded_len();
@@ -61,7 +63,7 @@ impl Limits {
         }
     }
 
-    /// Returns why a message that has arrived with this header is too large.
+    /// Returns the error text for a received message with this header that exceeds the limits.
     pub(crate) fn exceeded_by(self, header: FrameHeader) -> String {
         let (len, Self { message_len_max, headers_len_max }) = (header.body_len, self);
         if len > message_len_max {
@@ -71,7 +73,7 @@ impl Limits {
         }
     }
 
-    /// The status that the caller gets in place of an answer of so many bytes.
+    /// Returns the status to send in place of a response of `len` bytes that failed with `why`.
     pub(crate) fn refused(self, why: RespondError, len: usize, headers: &Headers) -> Status {
         match why {
             RespondError::Full => Status::new(
@@ -93,7 +95,7 @@ impl Limits {
     }
 }
 
-/// Whether `len` is beyond a limit of the wire.
+/// Returns whether `len` is greater than `len_max`.
 pub(crate) fn exceeds(len: usize, len_max: u32) -> bool {
     u32::try_from(len).map_or(true, |len| len > len_max)
 }

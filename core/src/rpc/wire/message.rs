@@ -1,4 +1,4 @@
-//! [`Message`]: a message that waits to be encoded.
+//! [`Message`]: an outgoing message that is queued and not encoded yet.
 
 use super::content::Content;
 use super::frame::{FrameHeader, Kind};
@@ -7,7 +7,7 @@ use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::headers::Headers;
 use crate::time::Instant;
 
-/// A message that waits.
+/// An outgoing message that owns its data and is not encoded yet.
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) header: FrameHeader,
@@ -15,19 +15,19 @@ pub(crate) struct Message {
     pub(crate) deadline: Option<Instant>,
     pub(crate) headers: Headers,
     pub(crate) content: Content,
-    /// Of a request whose call streams: its largest chunk, 0 if it says nothing.
+    /// The largest chunk that a streaming request declares, in bytes; otherwise 0.
     pub(crate) chunk_len_max: u32,
-    /// Of a one-way message whose header says so: its number in its channel.
+    /// The sequence number of a one-way message in its channel. Used only with `FLAG_NUMBERED`.
     pub(crate) number: u64,
 }
 
 impl Message {
-    /// Bytes of its body and its header.
+    /// Returns the bytes of the frame header, the body and the attachments.
     pub(crate) fn len(&self) -> usize {
         self.content.len() + FrameHeader::LEN
     }
 
-    /// Whether it is an answer that counts in their window (§5.12.7).
+    /// Returns whether this is a response over 8 KiB, which needs credit from the peer (§5.12.7).
     pub(crate) fn takes_credit(&self) -> bool {
         self.header.kind == Kind::Response && self.content.len() > COPY_LEN_MAX
     }

@@ -1,5 +1,5 @@
-//! Method names once per connection and direction (`docs/protocol.md` §5.2.5): no string travels on
-//! a hot call.
+//! Maps methods to numeric ids. A method's names are sent once per connection and direction, so
+//! later calls carry no strings (`docs/protocol.md` §5.2.5).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::rpc::types::fingerprint::{Fingerprint, LayoutHashes};
 use crate::rpc::types::request::Request;
 use crate::wire::Reader;
 
-/// A method as both ends know it.
+/// A method's names and fingerprint, as an `Intern` frame defines them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Method {
     pub(crate) service: Box<str>,
@@ -31,7 +31,7 @@ impl Method {
             && *self.service == *name.service
     }
 
-    /// The body of an `Intern` frame.
+    /// Appends the body of the `Intern` frame that defines this method to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.fingerprint.get().to_le_bytes());
         for name in [&self.service, &self.method] {
@@ -41,7 +41,7 @@ impl Method {
         self.fingerprint.layouts().encode(out);
     }
 
-    /// The method in an `Intern` frame's body.
+    /// Decodes the body of an `Intern` frame. Returns `None` if it is malformed.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(body);
         let fingerprint = Fingerprint::new(rest.u64()?);
@@ -56,37 +56,38 @@ impl Method {
     }
 }
 
-/// A method that the peer has named.
+/// The identity of a method: its service, its name and its fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MethodName<'a> {
     /// The name of the service.
     pub service: &'a str,
     /// The name of the method.
     pub method: &'a str,
-    /// The layout the peer compiled with.
+    /// The hash of the message types that the caller was compiled with.
     pub fingerprint: Fingerprint,
 }
 
-/// Whether names may travel.
+/// Returns whether both names have 1 to 255 bytes.
 pub(crate) fn are_names_valid(service: &str, method: &str) -> bool {
     (1..=NAME_LEN_MAX).contains(&service.len()) && (1..=NAME_LEN_MAX).contains(&method.len())
 }
 
-/// The methods that the two sides have named to each other.
+/// The method ids that each side has defined on this connection.
 #[derive(Debug, Default)]
 pub(crate) struct Methods {
-    /// Those that this side has named, by their ids.
+    /// The methods that this side has defined, indexed by id.
     ours: Vec<Method>,
     index: HashTable<u16>,
-    /// The last one asked for: callers in a loop ask for the same.
+    /// The id of the last method looked up. It is checked first, because calls often repeat a
+    /// method.
     last: u16,
-    /// Those that the peer has named, by their ids.
+    /// The methods that the peer has defined, indexed by id.
     theirs: Vec<Method>,
 }
 
 impl Methods {
-    /// The id of a request's method. One that is new is defined to the peer, which lets this side
-    /// name `max` of them.
+    /// Returns the id of the request's method. For a new method, assigns an id and queues an
+    /// `Intern` frame. Fails if that would exceed the peer's limit of `max` methods.
     pub(crate) fn id_of(
         &mut self,
         request: &Request<'_>,
@@ -112,13 +113,14 @@ impl Methods {
         Ok(id)
     }
 
-    /// Whether [`Methods::id_of`] would succeed.
+    /// Returns whether [`Methods::id_of`] would succeed: the method has an id, or fewer than `max`
+    /// are defined.
     #[inline]
     pub(crate) fn can_name(&mut self, name: &MethodName<'_>, max: u16) -> bool {
         self.ours.len() < usize::from(max) || self.known_id(name).is_some()
     }
 
-    /// The id of a method that this side has named.
+    /// Returns the method's id, if this side has already defined it.
     #[inline(always)]
     pub(crate) fn known_id(&mut self, name: &MethodName<'_>) -> Option<u16> {
         let is_last = self.ours.get(usize::from(self.last)).is_some_and(|last| last.is(name));
@@ -131,7 +133,8 @@ impl Methods {
         Some(self.last)
     }
 
-    /// The peer defines a method, of which it may name `max`.
+    /// Records the method that the peer defines in an `Intern` frame. Fails if `id` is out of order
+    /// or not below `max`, or if `body` is malformed.
     pub(crate) fn define(&mut self, id: u16, body: &[u8], max: u16) -> Result<(), &'static str> {
         if usize::from(id) != self.theirs.len() || id >= max {
             return Err("method ids count up from 0, below the limit");
@@ -140,24 +143,24 @@ impl Methods {
         Ok(())
     }
 
-    /// Whether the peer has defined a method of this id.
+    /// Returns whether the peer has defined a method with this id.
     pub(crate) fn has(&self, id: u16) -> bool {
         usize::from(id) < self.theirs.len()
     }
 
-    /// The method that the peer has defined by this id.
+    /// Returns the method that the peer has defined with this id, without its layout hashes.
     pub(crate) fn name_of(&self, id: u16) -> Option<MethodName<'_>> {
         let Method { service, method, fingerprint } = self.theirs.get(usize::from(id))?;
         Some(MethodName { service, method, fingerprint: Fingerprint::new(fingerprint.get()) })
     }
 
-    /// The deep layouts of that method.
+    /// Returns the layout hashes that the peer sent for the method `id`; none if it is undefined.
     pub(crate) fn layouts_of(&self, id: u16) -> LayoutHashes {
         self.theirs.get(usize::from(id)).map_or(LayoutHashes::NONE, |it| it.fingerprint.layouts())
     }
 }
 
-/// The local user picks the names, so nobody gains by making them collide.
+/// Hashes a method's names. The local user chooses them, so the hash need not resist attacks.
 fn hash(service: &str, method: &str) -> u64 {
     crate::rng::mix(fnv1a_from(fnv1a(service.as_bytes()), method.as_bytes()))
 }

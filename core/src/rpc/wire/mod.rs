@@ -1,4 +1,4 @@
-//! The bytes of a stream: the hello, frames, and the queue in which they wait to be written.
+//! The wire format of a connection (the hello and frames), and the queue of bytes to be written.
 
 pub(super) mod app_error;
 pub(super) mod content;

@@ -1,4 +1,4 @@
-//! The fields by which one-way messages are numbered and confirmed (`docs/protocol.md` §5.6).
+//! The wire types that number and acknowledge one-way messages (`docs/protocol.md` §5.6).
 
 use alloc::vec::Vec;
 
@@ -6,15 +6,17 @@ use crate::id::{Epoch, NodeId, fnv1a};
 use crate::rpc::types::status::Code;
 use crate::wire::Reader;
 
-/// Of a `OneWay`: it has a number, and its call id names a mailbox.
+/// The `OneWay` flag that says that the message has a sequence number, and that its call id field
+/// holds a mailbox id.
 pub(crate) const FLAG_NUMBERED: u8 = 0x01;
-/// Of a `OneWay`: its sender keeps no earlier message of the channel.
+/// The `OneWay` flag that says that the sender stores no earlier message of the channel, so the
+/// receiver may skip ahead to this one.
 pub(crate) const FLAG_OLDEST: u8 = 0x02;
 
 const RECEIPT_DROPPED: u16 = 0x01;
 const RECEIPT_MOVING: u16 = 0x02;
 
-/// The name of a mailbox on the wire. The sender chooses it.
+/// The wire id of a mailbox, the receiver's queue for one-way messages. The sender chooses it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MailboxId(pub(crate) u32);
 
@@ -22,53 +24,57 @@ impl MailboxId {
     /// The mailbox of all services that have none of their own.
     pub const SHARED: Self = Self(0);
 
-    /// Returns the service's own mailbox. Two names in two billion share one, which loses nothing.
+    /// Returns the id of the service's own mailbox, a hash of `name`. Two names collide with a
+    /// chance of one in two billion. They then share a mailbox, and no message is lost.
     pub const fn of_service(name: &str) -> Self {
         Self((fnv1a(name.as_bytes()) >> 32) as u32 | 1)
     }
 }
 
-/// The place of a message in its channel.
+/// The mailbox and sequence number that identify a one-way message in its channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Label {
     /// The mailbox that the message is for.
     pub mailbox: MailboxId,
-    /// The number of the message. Those of a channel rise by one.
+    /// The message's sequence number, which rises by one with each message of the channel.
     pub number: u64,
-    /// Whether the sender keeps no earlier message.
+    /// Whether this is the oldest message that the sender still stores.
     pub is_oldest: bool,
 }
 
-/// The identity of a sender, by which its receiver finds its record.
+/// The key under which a receiver stores its record of one sender's message numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     pub(crate) id: NodeId,
-    /// The random number of its hello, or its epoch if it has sent none.
+    /// The random number in the sender's hello, or the sender's epoch if the connection has no
+    /// channels.
     pub(crate) nonce: u64,
-    /// The run of the receiver that it addresses. Its channels to two runs share no numbers.
+    /// The epoch of the receiver's run (process lifetime). Channels to different runs are numbered
+    /// independently.
     pub(crate) to: Epoch,
 }
 
-/// The name of one record at a receiver. A record that is made again has another token.
+/// The id of a receiver's record of one sender. A record that was forgotten and created again has a
+/// new token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token(pub(crate) u64);
 
-/// The memory that a receiver has of the messages of one connection.
+/// Whether the receiver keeps a record of this sender's message numbers, and that record's token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
     Named(Token),
-    /// The receiver runs a release without channels, and cannot recognise a copy.
+    /// The receiver runs a release without channels, and cannot recognise duplicates.
     Absent,
 }
 
-/// A receiver's report on one channel. The default reports nothing.
+/// A receiver's cumulative acknowledgement for one channel. The default acknowledges nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Receipt {
-    /// All messages below this number have begun or were refused.
+    /// The number below which every message has started its handler or was refused.
     pub(crate) settled: u64,
-    /// The number after that of the last refused message.
+    /// One past the number of the last refused message.
     pub(crate) refused_end: u64,
-    /// All messages of the channel that were refused.
+    /// The total count of the channel's refused messages.
     pub(crate) refused_count: u64,
     /// The reason for the last refusal, if the receiver has given one.
     pub(crate) code: Option<Code>,
@@ -79,19 +85,22 @@ pub struct Receipt {
 impl Receipt {
     pub(crate) const LEN: usize = 32;
 
-    /// Adds that a message was not kept, and has to be sent again.
+    /// Returns the receipt with the flag that says that a message was dropped, and has to be
+    /// resent.
     #[must_use]
     pub const fn dropped(self) -> Self {
         Self { is_dropped: true, ..self }
     }
 
-    /// Adds that the next message waits behind other senders, whose handlers make progress.
+    /// Returns the receipt with the flag that says that the receiver makes progress, although this
+    /// channel's next message still waits behind other senders.
     #[must_use]
     pub const fn moving(self) -> Self {
         Self { is_moving: true, ..self }
     }
 
-    /// Keeps the later totals of the two, and the flags of both.
+    /// Merges `other` into this receipt. Keeps the totals of the one that has settled more, and the
+    /// flags of both.
     pub(crate) fn merge(&mut self, other: Self) {
         let is_dropped = self.is_dropped || other.is_dropped;
         let is_moving = self.is_moving || other.is_moving;

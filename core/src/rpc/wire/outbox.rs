@@ -1,7 +1,9 @@
-//! [`Outbox`]: what waits to be written, in order (`docs/protocol.md` §5.7.4, §5.7.5).
+//! [`Outbox`]: the ordered queue of encoded frames that wait to be written (`docs/protocol.md`
+//! §5.7.4, §5.7.5).
 //!
-//! Small frames are encoded back to back into one buffer, so that many leave with one write. A body
-//! above [`COPY_LEN_MAX`](crate::rpc::config::COPY_LEN_MAX) is written from where it lies.
+//! Small frames are encoded back to back into one buffer, so that one write sends many. A body
+//! above [`COPY_LEN_MAX`](crate::rpc::config::COPY_LEN_MAX) is written from its own buffer, without
+//! a copy.
 
 use super::content::{Content, TABLE_LEN_MAX};
 use super::frame::{
@@ -23,42 +25,48 @@ use crate::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: Transmit,
-    /// What users gave and has been copied, or will not be sent.
+    /// User buffers that were copied or will not be sent. The driver drops them outside its locks.
     pub(crate) trash: Trash,
-    /// Bytes ever queued and bytes that have left, as positions in the stream.
+    /// The total bytes ever queued. `left` is the total handed to the driver for writing. Both are
+    /// offsets in the outgoing byte stream.
     queued: u64,
     left: u64,
     frames: u64,
-    /// Frames queued since it was last empty.
+    /// The number of frames queued since the outbox was last empty.
     batch: u32,
-    /// Answers that the machine itself owes, and where in the stream the last pong begins.
+    /// The unsent bytes of automatic replies (refusals and pongs). `pong_at` is the stream offset
+    /// of the last pong.
     owed: Unsent,
     pong_at: Option<u64>,
     gossip: Unsent,
-    /// Nothing but keepalives has passed for a while: large buffers are given back as they come.
+    /// Whether only keepalives have passed lately. The queue's buffer is then freed whenever it
+    /// drains.
     is_resting: bool,
 }
 
-/// Bytes of some class that have not left, to within a factor of two and without a list of them:
-/// those queued before `mark` count until the stream has passed `mark`.
+/// An estimate, within a factor of two, of the unsent bytes of one class of frames. It needs no
+/// list of frames: bytes queued before the offset `mark` count until the stream has been sent up to
+/// `mark`.
 #[derive(Debug, Default)]
 struct Unsent {
     older: usize,
     newer: usize,
     mark: u64,
-    /// Where the last of them end.
+    /// The stream offset at which the last frame of this class ends.
     end: u64,
 }
 
 impl Unsent {
-    /// `len` bytes were queued, the last of which is before `queued`.
+    /// Counts `len` newly queued bytes that end at the stream offset `queued`. `left` is the offset
+    /// sent so far.
     fn add(&mut self, len: usize, queued: u64, left: u64) {
         self.len(queued, left);
         self.newer += len;
         self.end = queued;
     }
 
-    /// Bytes that have not left of a stream of which `left` of `queued` bytes have.
+    /// Returns the estimated unsent bytes of this class, given that `left` of the stream's `queued`
+    /// bytes have been sent.
     fn len(&mut self, queued: u64, left: u64) -> usize {
         if left >= self.end {
             (self.older, self.newer, self.mark) = (0, 0, queued);
@@ -70,13 +78,14 @@ impl Unsent {
 }
 
 impl Outbox {
-    /// Raw bytes, a multiple of 16: the hello.
+    /// Queues `bytes` without a frame header. Used for the hello. The length must be a multiple
+    /// of 16.
     pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.queue.encode(&[bytes]);
         self.queued += bytes.len() as u64;
     }
 
-    /// A frame without extension. Its body is copied.
+    /// Queues a frame without an extension, and copies `body` into it.
     pub(crate) fn plain(&mut self, mut header: FrameHeader, body: &[u8]) {
         header.body_len =
             u32::try_from(body.len()).expect("bodies are checked against limits below 4 GiB");
@@ -84,8 +93,8 @@ impl Outbox {
         self.count(FrameHeader::LEN + padded(body.len()));
     }
 
-    /// A small message: a frame that opens or answers a call (§5.3.1). Its body is copied, its
-    /// headers have been checked against their limit.
+    /// Queues a small request, one-way message or response (§5.3.1), and copies `body` into it.
+    /// `headers` must be within the peer's limit.
     pub(crate) fn message(
         &mut self,
         mut header: FrameHeader,
@@ -115,7 +124,8 @@ impl Outbox {
         self.trash.put_body(body);
     }
 
-    /// A small message without headers, as nearly all are.
+    /// Queues a small message without headers, which is the common case. `timeout` is in
+    /// microseconds.
     #[inline(always)]
     pub(crate) fn bare_message(
         &mut self,
@@ -133,7 +143,8 @@ impl Outbox {
         self.is_resting = false;
     }
 
-    /// A small one-way message of a channel, without headers.
+    /// Queues a small one-way message without headers. `number` is its sequence number in its
+    /// channel.
     pub(crate) fn numbered(
         &mut self,
         mut header: FrameHeader,
@@ -152,8 +163,8 @@ impl Outbox {
         self.is_resting = false;
     }
 
-    /// A message, whole, whose content is taken. Headers and content have been checked against
-    /// their limits.
+    /// Queues `message` as a single frame, and moves its content out. Headers and content must be
+    /// within the peer's limits.
     pub(crate) fn whole(&mut self, now: Instant, message: &mut Message) {
         let len = padded(message.content.len());
         self.head(now, message);
@@ -161,8 +172,8 @@ impl Outbox {
         self.queued += len as u64;
     }
 
-    /// The first frame of a message that comes in fragments, or a frame whose body is yet to be
-    /// added.
+    /// Queues only the frame header and the extension of `message`. Its body must follow, directly
+    /// or in fragments.
     pub(crate) fn head(&mut self, now: Instant, message: &Message) {
         let Message { header, stamp, deadline, headers, content, chunk_len_max, number } = message;
         let mut table = [0; TABLE_LEN_MAX];
@@ -199,8 +210,8 @@ impl Outbox {
         self.count(FrameHeader::LEN + padded(extension_len));
     }
 
-    /// The next `len` bytes of a message that comes in fragments: a multiple of 16, or all that is
-    /// left.
+    /// Queues a `Fragment` frame with the next `len` bytes of `content`. `len` is a multiple of 16,
+    /// or all that is left.
     pub(crate) fn fragment(&mut self, lane: u8, len: usize, content: &mut Content) {
         let body_len = u32::try_from(len).expect("bodies are checked against limits below 4 GiB");
         let header = FrameHeader {
@@ -213,15 +224,16 @@ impl Outbox {
         self.count(FrameHeader::LEN + padded(len));
     }
 
-    /// A gossip frame.
+    /// Queues a gossip frame, and counts it in `gossip_len`.
     pub(crate) fn gossip(&mut self, payload: &[u8]) {
         let at = self.queued;
         self.plain(FrameHeader::new(Kind::Gossip, 0), payload);
         self.gossip.add(self.len_since(at), self.queued, self.left);
     }
 
-    /// Answers a ping, unless another answer waits: so pings cannot fill the queue of a peer that
-    /// does not read (§5.7.5). Returns whether it did.
+    /// Queues a pong for the ping `number`, and returns `true`. Returns `false` if an earlier pong
+    /// is still unsent, so that a peer that does not read cannot fill the queue with pings
+    /// (§5.7.5).
     pub(crate) fn pong(&mut self, number: u32) -> Result<bool, CloseReason> {
         if self.pong_at.is_some_and(|at| !self.has_left(at)) {
             return Ok(false);
@@ -232,7 +244,8 @@ impl Outbox {
         self.owe_since(at).map(|()| true)
     }
 
-    /// Queues the answer to a request that no handler sees.
+    /// Queues a failure response for a request that no handler will see. Fails if too many
+    /// automatic replies are unsent.
     pub(crate) fn refuse(
         &mut self,
         call: u32,
@@ -244,7 +257,8 @@ impl Outbox {
         self.owe_since(at)
     }
 
-    /// Counts what was queued since `position` among the answers that the machine owes (§5.7.5).
+    /// Counts the bytes queued since `position` as automatic replies (refusals and pongs). Fails if
+    /// the unsent ones exceed `OWED_LEN_MAX` (§5.7.5).
     fn owe_since(&mut self, position: u64) -> Result<(), CloseReason> {
         self.owed.add(self.len_since(position), self.queued, self.left);
         let owed = self.owed.len(self.queued, self.left);
@@ -255,12 +269,12 @@ impl Outbox {
         usize::try_from(self.queued - position).unwrap_or(usize::MAX)
     }
 
-    /// Bytes of gossip that have not left.
+    /// Returns an estimate of the unsent bytes of gossip, which may be up to twice too high.
     pub(crate) fn gossip_len(&mut self) -> usize {
         self.gossip.len(self.queued, self.left)
     }
 
-    /// Moves at most `len_max` bytes to the end of `out`, and says how many.
+    /// Moves at most `len_max` queued bytes to the end of `out`, and returns how many.
     pub(crate) fn transmit(&mut self, out: &mut Transmit, len_max: usize) -> usize {
         let moved = out.take(&mut self.queue, len_max);
         self.left += moved as u64;
@@ -273,7 +287,7 @@ impl Outbox {
         moved
     }
 
-    /// There is little to do: gives back what busier times needed.
+    /// Marks the connection as idle, so that the queue's buffer is freed once it is empty.
     pub(crate) fn rest(&mut self) {
         self.is_resting = true;
         if self.queue.is_empty() {
@@ -281,37 +295,37 @@ impl Outbox {
         }
     }
 
-    /// Bytes that wait.
+    /// Returns the number of queued bytes.
     pub(crate) fn len(&self) -> usize {
         self.len_since(self.left)
     }
 
-    /// Where in the stream the next frame will begin.
+    /// Returns the offset in the outgoing byte stream at which the next frame will begin.
     pub(crate) fn position(&self) -> u64 {
         self.queued
     }
 
-    /// Whether the byte at `position` has left.
+    /// Returns whether the byte at the stream offset `position` has been handed to the driver.
     pub(crate) fn has_left(&self, position: u64) -> bool {
         position < self.left
     }
 
-    /// Frames queued since it was last empty.
+    /// Returns the number of frames queued since the outbox was last empty.
     pub(crate) fn batch(&self) -> u32 {
         self.batch
     }
 
-    /// Frames ever queued.
+    /// Returns the total number of frames ever queued.
     pub(crate) fn frames(&self) -> u64 {
         self.frames
     }
 
-    /// Bytes that have left.
+    /// Returns the total bytes handed to the driver for writing (not the bytes that remain).
     pub(crate) fn bytes_left(&self) -> u64 {
         self.left
     }
 
-    /// Nothing more is to leave.
+    /// Discards all queued bytes. Keeps the totals and the trash.
     pub(crate) fn clear(&mut self) {
         let mut trash = core::mem::take(&mut self.trash);
         core::mem::take(&mut self.queue).discard(&mut trash);

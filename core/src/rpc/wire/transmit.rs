@@ -1,5 +1,5 @@
-//! [`Transmit`]: bytes on their way out, in order: encoded frames in one buffer, and long bodies
-//! spliced in where they lie.
+//! [`Transmit`]: a write buffer that holds encoded frames, and refers to long bodies without
+//! copying them.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -8,36 +8,35 @@ use bytes::{Buf, Bytes};
 
 use crate::rpc::types::trash::Trash;
 
-/// Slices given out at once. What one `writev` takes at most is 1,024 on common systems; gains end
-/// long before.
+/// The maximum number of slices for one vectored write. Common systems allow 1,024 per `writev`,
+/// but the gains end long before that.
 pub const SLICES_MAX: usize = 64;
 
-/// A drained buffer with more room than this is given back: one burst must not be paid for for
-/// ever.
+/// The capacity in bytes above which a drained buffer is freed, so that one burst does not hold
+/// memory forever.
 const KEPT_CAPACITY: usize = 256 * 1024;
 
-/// Bytes to be written to the stream, in order. Long bodies are in it as they were given, not
-/// copied.
+/// Bytes to be written to the stream, in order. Long bodies are held by reference, not copied.
 ///
-/// A driver keeps one: [`poll_transmit`](crate::rpc::Connection::poll_transmit) fills it,
-/// [`slices`](Self::slices) are written with one vectored write, [`advance`](Self::advance) takes
-/// off what was written.
+/// A driver keeps one per connection. [`poll_transmit`](crate::rpc::Connection::poll_transmit)
+/// fills it, the driver writes its [`slices`](Self::slices) with one vectored write, and
+/// [`advance`](Self::advance) removes the written bytes.
 #[derive(Debug, Default)]
 pub struct Transmit {
-    /// Frames without their long bodies. The first `at` bytes are gone.
+    /// The encoded frames, without their long bodies. The first `at` bytes are already written.
     encoded: Vec<u8>,
     at: usize,
-    /// Long bodies, in order of their places.
+    /// The long bodies to insert between the bytes of `encoded`, in stream order.
     splices: VecDeque<Splice>,
-    /// Bytes left, encoded and spliced.
+    /// The bytes left to write, in `encoded` and `splices` together.
     len: usize,
 }
 
 #[derive(Debug)]
 struct Splice {
-    /// How many bytes of `encoded` go before it.
+    /// The offset in `encoded` at which `body` is inserted.
     after: usize,
-    /// Never empty.
+    /// The unwritten rest of the body. It is never empty.
     body: Bytes,
 }
 
@@ -52,13 +51,13 @@ impl Transmit {
         self.len
     }
 
-    /// Whether all of it is written.
+    /// Returns whether nothing is left to write.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// What is left, in order: at most [`SLICES_MAX`] slices, none of them empty. More may follow
-    /// once these are written.
+    /// Returns the unwritten bytes in order, as at most [`SLICES_MAX`] non-empty slices. More may
+    /// follow once these are written.
     pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let mut at = self.at;
         let mut splices = self.splices.iter();
@@ -82,7 +81,7 @@ impl Transmit {
         core::iter::from_fn(next).take(SLICES_MAX)
     }
 
-    /// The first `len` bytes are written; more than are left counts as all.
+    /// Removes the first `len` bytes, which have been written. A `len` beyond the end removes all.
     pub fn advance(&mut self, len: usize) {
         let mut rest = len.min(self.len);
         self.len -= rest;
@@ -110,7 +109,7 @@ impl Transmit {
         }
     }
 
-    /// Throws away what is left, and keeps the room for more.
+    /// Discards the unwritten bytes. Keeps the buffer's allocation, unless it is over 256 KiB.
     pub fn clear(&mut self) {
         self.encoded.clear();
         self.splices.clear();
@@ -120,12 +119,12 @@ impl Transmit {
         }
     }
 
-    /// What is left is not written.
+    /// Drops the buffer, and moves its unwritten long bodies to `trash`.
     pub(crate) fn discard(self, trash: &mut Trash) {
         trash.extend(self.splices.into_iter().map(|splice| splice.body));
     }
 
-    /// Adds the parts of one frame, and zeros up to a multiple of 16 of their sum.
+    /// Appends copies of `parts`, and pads their total length with zeros to a multiple of 16.
     pub(crate) fn encode(&mut self, parts: &[&[u8]]) {
         let before = self.encoded.len();
         for part in parts {
@@ -136,22 +135,22 @@ impl Transmit {
         self.len += len;
     }
 
-    /// Adds a frame, whose head is these words, and zeros up to a multiple of 16. Returns its
-    /// length.
+    /// Appends a frame: `head` as little-endian words, then `body` padded to a multiple of 16.
+    /// Returns the frame's length in bytes.
     #[inline(always)]
     pub(crate) fn frame<const N: usize>(&mut self, head: [u64; N], body: &[u8]) -> usize {
         let len = size_of_val(&head) + crate::rpc::types::sizes::padded(body.len());
         let end = self.encoded.len() + len;
         self.encoded.extend_from_slice(head.map(u64::to_le_bytes).as_flattened());
         self.encoded.extend_from_slice(body);
-        // A fixed number of zeros is one store, and any other number a call.
+        // Appending a fixed number of zeros is one store. A variable number would call `memset`.
         self.encoded.extend_from_slice(&[0; 16]);
         self.encoded.truncate(end);
         self.len += len;
         len
     }
 
-    /// Adds bytes that are written from where they lie.
+    /// Appends `body` by reference, without copying it.
     pub(crate) fn splice(&mut self, body: Bytes) {
         if !body.is_empty() {
             self.len += body.len();
@@ -159,16 +158,17 @@ impl Transmit {
         }
     }
 
-    /// Adds `len` zeros.
+    /// Appends `len` zero bytes.
     pub(crate) fn zeros(&mut self, len: usize) {
         self.encoded.resize(self.encoded.len() + len, 0);
         self.len += len;
     }
 
-    /// Takes at most `len_max` bytes off the front of `queue`, and says how many.
+    /// Moves at most `len_max` bytes from the front of `queue` to the end of `self`, and returns
+    /// how many.
     pub(crate) fn take(&mut self, queue: &mut Self, len_max: usize) -> usize {
         if self.is_empty() && queue.len <= len_max {
-            // The usual case: the two change places and nothing is copied.
+            // The usual case: swap the buffers, and copy nothing.
             core::mem::swap(self, queue);
             return self.len;
         }
