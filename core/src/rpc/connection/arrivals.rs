@@ -1,4 +1,5 @@
-//! What frames do that have arrived whole (`docs/protocol.md` §5.3 to §5.7, §5.11, §5.12).
+//! Handles frames that have been received completely (`docs/protocol.md` §5.3 to §5.7, §5.11,
+//! §5.12).
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -26,21 +27,23 @@ use crate::rpc::wire::frame::{
 };
 use crate::time::{Instant, Now};
 
-/// §5.3.5.
+/// The close reason for an attachment table whose lengths do not add up to the frame's body
+/// (§5.3.5).
 const BAD_PARTS: CloseReason = CloseReason::Protocol("a body and its attachments add up");
 
-/// A request beside its contents.
+/// The metadata of a received request, without its headers, body and attachments.
 #[derive(Clone, Copy)]
 pub(crate) struct InboundRequest {
     pub(crate) stamp: Timestamp,
     pub(crate) deadline: Option<Instant>,
     pub(crate) shape: Shape,
-    /// As it is declared: 0 if it is not.
+    /// The largest chunk that the request declares, in bytes; 0 if it declares none.
     pub(crate) chunk_len_max: u32,
 }
 
 impl Connection {
-    /// Why a request in this slot is not run, whatever it says (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
+    /// Returns the code and text with which a request with the wire id `call` must be refused,
+    /// regardless of its contents. Returns `None` if it may run (§5.4.5, §5.7.4, §5.7.6, §5.9.1).
     #[inline(always)]
     pub(crate) fn refusal(&self, call: u32) -> Option<(Code, &'static str)> {
         if self.away.refuses() {
@@ -52,7 +55,8 @@ impl Connection {
         } else if self.outbox.len() >= self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR) {
             Some((Code::Overloaded, "the caller does not read its answers (`outbound_len_max`)"))
         } else if self.flows.inbound_count() > self.config.in_flight_max {
-            // A caller keeps a slot until it has the answer, or has cancelled.
+            // A correct caller cannot cause this: it keeps a slot until it has the response or has
+            // cancelled.
             Some((Code::Overloaded, "the caller does not wait for its answers (`in_flight_max`)"))
         } else if self.has_events_full() {
             Some((Code::Overloaded, "the called node is behind with its work (`events_max`)"))
@@ -65,8 +69,9 @@ impl Connection {
         self.events.len() >= self.config.events_max
     }
 
-    /// Rejects a message that nobody will see. A request is answered before whatever else waits, a
-    /// one-way message is dropped, and an answer ends its call with this status.
+    /// Rejects a received message before the application sees it. A request gets an error response,
+    /// ahead of queued large messages. A one-way message is dropped. A response fails its call with
+    /// `code` and `why`.
     pub(crate) fn reject(
         &mut self,
         now: Now,
@@ -120,8 +125,9 @@ impl Connection {
         Ok(())
     }
 
-    /// A request that nothing is to be said against, in a method that has been defined. `false`:
-    /// its stream has no room.
+    /// Opens an inbound call and emits its `Request` event. The request must have passed all
+    /// checks, and its method must be defined. Returns `false` if there is no memory for its
+    /// stream.
     #[inline(always)]
     pub(crate) fn open_request(
         &mut self,
@@ -169,7 +175,7 @@ impl Connection {
         let is_late = deadline.is_some_and(|at| at <= now.mono);
         let (body, attachments) =
             split(charged(body, charge), &extension.parts).ok_or(BAD_PARTS)?;
-        // The driver refuses a late message that has a number, in its order.
+        // A late numbered message is still delivered, so that the driver refuses it in sequence.
         let label = self.label_of(header, extension.number);
         let is_kept = !(is_late && label.is_none()
             || self.away.refuses()
@@ -223,7 +229,8 @@ impl Connection {
         Ok(())
     }
 
-    /// An answer to the call of this number.
+    /// Ends the outbound call with the wire id `number`, emits its `Response` event, and starts
+    /// waiting calls. If no such call is open, only counts a late reply.
     #[inline(always)]
     pub(crate) fn on_response(
         &mut self,
@@ -241,13 +248,14 @@ impl Connection {
         let Some(open) = self.calls.end(call) else { return };
         self.close_call(call, &open);
         self.events.push_back(Event::Response { call, headers, result, attachments, held });
-        // At once, and not when all that has come has been read: so it does not matter how the
-        // stream is split (§5.2).
+        // Start waiting calls now, not after all input is parsed, so that behaviour does not depend
+        // on how the bytes are split into reads (§5.2).
         self.begin_waiting(now);
     }
 
     pub(crate) fn on_cancel(&mut self, now: Now, call: u32) {
-        // Also of a call that was answered: the answer may wait, and nobody waits for it.
+        // Do this for an answered call too: its response may still be queued, and is no longer
+        // wanted.
         self.drop_queued(Owner::Inbound(call));
         if let Some((id, _)) = self.inbound.find(call) {
             self.close_inbound(id);
@@ -256,13 +264,14 @@ impl Connection {
             // `docs/protocol.md` §5.4.4
             self.stats.late_cancels += 1;
         }
-        // Own calls may wait for the room of what was queued, or for what a stream was promised.
+        // The cancel may have freed queue space or stream memory that outbound calls wait for.
         self.begin_waiting(now);
     }
 
     // ---- streams ----
 
-    /// The stream that a `Data` or a `Credit` is about, or `None` if its call is over.
+    /// Returns the stream that a `Data` or `Credit` frame refers to, or `None` if its call has
+    /// ended. Fails if the call is unary.
     pub(crate) fn stream_of(
         &mut self,
         header: FrameHeader,
@@ -284,7 +293,8 @@ impl Connection {
         }
     }
 
-    /// A `Data` is whole.
+    /// Handles a completely received `Data` frame, and emits a `Chunk` event if its call is still
+    /// open.
     pub(crate) fn on_data(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let Frame { header, extension, body, .. } = frame;
         let of = if header.is_fragmented() {
@@ -317,7 +327,8 @@ impl Connection {
         Ok(())
     }
 
-    /// The peer goes no further with a message that was under way (§5.10.3).
+    /// Cleans up after the peer has aborted a fragmented message (§5.10.3). `aborted` is that
+    /// message's header, or `None` if it was being skipped.
     pub(crate) fn on_abort(&mut self, aborted: Option<FrameHeader>) -> Result<(), CloseReason> {
         self.stats.frames_in += 1;
         let Some(header) = aborted else {
@@ -335,7 +346,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The peer grants more (§5.12.8).
+    /// Applies a `Credit` frame to the window of a stream or of responses (§5.12.8).
     pub(crate) fn on_credit(
         &mut self,
         header: FrameHeader,

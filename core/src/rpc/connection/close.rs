@@ -19,21 +19,22 @@ use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::time::{Instant, Now};
 
 impl Connection {
-    /// Makes no new calls, asks the peer to do the same, gives the open ones
-    /// [`drain_timeout`](crate::rpc::Config::drain_timeout) to finish, then closes (§5.9). Calls that
-    /// the peer has sent meanwhile are handled. A second call changes nothing.
+    /// Starts a graceful close (§5.9). This side makes no new calls, and asks the peer to do the
+    /// same. Open calls have [`drain_timeout`](crate::rpc::Config::drain_timeout) to finish. Calls
+    /// that the peer has sent meanwhile are still handled. Calling it again changes nothing.
     pub fn go_away(&mut self, now: Now) {
         self.away.drain(now.mono);
         self.give_way(now);
     }
 
-    /// Goes away for another connection to the same peer. Open calls go on for as long as they
-    /// like, unless [`go_away`](Self::go_away) follows (§5.9.3).
+    /// Stops new calls, because another connection to the same peer replaces this one. Open calls
+    /// continue without a time limit, unless [`go_away`](Self::go_away) follows (§5.9.3).
     pub fn give_way(&mut self, now: Now) {
         if self.is_closed() {
             return;
         }
-        // A driver that moves no calls can make unary ones again, but its streams have to stay.
+        // A driver that does not move calls can retry unary ones, but its waiting streams must stay
+        // here.
         let keeps_streams = self.away.is_only_replaced() && !self.unsent.is_enabled;
         let status = Status::unsent(Code::Unavailable, "the connection is going away");
         while let Some(call) = self.room.pop(&self.calls, keeps_streams) {
@@ -47,9 +48,9 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// Goes away, and accepts no further call, one-way message or gossip of the peer from this
-    /// moment on (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
-    /// One-way messages that wait for it are lost.
+    /// Starts a graceful close, and at once refuses all further calls, one-way messages and gossip
+    /// from the peer (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
+    /// One-way messages still queued for the peer are lost.
     pub fn shut_out(&mut self, now: Now) {
         self.away.is_shut_out = true;
         self.mailbox.end_waiting(&mut self.outbox.trash);
@@ -57,15 +58,16 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// [`shut_out`](Self::shut_out), with a reason. Calls that do not finish in time name it, at
-    /// both ends. The first reason stays.
+    /// Calls [`shut_out`](Self::shut_out) with a reason. Calls that do not finish in time report
+    /// that reason at both ends. Only the first reason counts.
     pub fn shut_out_for(&mut self, now: Now, why: Distrust) {
         if self.away.distrust(why) {
             self.shut_out(now);
         }
     }
 
-    /// Whether the connection has [drained](CloseReason::Drained) and its stream has not ended.
+    /// Returns whether the connection has [drained](CloseReason::Drained), but its byte stream is
+    /// still open.
     pub fn is_closing(&self) -> bool {
         self.away.closing.is_some()
     }
@@ -81,8 +83,8 @@ impl Connection {
         self.away.closing_until(now.mono, has_moved, &self.config)
     }
 
-    /// Sends the `GoAway` that is owed, unless requests or one-way messages wait: small frames
-    /// overtake them, and none may come after it (§5.9.1).
+    /// Sends this side's pending `GoAway`, unless requests or one-way messages are still queued. It
+    /// would overtake them, and none may follow it (§5.9.1).
     #[inline]
     pub(crate) fn send_owed_go_away(&mut self) {
         if self.away.is_owed
@@ -94,8 +96,7 @@ impl Connection {
         }
     }
 
-    /// Takes a call of the peer out of the table, with what ends with it. Returns whether it was
-    /// open.
+    /// Removes an inbound call, with its deadline and its stream. Returns whether it was open.
     #[inline(always)]
     pub(crate) fn close_inbound(&mut self, id: InboundId) -> bool {
         let Some(ends) = self.inbound.end(id) else {
@@ -111,8 +112,8 @@ impl Connection {
         true
     }
 
-    /// The same for a call of ours, which has been taken out of the table. Returns whether its
-    /// request had not wholly left.
+    /// Removes the deadline, the stream and the queued messages of an outbound call that was just
+    /// taken out of `calls`. Returns whether part of its request was still queued in its flow.
     #[inline(always)]
     pub(crate) fn close_call(&mut self, call: CallId, open: &Open) -> bool {
         if open.has_deadline {
@@ -126,35 +127,33 @@ impl Connection {
         self.stats.calls_out_ended += 1;
         let has_request = self.drop_queued(Owner::Call(call));
         if has_request && open.position().is_none() {
-            // The peer never hears of it.
+            // The peer never sees this request, so it will never report these bytes as released.
             self.reports.sent -= u64::from(open.class.charge);
         }
         has_request
     }
 
-    /// What waits of a call that is over is dropped. Returns whether its request had not wholly
-    /// left.
+    /// Discards the queued messages of an ended call, and notifies the streams that this unblocks.
+    /// Returns whether part of the call's request was still queued in its flow.
     #[inline(always)]
     pub(crate) fn drop_queued(&mut self, owner: Owner) -> bool {
         let has_request =
             self.flows.has(owner) && self.flows.drop_call(owner, &mut self.outbox.trash);
         self.answers.shrink(self.flows.answers_len());
         self.send_owed_go_away();
-        // Nothing may be left to be written, so the next write is too late to notify those who
-        // waited for this room.
+        // Notify blocked streams now. If nothing is left to write, no later write would do it.
         self.streams.notify_all(&self.flows, &self.outbox, &mut self.events);
         has_request
     }
 
-    /// Ends an open call from this side, with an event, and with a `Cancel` if the peer may know of
-    /// the call (§5.4.3).
+    /// Fails an open outbound call locally, and emits its `Response` event. Sends `Cancel` if the
+    /// peer gets the whole request (§5.4.3).
     pub(crate) fn end_call(&mut self, call: CallId, code: Code, message: &str) {
         let Some(open) = self.calls.end(call) else {
             return;
         };
-        // On a connection that goes on, what is queued of a request still leaves: with a cancel
-        // after it if that is all of it, and the peer may begin the one before it reads the
-        // other; else with an abort.
+        // Bytes in the outbox are still sent. If they hold the whole request, the peer may start
+        // the handler before it reads the `Cancel`. A partial request is aborted, and never runs.
         let status = match open.position() {
             Some(_) if self.flows.has_request(Owner::Call(call)) => {
                 Status::never_ran(code, message)
@@ -166,11 +165,12 @@ impl Connection {
         self.events.push_back(Event::failed(call, status));
     }
 
-    /// What remains of a call that ended before its response: its request, here or at the peer.
+    /// Cleans up an outbound call that ended before its response. Discards its request if that is
+    /// still queued, and otherwise sends `Cancel`.
     pub(crate) fn give_up_call(&mut self, call: CallId, open: Open) {
         let has_request = self.close_call(call, &open);
         match open.progress {
-            // The peer has not got all of it: there is nothing to cancel.
+            // The peer never gets the whole request, so there is nothing to cancel.
             _ if has_request => {}
             Progress::Begun { number, position: Some(_), .. } => {
                 self.outbox.plain(FrameHeader::new(Kind::Cancel, number), &[]);
@@ -184,7 +184,7 @@ impl Connection {
         }
     }
 
-    /// Ends every call that is past its deadline, at both ends (§5.4.2, §5.4.7).
+    /// Ends every outbound and inbound call whose deadline has passed (§5.4.2, §5.4.7).
     pub(crate) fn expire_calls(&mut self, now: Now) {
         while let Some(due) = self.deadlines.pop_due(now.mono) {
             match due {
@@ -216,7 +216,8 @@ impl Connection {
         }
     }
 
-    /// The connection's own timers (§5.8.1, §5.1.6, §5.9.3).
+    /// Runs the keepalive, hello and drain timers. Sends a ping or closes the connection if one has
+    /// expired (§5.8.1, §5.1.6, §5.9.3).
     pub(crate) fn expire_timers(&mut self, now: Instant) {
         let open = self.open();
         match self.phase {
@@ -237,8 +238,8 @@ impl Connection {
         }
     }
 
-    /// The connection ends when both sides have gone away and nothing is left of either's calls
-    /// (§5.9.2).
+    /// Closes the connection if both sides have sent `GoAway`, no call is open, and nothing is
+    /// queued (§5.9.2).
     #[inline]
     pub(crate) fn close_if_drained(&mut self) {
         let is_drained = matches!(self.phase, Phase::Open(_))
@@ -250,8 +251,9 @@ impl Connection {
         }
     }
 
-    /// The end: every call has its event, in slot order, then `Closed` (§5.9.4). A later end only
-    /// stops the orderly close.
+    /// Closes the connection. Fails or sets aside every outbound call, in slot order, and then
+    /// emits `Closed` (§5.9.4). On a closed connection, it only stops the orderly shutdown of the
+    /// socket.
     pub(crate) fn close(&mut self, reason: CloseReason) {
         self.away.closing = matches!(reason, CloseReason::Drained).then(Closing::default);
         if self.is_closed() {
@@ -289,8 +291,9 @@ impl Connection {
     }
 }
 
-/// How an open call ends with its connection (§5.5.4): whether the first byte of its request was
-/// given out, and whether some of it was not (§5.5.3).
+/// Returns the status of a call that is open when its connection ends (§5.5.4). `has_left` says
+/// whether the request's first byte was handed to the driver, and `has_request` whether part of it
+/// is still queued (§5.5.3).
 fn last_status(reason: &CloseReason, has_left: bool, has_request: bool) -> Status {
     let code = match reason {
         CloseReason::PeerGone => Code::PeerGone,
@@ -306,7 +309,7 @@ fn last_status(reason: &CloseReason, has_left: bool, has_request: bool) -> Statu
 }
 
 impl StreamRef {
-    /// Whether its call is open.
+    /// Returns whether the call that this refers to is still open.
     pub(crate) fn is_open(self, calls: &Calls, inbound: &Inbound) -> bool {
         match self {
             Self::Call(call) => calls.get(call).is_some(),

@@ -1,10 +1,10 @@
-//! [`Deadlines`]: when open calls run out, both ways (`docs/protocol.md` §5.8.2).
+//! [`Deadlines`]: the deadlines of open outbound and inbound calls (`docs/protocol.md` §5.8.2).
 //!
-//! Most calls end before their deadline, and most have the same time to run, so their deadlines
-//! come in order: a queue, whose ends are all that is touched. One that comes out of order goes to
-//! a heap. Taking an entry out of the middle of either costs a search, so an ended call's entry
-//! stays until it reaches the front or until such entries outnumber the live ones. A tree would be
-//! exact but would allocate and free a node for a lone call.
+//! Most calls have the same timeout, so their deadlines arrive in order and go into a FIFO queue. A
+//! deadline that arrives out of order goes into a heap. Removing from the middle of either needs a
+//! search, and most calls end before their deadline. So an ended call's entry stays until it
+//! reaches the front, or until such entries outnumber the live ones. A tree would be exact, but
+//! would allocate and free a node for a lone call.
 
 use alloc::collections::{BinaryHeap, VecDeque};
 use core::cmp::Reverse;
@@ -12,20 +12,20 @@ use core::cmp::Reverse;
 use crate::rpc::types::ids::StreamRef;
 use crate::time::Instant;
 
-/// Entries whose memory is kept however few calls are open.
+/// The capacity, in entries, that is kept allocated however few calls are open.
 const KEPT: usize = 4_096;
 
-/// When calls run out, and which: each is named as its stream is, whether it has one or not.
+/// The deadlines of open calls. A `StreamRef` identifies each call, also a unary one.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    /// In order of time.
+    /// The deadlines that were inserted in ascending order. The others are in `heap`.
     queue: VecDeque<(Instant, StreamRef)>,
     heap: BinaryHeap<Reverse<(Instant, StreamRef)>>,
     live: usize,
 }
 
 impl Deadlines {
-    /// A call with a deadline opened.
+    /// Adds the deadline `at` for the call `due`.
     #[inline(always)]
     pub(crate) fn insert(&mut self, at: Instant, due: StreamRef) {
         self.live += 1;
@@ -36,14 +36,15 @@ impl Deadlines {
         }
     }
 
-    /// A call that was inserted ended. `is_open` says which entries still count.
+    /// Records that the call `ended`, which had a deadline, is over. Its entry may be removed
+    /// later. `is_open` tells live entries from stale ones.
     #[inline(always)]
     pub(crate) fn remove(&mut self, ended: StreamRef, is_open: impl Fn(StreamRef) -> bool) {
         self.live = self.live.saturating_sub(1);
         if self.queue.front().is_some_and(|&(_, due)| due == ended) {
             self.queue.pop_front();
         }
-        // While calls end in order, every entry that is left counts.
+        // While calls end in order, there are no stale entries to sweep.
         if self.queue.len() + self.heap.len() != self.live {
             self.sweep(is_open);
         }
@@ -72,14 +73,14 @@ impl Deadlines {
         self.heap.shrink_to_fit();
     }
 
-    /// The earliest deadline of an open call.
+    /// Returns the earliest deadline of an open call.
     pub(crate) fn next(&self) -> Option<Instant> {
         let queued = self.queue.front().map(|&(at, _)| at);
         let heaped = self.heap.peek().map(|Reverse((at, _))| *at);
         [queued, heaped].into_iter().flatten().min()
     }
 
-    /// An entry that is due at `now`, taken out.
+    /// Removes the earliest entry and returns its call, if its deadline is at or before `now`.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<StreamRef> {
         let heaped = self.heap.peek().map(|Reverse(entry)| *entry);
         match self.queue.front() {
@@ -94,12 +95,12 @@ impl Deadlines {
         }
     }
 
-    /// Every call ended.
+    /// Removes all deadlines.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Entries held, for the test that they are bounded.
+    /// Returns the number of entries, including stale ones. A test checks that it is bounded.
     #[cfg(test)]
     pub(crate) fn held(&self) -> usize {
         self.queue.len() + self.heap.len()
@@ -115,8 +116,8 @@ mod tests {
     use crate::rng::Rng;
     use crate::rpc::CallId;
 
-    /// Against a sorted set: what is due comes in order of time, whatever the order it was put in
-    /// and whatever ends before.
+    /// Compares with a sorted set: deadlines expire in time order, regardless of the order of
+    /// insertion and of calls that end early.
     #[test]
     fn what_is_due_comes_in_order() {
         for seed in 0..200 {
@@ -141,7 +142,7 @@ mod tests {
                 }
                 let mut due = Vec::new();
                 while let Some(one) = deadlines.pop_due(Instant::from_nanos(now)) {
-                    // As the machine does: an entry whose call has ended is passed over.
+                    // Skip the entries of ended calls, as the connection does.
                     if model.iter().any(|&(_, open)| open == one) {
                         due.push(one);
                         deadlines.live -= 1;

@@ -1,4 +1,4 @@
-//! How what has arrived is read, and what is decided on a frame by its header
+//! The read loop, which decides from each frame's header whether to read, skip or reject the frame
 //! (`docs/protocol.md` §5.2.2 to §5.7, §5.10, §5.11).
 
 use super::{Connection, Phase};
@@ -16,22 +16,23 @@ use crate::rpc::wire::hello::{Accepted, Offer, PeerHello};
 use crate::rpc::wire::limits::{Limits, exceeds};
 use crate::time::Now;
 
-/// What to do with a frame whose header is in.
+/// The action to take on a frame whose header has arrived.
 enum Verdict {
-    /// Wait for all of it. If it comes in fragments, keep them.
+    /// Receive the whole frame, or reassemble the message if it is fragmented.
     Take,
-    /// It is a `Fragment`.
+    /// Append this `Fragment` to the message on its lane.
     Piece,
-    /// It is a `Fragment` that aborts.
+    /// Discard the message on the lane of this aborting `Fragment`.
     Abort,
-    /// Wait for its extension.
+    /// Decide again once the frame's extension has arrived.
     Wait,
-    /// It was dealt with, or is to be ignored: pass over it.
+    /// Discard the frame, which is already handled or is to be ignored.
     Skip,
 }
 
 impl Connection {
-    /// Reads all that has arrived.
+    /// Parses and handles the hello and all complete frames in `receiver`. An error ends the
+    /// connection.
     pub(crate) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
         if let Phase::Greeting { hello, .. } = &self.phase {
             let accepted = hello.accept(&self.config, receiver.waiting())?;
@@ -76,7 +77,8 @@ impl Connection {
         }
     }
 
-    /// The peer's hello is accepted: what waited for it goes out (§5.1.1).
+    /// Opens the connection after the peer's hello is accepted. Emits `Connected`, and sends the
+    /// calls, messages and gossip that waited for the hello (§5.1.1).
     fn connected(&mut self, now: Now, peer: PeerHello, offer: Option<Offer>) {
         self.events.push_back(Event::Connected(peer.clone()));
         self.flows.open_answers(peer.response_window);
@@ -95,8 +97,8 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// Decides on a frame by its header, and deals with those that are nothing but a header. One
-    /// that can be neither passed over nor read ends the connection.
+    /// Decides from its header how to treat a frame, and handles frames without a body at once.
+    /// Returns an error, which ends the connection, if the frame can be neither read nor skipped.
     fn judge(
         &mut self,
         now: Now,
@@ -145,7 +147,8 @@ impl Connection {
             Kind::Credit => return Ok(Verdict::Take),
             Kind::Cancel => self.on_cancel(now, header.call),
             Kind::Ping | Kind::Pong => {
-                // A keepalive while no call is open: a time to give back what busier ones needed.
+                // A keepalive with no call open means that the connection is idle, so free its
+                // buffers.
                 self.pings.is_resting = self.open() == 0;
                 if self.pings.is_resting {
                     self.outbox.rest();
@@ -166,7 +169,8 @@ impl Connection {
         Ok(Verdict::Skip)
     }
 
-    /// Decides on a message: it is waited for only if it will be wanted (§5.7.2).
+    /// Decides whether to receive a request, one-way message or response, and reserves memory for a
+    /// large one. A refused message is skipped without being buffered (§5.7.2).
     fn judge_message(
         &mut self,
         now: Now,
@@ -194,7 +198,7 @@ impl Connection {
             }
             _ => {}
         }
-        // Whether its body comes apart from its header.
+        // Whether the body is read separately from the header, into its own buffer.
         let is_apart = is_large || header.is_fragmented();
         if header.kind == Kind::Request
             && (is_too_large || is_apart)
@@ -214,7 +218,8 @@ impl Connection {
             Kind::OneWay if is_apart && self.away.refuses() => {
                 self.drop_one_way(header);
             }
-            // Nothing else is to be said against it: it is charged whole, or refused (§5.12.3).
+            // All other checks have passed. A large message must also fit its budget whole
+            // (§5.12.3).
             _ if !is_large || self.charges.draw(header) => return Ok(Verdict::Take),
             Kind::Response => {
                 self.stats.answers_dropped += 1;
@@ -225,8 +230,11 @@ impl Connection {
         Ok(Verdict::Skip)
     }
 
-    /// Decides on a `Data`, or says which rule it breaks. One whose body comes apart from its
-    /// header begins here; others begin when they are whole (§5.11.2).
+    /// Decides how to treat a `Data` frame, and handles the end of a stream at once. The error
+    /// names the violated protocol rule.
+    ///
+    /// A large or fragmented chunk is counted against its credit here, and a small one when it is
+    /// complete (§5.11.2).
     fn judge_data(
         &mut self,
         receiver: &Receiver,

@@ -1,9 +1,8 @@
-//! The usual frame, read and written the short way: a small request or answer, whole, with neither
-//! headers nor attachments.
+//! The fast path for the common, *plain* frame: a small, unfragmented request or response without
+//! headers or attachments.
 //!
-//! Whatever is unusual about it is left to the long way in `dispatch` and `verbs`, which gives the
-//! same result; this one only takes fewer steps. A frame that could be refused is unusual, and so
-//! is a call that may have to wait.
+//! Everything else takes the general path in `dispatch` and `verbs`, which gives the same result in
+//! more steps. That includes a frame that could be refused, and a call that may have to wait.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -26,8 +25,8 @@ use crate::rpc::wire::methods::MethodName;
 use crate::time::Now;
 
 impl Connection {
-    /// Handles the frames at the front for as long as they are plain and there is nothing to say
-    /// against them.
+    /// Handles received frames on the fast path. Stops at the first frame that is incomplete, is
+    /// not a small message without headers or attachments, or might be refused.
     pub(crate) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
         let mut run = Bytes::new();
         while let Some(plain @ Plain { header, stamp, timeout }) = receiver.plain()
@@ -57,8 +56,8 @@ impl Connection {
         }
     }
 
-    /// Sends a unary request whose body is small, if its method is known and it can begin at once.
-    /// Otherwise nothing changes.
+    /// Sends a small unary request on the fast path, and returns its id. Returns `None`, and
+    /// changes nothing, unless its method already has an id and the call can begin at once.
     pub(crate) fn request_plain(
         &mut self,
         now: Now,
@@ -93,8 +92,9 @@ impl Connection {
         Some(call)
     }
 
-    /// Answers an open call with a small body, if no chunk of the call waits. Returns whether it
-    /// did; otherwise nothing changes.
+    /// Answers an open call with a small body on the fast path. Returns `false`, and changes
+    /// nothing, if the call has ended or has chunks queued, or if the body exceeds the peer's
+    /// limit.
     pub(crate) fn respond_plain(&mut self, now: Now, id: InboundId, body: &[u8]) -> bool {
         let is_taken = self.peer().is_some_and(|peer| !exceeds(body.len(), peer.message_len_max));
         if !is_taken || self.flows.has(Owner::Inbound(id.call)) || !self.close_inbound(id) {

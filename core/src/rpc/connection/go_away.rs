@@ -1,5 +1,5 @@
-//! [`GoAway`]: which of the two sides make no new calls, and how long the open ones may take
-//! (`docs/protocol.md` §5.9).
+//! [`GoAway`]: the state of a graceful close. It tracks which sides have stopped making calls, and
+//! how long the open calls may take (`docs/protocol.md` §5.9).
 
 use alloc::collections::VecDeque;
 
@@ -11,39 +11,43 @@ use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::outbox::Outbox;
 use crate::time::Instant;
 
-/// Of a `GoAway`: another connection takes this one's place, and open calls go on (§5.9.3).
+/// The `GoAway` flag that says that another connection replaces this one, so open calls continue
+/// without a time limit (§5.9.3).
 const FLAG_REPLACED: u8 = 0x01;
 
 #[derive(Debug, Default)]
 pub(crate) struct GoAway {
-    /// When this side went away.
+    /// The time at which this side stopped making new calls.
     pub(crate) since: Option<Instant>,
-    /// When the time of the open calls began to run. Never, on a connection that is only replaced.
+    /// The start of the `drain_timeout` for open calls. It stays `None` on a connection that is
+    /// only being replaced.
     drains_since: Option<Instant>,
-    /// Whether the peer has gone away.
+    /// Whether the peer's `GoAway` has arrived.
     pub(crate) has_peer: bool,
     /// Whether the peer is no longer trusted (§5.9.6).
     pub(crate) is_shut_out: bool,
-    /// Why this side does not trust the peer.
+    /// The reason why this side no longer trusts the peer.
     of_peer: Option<Distrust>,
-    /// Why the peer does not trust this side, as it says.
+    /// The reason why the peer no longer trusts this side, from its `GoAway`.
     of_local: Option<Distrust>,
-    /// This side's frame is not sent yet, because the peer's hello has not come, or requests wait
-    /// that were made before.
+    /// Whether this side still has to send a `GoAway`. The frame waits for the peer's hello, and
+    /// for earlier requests to be sent.
     pub(crate) is_owed: bool,
-    /// Set from the end of a drain until the stream has ended too (§5.9.4).
+    /// The state of the socket's orderly shutdown. It is set from the end of a drain until the byte
+    /// stream has ended too (§5.9.4).
     pub(crate) closing: Option<Closing>,
 }
 
-/// The orderly close of a drained connection's stream.
+/// The state of the orderly socket shutdown that follows a successful drain.
 #[derive(Debug, Default)]
 pub(crate) struct Closing {
-    /// When bytes last moved in either direction; `None` until the driver first asks.
+    /// The time at which bytes were last read or written; `None` until the first `poll_closing`.
     moved_at: Option<Instant>,
 }
 
 impl GoAway {
-    /// This side goes away. Returns `false` if it has before.
+    /// Records that this side makes no new calls, and has to send `GoAway`. Returns `false` if that
+    /// was recorded before.
     pub(crate) fn begin(&mut self, now: Instant) -> bool {
         let is_first = self.since.is_none();
         self.since.get_or_insert(now);
@@ -51,23 +55,24 @@ impl GoAway {
         is_first
     }
 
-    /// The time of the open calls runs from now on, unless it does already (§5.9.3).
+    /// Starts the `drain_timeout` for open calls, unless it is running already (§5.9.3).
     pub(crate) fn drain(&mut self, now: Instant) {
         self.drains_since.get_or_insert(now);
     }
 
-    /// Whether open calls may go on for as long as they like.
+    /// Returns whether no drain timer runs, so that open calls may continue without a time limit.
     pub(crate) const fn is_only_replaced(&self) -> bool {
         self.drains_since.is_none()
     }
 
-    /// Whether one side leaves, both trust each other, and this side's frame is still to be sent.
+    /// Returns whether the connection drains because a node is leaving, not for lost trust, and
+    /// this side's `GoAway` is still unsent.
     pub(crate) const fn is_parting(&self) -> bool {
         self.is_owed && !self.is_only_replaced() && !self.is_shut_out && self.of_local.is_none()
     }
 
-    /// This side withdraws its trust, and owes a frame that says why. Returns `false` if it has
-    /// given a reason before.
+    /// Records `why` this side no longer trusts the peer. If this side has gone away already,
+    /// schedules another `GoAway` with the reason. Returns `false` if a reason was recorded before.
     pub(crate) fn distrust(&mut self, why: Distrust) -> bool {
         let is_first = self.of_peer.is_none();
         self.of_peer.get_or_insert(why);
@@ -75,7 +80,7 @@ impl GoAway {
         is_first
     }
 
-    /// Sends the frame that is owed.
+    /// Queues this side's pending `GoAway` frame.
     pub(crate) fn send(&mut self, outbox: &mut Outbox) {
         self.is_owed = false;
         let flags = if self.is_only_replaced() { FLAG_REPLACED } else { 0 };
@@ -83,7 +88,9 @@ impl GoAway {
         outbox.plain(FrameHeader { flags, code, ..FrameHeader::new(Kind::GoAway, 0) }, &[]);
     }
 
-    /// The peer's frame has come. A second one follows if the peer withdraws its trust.
+    /// Handles a `GoAway` from the peer, and emits the event for the first one. Starts the drain
+    /// timer unless the connection is only replaced. The peer sends a second frame if it withdraws
+    /// its trust later.
     pub(crate) fn hear(&mut self, now: Instant, header: FrameHeader, events: &mut VecDeque<Event>) {
         if !core::mem::replace(&mut self.has_peer, true) {
             events.push_back(Event::GoAway);
@@ -94,22 +101,24 @@ impl GoAway {
         }
     }
 
-    /// Whether new calls and one-way messages of the peer are refused (§5.9.1, §5.9.6).
+    /// Returns whether the peer's new calls and one-way messages must be refused (§5.9.1, §5.9.6).
     pub(crate) const fn refuses(&self) -> bool {
         self.has_peer || self.is_shut_out
     }
 
-    /// Whether both sides have sent their frame.
+    /// Returns whether both sides have sent their `GoAway`.
     pub(crate) fn has_both(&self) -> bool {
         self.since.is_some() && self.has_peer && !self.is_owed
     }
 
-    /// When this side waits no longer for the calls that are open (§5.9.3).
+    /// Returns the time at which the drain times out, or `None` if no drain timer runs (§5.9.3).
     pub(crate) fn ends_at(&self, config: &Config) -> Option<Instant> {
         self.drains_since.map(|at| at + config.drain_timeout)
     }
 
-    /// Returns when the orderly close is given up; `None` if it is over (§5.9.4).
+    /// Returns the deadline of the socket's orderly shutdown, or `None` if none is in progress or
+    /// it has expired (§5.9.4). `has_moved` says whether bytes were read or written since the last
+    /// call.
     pub(crate) fn closing_until(
         &mut self,
         now: Instant,
@@ -122,15 +131,16 @@ impl GoAway {
         self.closing.take_if(|_| until <= now).is_none().then_some(until)
     }
 
-    /// A one-way message was settled. The time of a drain counts from now, so that a slow receiver
-    /// loses none (§5.9.3).
+    /// Restarts a running drain timer, unless the peer is shut out. Called when a one-way message
+    /// is settled, so that a slow receiver loses no messages (§5.9.3).
     pub(crate) fn prolong(&mut self, now: Instant) {
         if let Some(since) = self.drains_since.as_mut().filter(|_| !self.is_shut_out) {
             *since = now;
         }
     }
 
-    /// Names the loss of trust, if that is why the time is over here or at the peer (§5.9.6).
+    /// Replaces `DrainTimeout` or `Lost` with the loss of trust that caused it, if either side
+    /// reported one. Returns any other reason unchanged (§5.9.6).
     pub(crate) fn explain(&self, reason: CloseReason) -> CloseReason {
         if !matches!(reason, CloseReason::DrainTimeout | CloseReason::Lost) {
             return reason;

@@ -1,18 +1,22 @@
-//! [`Heartbeat`]: a side that only receives shows that it is there (`docs/protocol.md` §5.8.1).
+//! [`Heartbeat`]: makes a side that only receives send pongs, to show that it is alive
+//! (`docs/protocol.md` §5.8.1).
 //!
-//! On a thin line, the sender's pings and its `GoAway` wait behind the bytes in its socket buffer.
-//! Without a heartbeat it would take a peer that is busy reading them for a silent one.
+//! On a slow link, the sender's pings and its `GoAway` wait behind the bytes in its socket buffer.
+//! Without a heartbeat, it would mistake a peer that is busy reading for a dead one.
 
 use crate::rpc::types::config::Config;
 use crate::time::Instant;
 
-/// Bytes that must have arrived: more than keepalives bring, and a second of the thinnest line.
+/// Bytes that must have arrived since the last send before a heartbeat is due. That is more than
+/// keepalives add up to, and about one second of the slowest link.
 const RECEIVED_MIN: u64 = 4 * 1024;
 
-/// Heartbeats in one `keepalive_calls`, so that one may be late.
+/// The number of heartbeats per `keepalive_calls` interval. There are several, so that one may be
+/// late.
 const BEATS: u32 = 4;
 
-/// When this side last sent anything, and the bytes that it had received by then.
+/// The time at which this side last sent anything, and the total bytes that it had received by
+/// then.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     sent_at: Instant,
@@ -20,12 +24,13 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// The state after bytes were sent, when `received` bytes have arrived in all.
+    /// Returns the state after a send at `now`. `received` is the total bytes received so far.
     pub(super) fn after_sending(now: Instant, received: u64) -> Self {
         Self { sent_at: now, received }
     }
 
-    /// Whether a heartbeat is due, now that `received` bytes have arrived in all.
+    /// Returns whether to send an unsolicited pong, because data keeps arriving while this side is
+    /// silent. `received` is the total bytes received so far.
     #[inline]
     pub(super) fn is_due(&self, now: Instant, received: u64, config: &Config) -> bool {
         received - self.received >= RECEIVED_MIN

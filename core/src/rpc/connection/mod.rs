@@ -1,4 +1,4 @@
-//! [`Connection`]: the machine over one byte stream (`docs/protocol.md` §5).
+//! [`Connection`]: the state machine for RPC over one byte stream (`docs/protocol.md` §5).
 
 mod arrivals;
 mod close;
@@ -54,30 +54,32 @@ use pings::Pings;
 use room::Room;
 use stamps::Stamps;
 
-/// Bytes of a write that are left for the headers of what is composed into it.
+/// Bytes of each write that are left for frame headers when it is filled with large bodies.
 const COMPOSE_RESERVE: usize = 1_024;
 
-/// Bytes queued from which on waiting for a larger batch gains nothing: what the peer reads at once
-/// by default.
+/// The queued bytes from which to write at once, because a larger batch gains nothing. It equals
+/// the peer's default read size.
 const FLUSH_LEN: usize = 128 * 1024;
 
-/// Which end of the stream this is. The protocol is the same for both; the driver tells connections
-/// apart by it.
+/// The side of the connection: dialler or acceptor. The protocol is the same for both. The driver
+/// uses the side to tell connections apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// This node connected.
+    /// This node opened the connection.
     Dialer,
-    /// The peer connected.
+    /// The peer opened the connection.
     Acceptor,
 }
 
-/// The machine over one byte stream: calls, one-way messages and gossip, both ways.
+/// The state machine for one byte stream, which carries calls, one-way messages and gossip in both
+/// directions.
 ///
-/// Its methods are of four families: `handle_*` take the world in, `poll_*` give out what it wants,
-/// the verbs ([`request`](Self::request), [`respond`](Self::respond), [`cancel`](Self::cancel), …)
-/// are the user's, the rest are getters. This is a whole turn of a driver. It takes one after
-/// each verb, when the stream is readable or writable, and at the instant that the last turn
-/// returned:
+/// Its methods form four families. `handle_*` take input, and `poll_*` return output. The verbs
+/// ([`request`](Self::request), [`respond`](Self::respond), [`cancel`](Self::cancel), …) are the
+/// user's commands. The rest are getters.
+///
+/// The example shows one iteration of a driver's loop. A driver runs one after each verb, when the
+/// stream is readable or writable, and at the instant that the last iteration returned:
 ///
 /// ```
 /// # use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -185,34 +187,34 @@ pub enum Side {
 /// # assert_eq!((answers, chunks.len()), (vec![body, Bytes::new()], count));
 /// ```
 ///
-/// A driver that was held up reads before it calls `handle_timeout`, so that its own pause is not
-/// taken for the peer's silence. It reads on while a write is blocked. A peer can make the machine
-/// end this connection and nothing worse; what it holds is bounded by its [`Config`] whatever the
-/// peer does.
+/// A driver that was paused must read before it calls `handle_timeout`, so that its own pause is
+/// not mistaken for the peer's silence. It must keep reading while a write is blocked. The worst
+/// that a peer can do is to end this connection: the memory held for it is always bounded by the
+/// [`Config`].
 pub struct Connection {
     pub(crate) side: Side,
-    /// Within its ranges.
+    /// The configuration, with every value clamped to its valid range.
     pub(crate) config: Arc<Config>,
     pub(crate) phase: Phase,
     pub(crate) stamps: Stamps,
     pub(crate) events: VecDeque<Event>,
     pub(crate) outbox: Outbox,
-    /// What must not hold up what is in the outbox.
+    /// The queues of chunks and large bodies, which must not delay the small messages in `outbox`.
     pub(crate) flows: Flows,
-    /// The calls made here; those that wait are in `room`, too.
+    /// The open outbound calls. Those that wait for capacity are also queued in `room`.
     pub(crate) calls: Calls,
     pub(crate) room: Room,
     unsent: Unsent,
-    /// The one-way messages sent from here.
+    /// This side's unnumbered one-way messages, until they are settled.
     pub(crate) mailbox: Mailbox,
     pub(crate) reports: Reports,
-    /// The calls of the peer.
+    /// The peer's open calls.
     pub(crate) inbound: Inbound,
     pub(crate) deadlines: Deadlines,
     pub(crate) methods: Methods,
     pub(crate) streams: Streams,
     pub(crate) answers: Answers,
-    /// What the large messages of the peer hold.
+    /// The memory budgets for large messages received from the peer.
     pub(crate) charges: Charges,
     pub(crate) pings: Pings,
     heartbeat: Heartbeat,
@@ -220,10 +222,11 @@ pub struct Connection {
     pub(crate) stats: Stats,
 }
 
-/// Where the connection is (§5, the table).
+/// The lifecycle state of a connection (see the table in §5).
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// The peer's hello has not come; this is ours, and when the connection was made.
+    /// The peer's hello has not arrived. `hello` is this side's, and `since` is the time at which
+    /// the connection was created.
     Greeting {
         hello: Hello,
         since: Instant,
@@ -233,8 +236,8 @@ pub(crate) enum Phase {
 }
 
 impl Connection {
-    /// A connection over a stream that has just opened, and the half of it that reads the stream.
-    /// Its hello is ready to be transmitted.
+    /// Returns a connection for a newly opened stream, and the `Receiver` that buffers its input.
+    /// This side's hello is already queued.
     pub fn new(
         side: Side,
         config: Arc<Config>,
@@ -274,10 +277,10 @@ impl Connection {
         (connection, receiver)
     }
 
-    // ---- the world in ----
+    // ---- input ----
 
-    /// `len` bytes of the stream were put at the front of [`Receiver::buffer`]; more than it holds
-    /// counts as all of it. The receiver is the one that was made with this connection.
+    /// Handles `len` bytes that were read into [`Receiver::buffer`]. A larger `len` counts as the
+    /// whole buffer. `receiver` must be the one that was created with this connection.
     pub fn handle_received(&mut self, now: Now, receiver: &mut Receiver, len: usize) {
         if self.is_closed() {
             return receiver.close();
@@ -304,18 +307,19 @@ impl Connection {
         self.close_if_drained();
     }
 
-    /// The stream ended or was reset. Every call ends (§5.9.4).
+    /// Closes the connection because its stream ended or was reset. Every call ends (§5.9.4).
     pub fn handle_closed(&mut self, _now: Now) {
         self.close(CloseReason::Lost);
     }
 
-    /// Membership declared the peer dead or restarted: every call ends as `PeerGone`, and so does
-    /// the connection.
+    /// Closes the connection because membership has declared the peer dead or restarted. Every call
+    /// ends as `PeerGone`.
     pub fn handle_peer_gone(&mut self, _now: Now) {
         self.close(CloseReason::PeerGone);
     }
 
-    /// Time passed. Early calls are no-ops.
+    /// Runs the timers that are due: call deadlines, waits for capacity, keepalive, hello and
+    /// drain. Early calls are no-ops.
     pub fn handle_timeout(&mut self, now: Now) {
         self.expire_calls(now);
         while let Some((call, lack)) = self.room.pop_refused(now.mono, &self.calls) {
@@ -326,7 +330,7 @@ impl Connection {
             );
             self.end_call(call, Code::Overloaded, &why);
         }
-        // Pings must not pile up before a peer that does not read.
+        // Ping only if the outbox is empty, so that pings do not pile up if the peer does not read.
         if self.reports.ask_at.take_if(|at| *at <= now.mono).is_some() && self.outbox.len() == 0 {
             self.outbox.plain(FrameHeader::new(Kind::Ping, 0), &[]);
         }
@@ -338,21 +342,21 @@ impl Connection {
                 lack.text()
             );
             self.end_call(call, Code::Overloaded, &why);
-            // Those behind it may need less.
+            // The calls behind the failed one may need less capacity, and fit now.
             self.begin_waiting(now);
         }
         self.expire_timers(now.mono);
         self.close_if_drained();
     }
 
-    // ---- what the machine wants ----
+    // ---- output ----
 
     /// Adds at most [`Config::transmit_len_max`] bytes to `out`, to be written in order, and
-    /// returns how many; 0 when there is nothing to write. What is in `out` cannot be overtaken
-    /// any more, so a driver asks again when it has written all of it.
+    /// returns how many; 0 if there is nothing to write. Later messages cannot overtake bytes in
+    /// `out`, so call this again only after all of them are written.
     ///
-    /// After [`Event::Closed`] there is nothing more, except for a hello that the peer may need to
-    /// name a mismatch. Bytes given out earlier are still to be written: see
+    /// After [`Event::Closed`] it adds nothing, except the rest of the hello, which the peer may
+    /// need to report a mismatch. Bytes returned earlier must still be written: see
     /// [`poll_closing`](Self::poll_closing).
     pub fn poll_transmit(&mut self, now: Now, out: &mut Transmit) -> usize {
         if self.room.is_freed {
@@ -360,7 +364,7 @@ impl Connection {
             self.begin_waiting(now);
         }
         if self.is_grant_due() {
-            // One grant a window at most (§5.12.8, §5.12.11).
+            // Each write carries at most one grant per window (§5.12.8, §5.12.11).
             self.reports.send(&self.charges.budget, &mut self.outbox);
             self.answers.send_grant(&mut self.outbox);
             if self.streams.send_grants(&mut self.outbox)
@@ -386,8 +390,9 @@ impl Connection {
         moved
     }
 
-    /// Whether a report or a grant is to be sent. Not once the connection is closed: half a frame
-    /// may have been given out, whose other half a grant would be taken for.
+    /// Returns whether a capacity report or a credit grant has to be sent. Always `false` once
+    /// closed: the driver may hold half a frame, and the peer would read the grant as its other
+    /// half.
     pub(crate) fn is_grant_due(&self) -> bool {
         !self.is_closed()
             && (self.streams.is_grant_due()
@@ -395,25 +400,26 @@ impl Connection {
                 || self.reports.is_due(&self.charges.budget))
     }
 
-    /// All events, oldest first, into `events` if that is empty; if not, it changes nothing. What
-    /// it held is kept for further events.
+    /// Moves all pending events into `events`, oldest first. Does nothing unless `events` is empty.
+    /// The two queues are swapped, so the allocation of `events` is reused.
     pub fn take_events(&mut self, events: &mut VecDeque<Event>) {
         if events.is_empty() {
             core::mem::swap(&mut self.events, events);
         }
     }
 
-    /// Whether an event waits to be taken: what was written may have made one.
+    /// Returns whether any event is pending. Check it after `poll_transmit` too, which can emit
+    /// events.
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
     }
 
-    /// The next event, oldest first.
+    /// Removes and returns the oldest pending event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// When [`Connection::handle_timeout`] has something to do; `None` once closed.
+    /// Returns the time at which to call [`Connection::handle_timeout`] next; `None` once closed.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let (own, room) = match &self.phase {
             Phase::Closed => return None,
@@ -427,7 +433,7 @@ impl Connection {
         others.into_iter().flatten().chain([own]).min()
     }
 
-    /// When what is queued should be written.
+    /// Returns whether to write the queued bytes now, or to yield first for a larger batch.
     pub fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
         let (ready, len) = (self.flows.ready_count(), self.outbox.len());
@@ -460,7 +466,7 @@ impl Connection {
         self.side
     }
 
-    /// What the peer's hello said; `None` before it was accepted and once the connection has ended.
+    /// Returns the peer's hello; `None` before it was accepted, and once the connection has ended.
     pub fn peer(&self) -> Option<&PeerHello> {
         match &self.phase {
             Phase::Open(peer) => Some(peer),
@@ -468,76 +474,80 @@ impl Connection {
         }
     }
 
-    /// When bytes last came from the peer; before any have, when the connection was made.
+    /// Returns the time at which bytes last arrived, or at which the connection was created if none
+    /// have.
     pub const fn last_received(&self) -> Instant {
         self.pings.last_received
     }
 
-    /// The method that the peer calls by this number.
+    /// Returns the method that the peer has defined with this id.
     pub fn method(&self, method_id: u16) -> Option<MethodName<'_>> {
         self.methods.name_of(method_id)
     }
 
-    /// The deep layouts that the peer sent with that method. Refuse the call if any is
-    /// [differing](LayoutHashes::differing).
+    /// Returns the hashes of the deep layouts that the peer sent for the method `method_id`. Refuse
+    /// the call if any is [differing](LayoutHashes::differing).
     pub fn method_layouts(&self, method_id: u16) -> LayoutHashes {
         self.methods.layouts_of(method_id)
     }
 
-    /// Calls made here that are open, those that wait for room too.
+    /// Returns the number of open outbound calls, including those that wait for capacity.
     pub fn calls_open(&self) -> u32 {
         self.calls.open_count()
     }
 
-    /// The number of an open call on the wire, once it has begun.
+    /// Returns the call's id on the wire; `None` if it still waits for a slot, or has ended.
     pub fn number_of(&self, call: CallId) -> Option<u32> {
         self.calls.get(call)?.number()
     }
 
-    /// Calls of the peer that wait for an answer.
+    /// Returns the number of the peer's calls that are not answered yet.
     pub fn inbound_open(&self) -> u32 {
         self.inbound.open_count()
     }
 
-    /// Bytes that wait to be written.
+    /// Returns the bytes queued for sending, including calls and messages that wait for capacity.
     pub fn queued_len(&self) -> usize {
         self.outbox.len() + self.flows.len() + self.room.len() + self.mailbox.len()
     }
 
-    /// Calls of both sides that are open. One-way messages that are not settled count as one.
+    /// Returns the number of open calls in both directions, plus one if any one-way message is
+    /// unsettled.
     pub(crate) fn open(&self) -> u32 {
         self.calls_open() + self.inbound_open() + u32::from(self.has_one_ways())
     }
 
-    /// Whether more than [`Config::answers_out_max`] bytes of answers wait to be written. A driver
-    /// then lets handlers wait that have large answers, so that they do not use up the overflow of
-    /// the node (`docs/protocol.md` §5.12.7).
+    /// Returns whether more than [`Config::answers_out_max`] bytes of responses are queued. A
+    /// driver then delays the handlers of methods with large responses, so that they do not use up
+    /// the node's overflow budget (`docs/protocol.md` §5.12.7).
     pub fn are_answers_behind(&self) -> bool {
         self.flows.answers_len() > self.config.answers_out_max
     }
 
-    /// Whether both sides [report their room](Self::report_room). `false` before the peer's hello.
+    /// Returns whether both sides send [capacity reports](Self::report_room). `false` before the
+    /// peer's hello.
     pub fn has_reports(&self) -> bool {
         self.reports.agreed.is_some()
     }
 
-    /// Whether any call made here waits for room, or for the peer's hello.
+    /// Returns whether any outbound call waits for capacity, or for the peer's hello.
     pub fn has_waiting_calls(&self) -> bool {
         self.room.has_calls()
     }
 
-    /// Whether either side is going away, so that new calls belong elsewhere.
+    /// Returns whether either side has begun a graceful close, so that new calls need another
+    /// connection.
     pub fn is_going_away(&self) -> bool {
         self.away.since.is_some() || self.away.has_peer
     }
 
-    /// Whether this side has said that it goes away, and the peer has not: requests may be on their
-    /// way here (`docs/protocol.md` §5.9.2).
+    /// Returns whether this side has begun a graceful close, and the peer's `GoAway` has not
+    /// arrived. Requests from the peer may still be in flight (`docs/protocol.md` §5.9.2).
     pub fn awaits_go_away(&self) -> bool {
         self.away.since.is_some() && !self.away.has_peer && !self.is_closed()
     }
 
-    /// Whether the connection has ended. [`Event::Closed`] is or was in the queue.
+    /// Returns whether the connection has ended. [`Event::Closed`] has then been emitted.
     pub fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed)
     }

@@ -13,32 +13,33 @@ use crate::rpc::types::ids::{CallId, StreamRef};
 use crate::rpc::types::status::{Code, Status};
 use crate::time::Now;
 
-/// How often a stream is repeated, so that a peer which turns it away each time ends it.
+/// The maximum number of retries of a streaming call, so that it fails if the peer refuses it every
+/// time.
 const REPEATS_MAX: u8 = 3;
 
 impl Connection {
-    /// Keeps calls that no handler has seen when this connection goes away or ends, in place of
-    /// failing them (`docs/protocol.md` §5.9.8). They have no event. The driver must ask
-    /// [`has_unsent`](Self::has_unsent) whenever it takes events, and then
-    /// [move](Self::move_unsent) or [fail](Self::fail_unsent) them.
+    /// Makes the connection keep the calls that no handler has seen when it goes away or ends,
+    /// instead of failing them (`docs/protocol.md` §5.9.8). No event is emitted for them. The
+    /// driver must check [`has_unsent`](Self::has_unsent) whenever it takes events, and then
+    /// [move](Self::move_unsent) or [fail](Self::fail_unsent) the calls.
     pub fn keep_unsent(&mut self) {
         self.unsent.is_enabled = true;
     }
 
-    /// Whether calls are kept for the next connection.
+    /// Returns whether any calls are set aside for the next connection.
     pub fn has_unsent(&self) -> bool {
         !self.unsent.calls.is_empty()
     }
 
-    /// Whether any kept call may wait for a new dial. The others move only to a connection that is
-    /// established.
+    /// Returns whether any call that was set aside may wait for a new dial. The others can only
+    /// move to an established connection.
     pub fn wants_dial(&self, now: Now) -> bool {
         self.unsent.calls.values().any(|call| call.may_dial(now.mono))
     }
 
-    /// Moves kept calls to `next`, another connection to the same peer, where they go before the
-    /// calls that wait. Returns the old and the new id of each. A sender whose chunk was refused
-    /// has to try again there.
+    /// Moves the calls that were set aside to `next`, another connection to the same peer, ahead of
+    /// the calls that wait there. Returns the old and the new id of each. A stream whose `send` was
+    /// blocked has to retry on `next`.
     ///
     /// # Errors
     /// `Closed` or `GoingAway`, if `next` takes no calls. Nothing has changed.
@@ -64,7 +65,7 @@ impl Connection {
         Ok(moved)
     }
 
-    /// Ends the kept calls, and returns the status of each.
+    /// Fails the calls that were set aside for the next connection, and returns the status of each.
     pub fn fail_unsent(&mut self) -> Vec<(CallId, Status)> {
         let end = |(id, UnsentCall { request, status, .. })| {
             request.discard(&mut self.outbox.trash);
@@ -73,7 +74,8 @@ impl Connection {
         mem::take(&mut self.unsent.calls).into_iter().map(end).collect()
     }
 
-    /// Lets a waiting call outlast failed dials, as one does that has moved here.
+    /// Lets a waiting call survive failed dials until its deadline, or for `drain_timeout` if it
+    /// has none. Calls moved from a broken connection do the same.
     pub fn outlast_dials(&mut self, now: Now, call: CallId) {
         let limit = now.mono + self.config.drain_timeout;
         if let Some(request) = self.waiting_or_unsent(call) {
@@ -81,7 +83,7 @@ impl Connection {
         }
     }
 
-    /// Lets a call end with any dial that fails, because its caller has other peers to try.
+    /// Makes the call fail as soon as a dial fails. Use it if the caller has other peers to try.
     pub fn fail_with_dials(&mut self, call: CallId) {
         if let Some(request) = self.waiting_or_unsent(call) {
             request.dials = Dials::Never;
@@ -90,14 +92,14 @@ impl Connection {
         }
     }
 
-    /// The driver does not accept the peer that has said hello. The connection ends as after
-    /// [`handle_closed`](Self::handle_closed), and counts as a dial that has failed.
+    /// Closes the connection because the driver rejects the peer that sent the hello. It ends as
+    /// after [`handle_closed`](Self::handle_closed), and counts as a failed dial.
     pub fn handle_wrong_peer(&mut self, _now: Now) {
         self.unsent.was_established = false;
         self.close(CloseReason::Lost);
     }
 
-    /// Whether the peer's hello has been accepted, also if the connection has ended since.
+    /// Returns whether the peer's hello was accepted, even if the connection has ended since.
     pub fn was_established(&self) -> bool {
         self.unsent.was_established
     }
@@ -108,7 +110,8 @@ impl Connection {
             .or_else(|| Some(&mut *self.unsent.calls.get_mut(&call)?.request))
     }
 
-    /// Keeps the request of a stream that begins, if the stream may be repeated.
+    /// Stores a copy of a streaming call's request for a retry, if the driver moves calls and the
+    /// call has retries left.
     pub(super) fn keep_repeat(&mut self, call: CallId, request: &WaitingCall) {
         if self.unsent.is_enabled
             && request.repeats < REPEATS_MAX
@@ -118,14 +121,15 @@ impl Connection {
         }
     }
 
-    /// Sets a stream aside that the peer has turned away because this connection is going away.
-    /// Returns whether it did.
+    /// Sets a streaming call aside for the next connection, if the peer refused it as `Unavailable`
+    /// while this connection is going away. Returns whether it did.
     pub(super) fn repeat_refused(&mut self, call: CallId, status: &Status) -> bool {
         status.code == Code::Unavailable && self.is_going_away() && self.set_aside(call, status)
     }
 
-    /// Takes an open call out for the next connection, if `status` says that it has not run and its
-    /// request is at hand. Returns whether it did.
+    /// Moves an open call to `unsent`, to be sent on the next connection. Returns `false`, and
+    /// leaves it open, unless the driver moves calls, `status` says that the call has not run, and
+    /// its request is still stored.
     pub(super) fn set_aside(&mut self, call: CallId, status: &Status) -> bool {
         if !self.unsent.is_enabled || status.may_have_run() {
             return false;
@@ -161,7 +165,8 @@ impl Connection {
         true
     }
 
-    /// Opens a call that another connection has set aside. It is in no queue yet.
+    /// Opens a call that another connection has set aside, and returns its new id. The caller must
+    /// still put it into a wait queue.
     fn adopt(&mut self, UnsentCall { class, request, is_finished, .. }: UnsentCall) -> CallId {
         let WaitingCall { shape, chunk_len_max, deadline, .. } = *request;
         let call = self.room.open(class, request, &mut self.calls);
@@ -170,7 +175,7 @@ impl Connection {
             self.streams.make(call, shape, chunk_len_max);
         }
         if is_finished && let Some(stream) = self.streams.get(StreamRef::Call(call)) {
-            // Its request waits, so the end is only noted.
+            // The request is not sent yet, so this only records the end for later.
             _ = stream.finish();
         }
         if let Some(deadline) = deadline {

@@ -33,12 +33,13 @@ impl Connection {
         self.offer(Some(nonce));
     }
 
-    /// Whether both sides have offered channels. `false` before the peer's hello.
+    /// Returns whether both sides have offered channels. `false` before the peer's hello.
     pub fn has_channels(&self) -> bool {
         self.reports.agreed.is_some_and(|offer| offer.nonce.is_some())
     }
 
-    /// Keeps what both hellos have offered.
+    /// Records the features that both hellos offer (reports, channels), and the peer's identity as
+    /// a sender of one-way messages. `theirs` is the peer's offer.
     pub(super) fn agree(&mut self, peer: &PeerHello, theirs: Option<Offer>) {
         let Phase::Greeting { hello, .. } = &self.phase else { return };
         let both = self.reports.offered.zip(theirs);
@@ -51,38 +52,43 @@ impl Connection {
 
     // ---- as the receiver ----
 
-    /// Returns the key of the peer's record; `None` before its hello.
+    /// Returns the key under which `Records` stores the peer's message numbers; `None` before its
+    /// hello.
     pub fn origin(&self) -> Option<Origin> {
         self.reports.owed.origin
     }
 
-    /// Tells the peer which record has its numbers. It sends no numbered message before that.
+    /// Sends the peer the `token` of the record that tracks its message numbers. The peer sends no
+    /// numbered message before it has the token.
     pub fn name_record(&mut self, token: Token) {
         if self.has_channels() && !self.away.has_peer {
             self.reports.owed.name_record(token);
         }
     }
 
-    /// Moves the labels of the [`Event::OneWay`](crate::rpc::Event::OneWay)s so far to the end of
-    /// `labels`. If the connection [has channels](Self::has_channels), there is one for each event,
-    /// in the same order. A message without a label has to be
-    /// [settled by count](Self::settle_one_ways). One with a label may be late, or a copy.
+    /// Moves the labels of the [`Event::OneWay`](crate::rpc::Event::OneWay)s emitted so far to the
+    /// end of `labels`. If the connection [has channels](Self::has_channels), there is one entry
+    /// per event, in the same order. A message without a label has to be [settled by
+    /// count](Self::settle_one_ways). A message with a label may be expired, or a duplicate.
     pub fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
         labels.append(&mut self.reports.owed.labels);
     }
 
-    /// Reports how far a channel of the peer has got. Give the receipt to every connection that has
-    /// brought a message of the channel: each stays open until its messages are confirmed.
+    /// Queues a receipt that acknowledges the peer's messages to `mailbox`. Call it on every
+    /// connection that has delivered a message of that channel, because each stays open until its
+    /// messages are acknowledged.
     pub fn send_receipt(&mut self, now: Now, mailbox: MailboxId, receipt: Receipt) {
         let owed = &mut self.reports.owed;
-        // A peer that has gone away and waits for nothing may be about to close.
+        // Send nothing to a peer that has gone away and awaits no receipt: it may be about to
+        // close.
         let is_wanted = !self.away.has_peer || owed.is_awaited(mailbox);
         if is_wanted && owed.add(mailbox, receipt, self.config.methods_max) {
             self.away.prolong(now.mono);
         }
     }
 
-    /// A one-way message is not handed to the driver. The sender repeats one that has a number.
+    /// Counts a received one-way message as dropped, and schedules a report of that to the sender.
+    /// The sender resends a numbered message.
     pub(super) fn drop_one_way(&mut self, header: FrameHeader) {
         if self.is_numbered(header) {
             let dropped = Receipt::default().dropped();
@@ -93,7 +99,8 @@ impl Connection {
         }
     }
 
-    /// Returns the label of a `OneWay` that has arrived with this number, if it has one.
+    /// Returns the label of a received `OneWay` frame whose extension holds `number`. Returns
+    /// `None` if the message is not numbered.
     pub(super) fn label_of(&self, header: FrameHeader, number: u64) -> Option<Label> {
         let is_oldest = header.flags & FLAG_OLDEST != 0;
         let label = Label { mailbox: MailboxId(header.call), number, is_oldest };
@@ -106,8 +113,9 @@ impl Connection {
 
     // ---- as the sender ----
 
-    /// Returns whether the channels that use this connection have something new to look at: the
-    /// peer's token, a receipt, or the room for which one of them has waited. Ask in each turn.
+    /// Returns whether anything has changed for the channels on this connection since the last
+    /// call: the peer's token or a receipt has arrived, or a blocked channel has capacity. Call it
+    /// in each iteration of the driver's loop.
     #[inline]
     pub fn poll_channels(&mut self, now: Now) -> bool {
         if !self.reports.heard_of.needs.is_empty() {
@@ -116,19 +124,20 @@ impl Connection {
         core::mem::take(&mut self.reports.heard_of.has_news)
     }
 
-    /// Whether a channel waits for room on this connection, so that a write may bring it news.
+    /// Returns whether any channel waits for capacity on this connection, so that a write may
+    /// unblock it.
     pub fn has_blocked_channels(&self) -> bool {
         !self.reports.heard_of.needs.is_empty()
     }
 
-    /// Whether a channel can send here: the peer has named its record or keeps none, and neither
-    /// side goes away.
+    /// Returns whether a channel can send on this connection: the peer has sent its record's token
+    /// or keeps no records, and neither side is going away.
     pub fn takes_channels(&self) -> bool {
         self.reports.heard_of.record.is_some() && !self.is_going_away() && !self.is_closed()
     }
 
-    /// Whether the connection drains for a leave, and still sends the messages that channels have
-    /// accepted. Its `GoAway` follows once they are settled (§5.9.1).
+    /// Returns whether the connection is draining because a node leaves, but still sends the
+    /// messages that channels have accepted. Its `GoAway` follows once they are settled (§5.9.1).
     pub fn finishes_channels(&self) -> bool {
         let is_named = matches!(self.reports.heard_of.record, Some(Record::Named(_)));
         is_named && self.away.is_parting() && !self.is_closed()
@@ -138,14 +147,16 @@ impl Connection {
         self.takes_channels() || self.finishes_channels()
     }
 
-    /// Notes whether an attached channel keeps a message.
+    /// Records whether the channel to `mailbox` still stores messages, and sends a pending `GoAway`
+    /// if nothing delays it any more.
     #[inline]
     pub(crate) fn set_backlog(&mut self, mailbox: MailboxId, has_backlog: bool) {
         self.reports.heard_of.set_backlog(mailbox, has_backlog);
         self.send_owed_go_away();
     }
 
-    /// Reads what a `Room` frame says of this side's channels. `more` is what its totals add.
+    /// Applies the acknowledgements in a `Room` frame to this side's channels. `more` is the
+    /// increase of the frame's totals, and `receipts` is the rest of its body.
     pub(super) fn on_receipts(
         &mut self,
         now: Now,
@@ -173,7 +184,8 @@ impl Connection {
         self.reports.heard_of.needs = needs;
     }
 
-    /// Returns whether a channel may send so much now. If not, it gets news when it may.
+    /// Returns whether the channel to `mailbox` may send `need` bytes now. If not, `poll_channels`
+    /// returns `true` once it may.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
         let fits = self.fits(mailbox, need);
         if !fits {
@@ -197,17 +209,18 @@ impl Connection {
         has_window && (need.large == 0 || has_budget())
     }
 
-    /// A peer without channels counts messages in the order in which they were sent.
+    /// Returns the flow for messages to `mailbox`. For a peer without channels all mailboxes share
+    /// one flow, because that peer acknowledges by count and so needs one order.
     fn owner_of(&self, mailbox: MailboxId) -> Owner {
         if self.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
     }
 
-    /// Sends a message of a channel, also one that is late: only its receiver may refuse it.
-    /// `is_promised`: the channel has [asked for room](Self::ask_room) before it accepted the
-    /// message, which therefore does not wait for the socket.
+    /// Sends a message of a channel, even an expired one: only the receiver may refuse it.
+    /// `is_promised` means that the channel [asked for capacity](Self::ask_room) before it accepted
+    /// the message, which then ignores the socket's backlog.
     ///
     /// # Errors
-    /// `Full` if there is no room now. The channel gets news when there is.
+    /// `Full` if there is no capacity now. `poll_channels` returns `true` once there is.
     pub(crate) fn send_numbered(
         &mut self,
         now: Now,
@@ -235,7 +248,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns the id of the message's method.
+    /// Checks the connection's state, the peer's limits and the capacity for a channel's message.
+    /// Returns the id of its method.
     fn admit_numbered(
         &mut self,
         mailbox: MailboxId,

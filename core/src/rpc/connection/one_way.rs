@@ -1,4 +1,4 @@
-//! The verbs of one-way messages, and how those that wait in the mailbox are sent
+//! Sends unnumbered one-way messages, and queues them while the peer has no capacity
 //! (`docs/protocol.md` §5.6).
 
 use super::Connection;
@@ -15,23 +15,25 @@ use crate::rpc::wire::content::content_len;
 use crate::time::Now;
 
 impl Connection {
-    /// Sends a message that wants no answer. Messages wait for room at the peer, and arrive in the
-    /// order in which they were accepted (`docs/protocol.md` §5.6.1).
-    /// [`mailbox`](Self::mailbox) says what has become of them. They end with the connection,
+    /// Sends a message that gets no response. Messages wait for capacity at the peer, and arrive in
+    /// the order in which they were accepted (`docs/protocol.md` §5.6.1).
+    /// [`mailbox`](Self::mailbox) returns their progress. They are lost when the connection ends,
     /// unlike those of a [`Channel`](crate::rpc::channel::Channel).
     ///
     /// # Errors
-    /// See [`RequestError`]; nothing changed. `Full`: `request_budget` bytes of such messages
-    /// wait, or `waiting_len_max` of all. A deadline that has passed is no error: the message is
-    /// dropped and counted.
+    /// See [`RequestError`]; nothing changed. `Full` means that the queue would exceed
+    /// `request_budget` bytes of unawaited messages, or `waiting_len_max` bytes in all. An expired
+    /// deadline is not an error: the message is dropped and counted.
     pub fn one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
         self.post(now, request, false).map(drop)
     }
 
-    /// [`one_way`](Self::one_way) for a sender that waits until the message is
-    /// [sent](MailboxProgress::sent), so that `waiting_len_max` alone bounds the queue. Returns the
-    /// number of the message. If it is never sent, it does not count as lost. It is withdrawn if
-    /// the peer's hello is yet to come, and offers no [reports](Self::has_reports).
+    /// Like [`one_way`](Self::one_way), for a sender that waits until the message is
+    /// [sent](MailboxProgress::sent). Only `waiting_len_max` limits the queue. Returns the number
+    /// of the message.
+    ///
+    /// If the message is never sent, it does not count as lost. A message queued before the peer's
+    /// hello is withdrawn if that hello offers no [reports](Self::has_reports).
     ///
     /// # Errors
     /// As [`one_way`](Self::one_way).
@@ -39,7 +41,8 @@ impl Connection {
         self.post(now, request, true)
     }
 
-    /// Takes back the message of this number. Returns `false` if it does not wait any more.
+    /// Removes the one-way message `number` from the queue. Returns `false` if it is no longer
+    /// queued.
     pub fn withdraw_one_way(&mut self, now: Now, number: u64) -> bool {
         let Some(message) = self.mailbox.take(number) else { return false };
         message.discard(&mut self.outbox.trash);
@@ -47,39 +50,40 @@ impl Connection {
         true
     }
 
-    /// Lets an awaited message go on without its sender, as if it had been given to
-    /// [`one_way`](Self::one_way). Returns `false`, and changes nothing, if it does not wait or if
-    /// `one_way` would refuse it.
+    /// Keeps an awaited message queued although its sender stops waiting, as if it had been given
+    /// to [`one_way`](Self::one_way). Returns `false`, and changes nothing, if it is not queued or
+    /// if `one_way` would refuse it.
     pub fn detach_one_way(&mut self, number: u64) -> bool {
         self.mailbox.detach(number, self.config.request_budget as usize)
     }
 
-    /// Sends no one-way message until [`resume_one_ways`](Self::resume_one_ways). It keeps their
-    /// order while another connection to the same peer still has earlier ones.
+    /// Holds back one-way messages until [`resume_one_ways`](Self::resume_one_ways). Use it to keep
+    /// their order while another connection to the same peer still has earlier ones.
     pub fn pause_one_ways(&mut self) {
         self.mailbox.is_paused = true;
     }
 
-    /// Ends [`pause_one_ways`](Self::pause_one_ways).
+    /// Resumes sending one-way messages after [`pause_one_ways`](Self::pause_one_ways).
     pub fn resume_one_ways(&mut self, now: Now) {
         self.mailbox.is_paused = false;
         self.send_letters(now);
     }
 
-    /// The handlers of `begun` one-way messages of the peer have begun, and `dropped` ones will
-    /// never run. A driver that [reports its room](Self::report_room) must settle each
-    /// [`Event::OneWay`](crate::rpc::Event::OneWay) once, or the peer stops sending.
+    /// Acknowledges one-way messages from the peer: `begun` whose handlers have started, and
+    /// `dropped` that will never run. A driver that sends [capacity reports](Self::report_room)
+    /// must settle each [`Event::OneWay`](crate::rpc::Event::OneWay) once, or the peer stops
+    /// sending.
     pub fn settle_one_ways(&mut self, now: Now, begun: u64, dropped: u64) {
         self.reports.settle(begun, dropped);
         self.away.prolong(now.mono);
     }
 
-    /// Returns how far this side's one-way messages have got.
+    /// Returns the delivery progress of this side's one-way messages.
     pub fn mailbox(&self) -> MailboxProgress {
         self.mailbox.progress()
     }
 
-    /// Whether a one-way message of either side is not settled.
+    /// Returns whether any one-way message in either direction is still queued or unacknowledged.
     pub fn has_one_ways(&self) -> bool {
         let Reports { owed, heard_of, .. } = &self.reports;
         let is_unconfirmed = self.reports.owes() || owed.is_busy() || heard_of.is_busy();
@@ -127,7 +131,8 @@ impl Connection {
         Ok(number)
     }
 
-    /// Sends the messages that wait and have room now.
+    /// Sends queued one-way messages, in order, while there is capacity. Counts expired and
+    /// oversized ones as lost.
     pub(crate) fn send_letters(&mut self, now: Now) {
         self.mailbox.lacks_budget = false;
         while let Some((number, len, part)) = self.mailbox.first() {

@@ -1,5 +1,5 @@
-//! How calls, messages and answers are sent, and what begins when there is room for it
-//! (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
+//! Sends requests, one-way messages, responses and chunks, and starts waiting calls when capacity
+//! is free (`docs/protocol.md` §5.1.1, §5.3, §5.7, §5.12).
 
 use alloc::string::{String, ToString};
 
@@ -24,12 +24,12 @@ use crate::rpc::wire::limits::Limits;
 use crate::time::Now;
 
 impl Connection {
-    // ---- whether there is room ----
+    // ---- capacity ----
 
-    /// What the calls made here may have now; `None` before the peer's hello.
+    /// Returns the current limits on starting outbound calls; `None` before the peer's hello.
     ///
-    /// A small request waits for nothing but other small ones, and a large one may always begin if
-    /// it need not wait for a lane: whoever sends one large message holds up nobody else's calls
+    /// Only a backlog of small messages delays a small request. A backlog delays a large request
+    /// only if it would also have to wait for a lane. So one large message never blocks other calls
     /// (§5.12.2).
     #[inline(always)]
     pub(crate) fn call_limits(&self) -> Option<CallLimits> {
@@ -47,7 +47,8 @@ impl Connection {
         })
     }
 
-    /// Begins the calls and one-way messages that wait and have room now, the deepest first.
+    /// Sends the waiting calls that have capacity now, the most deeply nested first, and then the
+    /// waiting one-way messages.
     #[inline(always)]
     pub(crate) fn begin_waiting(&mut self, now: Now) {
         if self.has_waiting() {
@@ -56,7 +57,7 @@ impl Connection {
         }
     }
 
-    /// Whether a call or a one-way message waits for room.
+    /// Returns whether any call or one-way message waits for capacity.
     #[inline(always)]
     pub(crate) fn has_waiting(&self) -> bool {
         self.room.has_calls() || self.mailbox.has_waiting()
@@ -74,8 +75,8 @@ impl Connection {
                 }
                 match self.send_waiting(now, Some((call, number)), *waited) {
                     Ok(()) if is_streaming => {
-                        // The peer's chunks may come from now on, and ours go once the request has
-                        // begun.
+                        // The peer's chunks may arrive from now on. Ours may be sent once the
+                        // request has reached the outbox.
                         self.streams.begin(StreamRef::Call(call), number, now.mono);
                         self.open_sender(now, call);
                     }
@@ -86,11 +87,11 @@ impl Connection {
         }
     }
 
-    // ---- what is sent ----
+    // ---- sending ----
 
     /// Checks that a request or one-way message may be sent, now or later (§5.7.1, §5.7.4). Returns
-    /// the id of its method, defined to the peer if it is new (§5.2.5); `None` before the peer's
-    /// hello, and if the deadline has passed.
+    /// the id of its method, and defines a new method to the peer (§5.2.5). The id is `None` before
+    /// the peer's hello, and if the deadline has passed.
     #[inline]
     pub(crate) fn admit(&mut self, request: &Request<'_>) -> Result<Option<u16>, RequestError> {
         match &self.phase {
@@ -107,7 +108,8 @@ impl Connection {
         }
     }
 
-    /// Sends a `Request`, given its call and the call's number on the wire, or a `OneWay`.
+    /// Queues a `Request` frame for `call` (its local id and its id on the wire), or an unnumbered
+    /// `OneWay` frame if `call` is `None`.
     pub(crate) fn send_request(
         &mut self,
         now: Now,
@@ -142,8 +144,8 @@ impl Connection {
         }
     }
 
-    /// Sends what was asked for before the peer's limits, or room for it, were known, or says why
-    /// not.
+    /// Sends a request (or a one-way message, if `call` is `None`) that waited for the peer's hello
+    /// or for capacity. Returns a code and a text if it has expired or exceeds the peer's limits.
     pub(crate) fn send_waiting(
         &mut self,
         now: Now,
@@ -160,7 +162,8 @@ impl Connection {
                 }
                 Err(error) => Err((Code::TooLarge, error.to_string())),
             },
-            // Nothing has room unless the connection is open.
+            // The request has expired. The phase is always `Open` here, because no other has
+            // capacity.
             _ => Err((Code::DeadlineExceeded, "the deadline passed before there was room".into())),
         };
         let sent = match method {
@@ -177,7 +180,7 @@ impl Connection {
         sent
     }
 
-    /// Sends a `Response`.
+    /// Queues the `Response` to the peer's call with the wire id `call`, behind that call's chunks.
     pub(crate) fn send_response(
         &mut self,
         now: Now,
@@ -214,7 +217,7 @@ impl Connection {
         }
     }
 
-    /// Sends a chunk, or the end, of a stream.
+    /// Queues a `Data` frame of the stream `of`: a chunk, or the end frame.
     pub(crate) fn send_chunk(
         &mut self,
         now: Now,
@@ -225,8 +228,8 @@ impl Connection {
     ) {
         self.stats.chunks_out += 1;
         let owner = of.into();
-        // A little of what streams send may go among the small messages; more than that waits its
-        // turn.
+        // A chunk may join the small messages only while the outbox is short. Otherwise it waits
+        // for its flow's turn.
         let is_next = self.outbox.len() < self.config.fragment_len && !self.flows.has(owner);
         let chunk = Outgoing {
             owner,
@@ -243,8 +246,8 @@ impl Connection {
         }
     }
 
-    /// The request of this call has begun, if it was not before: its chunks may follow, and who
-    /// waits to send one is notified, also if the stream has been finished since (§5.11.3).
+    /// Opens a stream's sending half, if its request has reached the outbox. Sends the end frame if
+    /// `finish` was called before, and notifies a blocked sender in either case (§5.11.3).
     fn open_sender(&mut self, now: Now, call: CallId) {
         let of = StreamRef::Call(call);
         if self.calls.get(call).is_none_or(|open| open.position().is_none()) {
@@ -257,9 +260,10 @@ impl Connection {
         self.streams.notify(of, &self.flows, &self.outbox, &mut self.events);
     }
 
-    // ---- turns of what waits behind small messages (§5.10.6) ----
+    // ---- interleaving large messages with small ones (§5.10.6) ----
 
-    /// A small message was queued: one turn of what waits behind small ones, if it is time.
+    /// Sends one fragment's worth of a waiting flow, if small messages have delayed the flows for
+    /// too long. Call it after queueing a small message.
     #[inline(always)]
     pub(crate) fn share(&mut self, now: Now) {
         if self.flows.is_overdue(self.outbox.position()) {
@@ -267,7 +271,8 @@ impl Connection {
         }
     }
 
-    /// Lets the next flow have its turn. Returns whether any could.
+    /// Moves up to `len_max` bytes of the next ready flow to the outbox. Returns whether any flow
+    /// could send.
     pub(crate) fn turn(&mut self, now: Now, len_max: usize) -> bool {
         let Some(turn) = self.flows.turn(now.mono, &mut self.outbox, len_max) else {
             return false;
@@ -281,7 +286,7 @@ impl Connection {
     }
 }
 
-/// Whether the time that a call may take has passed when it is made.
+/// Returns whether the request has less than a microsecond left until its deadline.
 pub(crate) fn is_expired(request: &Request<'_>) -> bool {
     request.deadline.is_some_and(|timeout| micros(timeout) == 0)
 }

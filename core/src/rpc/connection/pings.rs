@@ -1,4 +1,4 @@
-//! [`Pings`]: whether the peer is still there (`docs/protocol.md` §5.8.1), and how far away it is
+//! [`Pings`]: detects a silent peer (`docs/protocol.md` §5.8.1), and measures the round-trip time
 //! (§5.12.6).
 
 use core::time::Duration;
@@ -6,22 +6,22 @@ use core::time::Duration;
 use crate::rpc::types::config::Config;
 use crate::time::Instant;
 
-/// How often the round trip is measured while grants are sent. It is a path's, and paths change
-/// seldom.
+/// The interval between round-trip measurements while credit grants are being sent. It is long
+/// because network paths seldom change.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What is known from the peer's bytes, and from its answers to pings.
+/// The keepalive state and the measured round-trip time of a connection.
 #[derive(Debug)]
 pub(crate) struct Pings {
-    /// When bytes last came from the peer; before any have, when the connection was made.
+    /// The time at which bytes last arrived, or at which the connection was created if none have.
     pub(crate) last_received: Instant,
-    /// When the peer was asked whether it is there. Nothing has come since.
+    /// The time at which a keepalive ping was sent, if nothing has arrived since.
     asked: Option<Instant>,
-    /// The last frame was a keepalive, and no call was open.
+    /// Whether the connection is idle: the last read had a keepalive, and no call was open.
     pub(crate) is_resting: bool,
     /// The shortest round trip that was measured.
     pub(crate) round_trip: Option<Duration>,
-    /// The last ping that was sent to measure it: its number, and when.
+    /// The number and the send time of the last ping that measures the round trip.
     probe: Option<(u32, Instant)>,
 }
 
@@ -30,12 +30,13 @@ impl Pings {
         Self { last_received: now, asked: None, is_resting: false, round_trip: None, probe: None }
     }
 
-    /// Bytes have come.
+    /// Restarts the keepalive timer, because bytes have arrived.
     pub(crate) fn received(&mut self, now: Instant) {
         (self.last_received, self.asked, self.is_resting) = (now, None, false);
     }
 
-    /// When silence is next acted upon, with so many calls open.
+    /// Returns the time at which continued silence triggers a ping, or a close if a ping is
+    /// outstanding. `calls` is the number of open calls.
     pub(crate) fn silent_at(&self, config: &Config, calls: u32) -> Instant {
         match self.asked {
             Some(at) => at + config.keepalive_timeout,
@@ -44,12 +45,13 @@ impl Pings {
         }
     }
 
-    /// The peer has been silent for too long and is asked. `false`: it was asked before.
+    /// Records that a keepalive ping is sent. Returns `false` if one was outstanding already, which
+    /// means that the peer has timed out.
     pub(crate) fn ask(&mut self, now: Instant) -> bool {
         self.asked.replace(now).is_none()
     }
 
-    /// The number of the next ping that measures, if it is time for one.
+    /// Starts a round-trip measurement if one is due, and returns the number for its ping.
     pub(crate) fn next_probe(&mut self, now: Instant) -> Option<u32> {
         let last = match self.probe {
             Some((_, at)) if now.since(at) < MEASURE_INTERVAL => return None,
@@ -61,7 +63,8 @@ impl Pings {
         Some(number)
     }
 
-    /// The answer to the ping of this number came.
+    /// Takes a round-trip sample from a pong, if `number` is that of the last measuring ping. Keeps
+    /// the shortest sample.
     pub(crate) fn measured(&mut self, now: Instant, number: u32) {
         if let Some((_, at)) = self.probe.filter(|&(probe, _)| probe == number) {
             let sample = now.since(at);

@@ -1,5 +1,5 @@
-//! [`Room`]: calls that wait for room, whose turn it is, and which have stalled
-//! (`docs/protocol.md` §5.12.2); and gossip that waits for the peer's hello (§5.1.1).
+//! [`Room`]: queues outbound calls until there is capacity, picks the next one, and detects stalled
+//! ones (`docs/protocol.md` §5.12.2). It also holds gossip until the peer's hello (§5.1.1).
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -25,50 +25,53 @@ use crate::rpc::types::sizes::LEVELS;
 use crate::rpc::types::trash::Trash;
 use crate::time::{Instant, Now};
 
-/// Queues of one level, which take turns: calls that are patient or not, that stream or not, with a
-/// charged request or not. So no call waits behind one that needs something else of the peer.
+/// The number of queues per nesting depth: one for each combination of long or short timeout,
+/// streaming or unary, and large or small request. They are served round-robin, so no call waits
+/// behind one that needs another resource.
 const QUEUES_OF_LEVEL: usize = 8;
 
-/// What one caller has in the queues.
+/// The number and the bytes of one caller's waiting calls.
 #[derive(Debug, Default)]
 struct Usage {
     calls: usize,
     len: usize,
 }
 
-/// The calls of one class.
+/// The waiting calls that have the same nesting depth and need the same resources.
 #[derive(Debug, Default)]
 struct Queue {
     waiters: WaitQueue,
-    /// What the call lacks whose turn it is.
+    /// The resource that blocks this queue's next call.
     lack: Option<Lack>,
-    /// Since when nothing is certain to make room for it.
+    /// The time since which the next call has been blocked on capacity that may never be freed.
     stalled_since: Option<Instant>,
     overload: Overload,
 }
 
-/// What waits.
+/// Calls queued until the peer has capacity, and gossip queued until its hello.
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// Calls and bytes that may wait, and for how long they may be stalled.
+    /// The limit on the number of waiting calls. `len_max` limits their bytes, and `stall_max`
+    /// their wait for capacity that may never be freed.
     calls_max: usize,
     len_max: usize,
     stall_max: Duration,
-    /// What the calls of handlers may hold: remote callers decide how many they are.
+    /// The memory budget for waiting calls made by handlers. They need one because remote callers
+    /// decide how many there are.
     nested: Allowance,
-    /// What the calls may hold for which nobody waits.
+    /// The memory budget for waiting calls that no task awaits.
     detached: Arc<Budget>,
-    /// By level, up to the deepest that has any.
+    /// `QUEUES_OF_LEVEL` queues per nesting depth, up to the deepest in use.
     queues: Vec<Queue>,
-    /// Which queue of each level is next.
+    /// For each nesting depth, the index of the queue to try next.
     turns: [u8; LEVELS],
-    /// Calls that wait, and their bytes.
+    /// The number of waiting calls. `len` is their bytes.
     count: usize,
     len: usize,
-    /// The same for each caller that has any.
+    /// The number and the bytes of waiting calls, by caller id.
     usage: BTreeMap<u64, Usage>,
-    /// Whether the user has freed room since the last transmit. Waiting calls begin only then,
-    /// because the user may be about to drop them too (§5.12.2).
+    /// Whether a cancel or a release has freed capacity since the last transmit. Waiting calls
+    /// begin only at the next transmit, because the user may be about to cancel them too (§5.12.2).
     pub(crate) is_freed: bool,
     gossip: VecDeque<Vec<u8>>,
     gossip_len: usize,
@@ -93,38 +96,39 @@ impl Room {
         }
     }
 
-    /// Bytes that wait.
+    /// Returns the bytes of waiting calls and gossip.
     pub(crate) fn len(&self) -> usize {
         self.len + self.gossip_len
     }
 
-    /// Whether any call waits.
+    /// Returns whether any call is waiting.
     pub(crate) fn has_calls(&self) -> bool {
         self.count > 0
     }
 
-    /// Whether a call of this class waits. It goes before those that are made now.
+    /// Returns whether the queue for `class` has entries. New calls must not overtake them.
     pub(crate) fn has_calls_of(&self, class: Class) -> bool {
         self.queues.get(index_of(class)).is_some_and(|queue| !queue.waiters.is_empty())
     }
 
-    /// Levels in which calls may wait.
+    /// Returns the number of nesting depths that currently have queues.
     pub(crate) fn levels(&self) -> usize {
         self.queues.len() / QUEUES_OF_LEVEL
     }
 
-    /// What the calls of this class wait for; `None` before the peer's hello.
+    /// Returns the resource that blocks the queue for `class`; `None` if there is none, or before
+    /// the peer's hello.
     pub(crate) fn lack_of(&self, class: Class) -> Option<Lack> {
         self.queues.get(index_of(class))?.lack
     }
 
-    /// Whether a call waits for the peer's request budget.
+    /// Returns whether any queue is blocked on the peer's request budget.
     pub(crate) fn lacks_budget(&self) -> bool {
         self.queues.iter().any(|queue| queue.lack == Some(Lack::Budget))
     }
 
-    /// Whether a call of so many bytes may wait. No caller may have more in the queues than is
-    /// left for all others.
+    /// Returns whether a call of `len` bytes from `caller` fits the queue limits. A caller that
+    /// already has waiting calls may not hold more than is still free.
     fn takes(&self, caller: u64, len: usize) -> bool {
         let calls_left = self.calls_max.saturating_sub(self.count);
         let len_left = self.len_max.saturating_sub(self.len());
@@ -132,7 +136,8 @@ impl Room {
         calls_left > 0 && len <= len_left && self.usage.get(&caller).is_none_or(is_within)
     }
 
-    /// Opens a call that waits until there is room for it.
+    /// Opens a call and queues it until there is capacity. Fails with `Full` if it exceeds the
+    /// queue limits.
     pub(crate) fn keep_call(
         &mut self,
         now: Now,
@@ -151,7 +156,8 @@ impl Room {
         Ok(call)
     }
 
-    /// Opens a call that waits, whatever the limits. It has yet to be put into its queue.
+    /// Opens a call in the waiting state and counts it, without checking the limits. The caller
+    /// must still put it into its queue.
     pub(crate) fn open(
         &mut self,
         class: Class,
@@ -168,7 +174,8 @@ impl Room {
         calls.open(Open { has_deadline, class, progress: Progress::Waiting(waiting) })
     }
 
-    /// Puts opened calls into their queues, in this order and before all that wait there.
+    /// Puts the opened calls `first` into their queues, in order and ahead of all calls that wait
+    /// there.
     pub(crate) fn put_first(
         &mut self,
         now: Instant,
@@ -180,7 +187,7 @@ impl Room {
         first.chain(later).for_each(|call| self.enqueue(now, call, calls));
     }
 
-    /// Puts a call at the end of its queue, if it waits.
+    /// Appends a call to the queue for its class, unless it is no longer waiting.
     fn enqueue(&mut self, now: Instant, call: CallId, calls: &Calls) {
         let Some(&Open { class, progress: Progress::Waiting(ref waiting), .. }) = calls.get(call)
         else {
@@ -193,7 +200,7 @@ impl Room {
         let Queue { waiters, overload, .. } = &mut self.queues[index_of(class)];
         waiters.push(Waiter { call, caller, since });
         if waiters.len() > 2 * self.count + 64 {
-            // An application that calls and gives up, over and over, must not fill memory.
+            // Purge stale entries, so that repeated calling and cancelling cannot fill memory.
             waiters.sweep(|call| calls.is_waiting(call));
         }
         if let Some(timeout) = waiting.timeout() {
@@ -202,13 +209,15 @@ impl Room {
         }
     }
 
-    /// Charges a waiting call of a handler. Returns whether the node has memory for it.
+    /// Reserves memory for a waiting call that a handler made. Returns `false` if there is not
+    /// enough.
     pub(crate) fn charge_nested(&self, waiting: &mut WaitingCall) -> bool {
         waiting.charge = self.nested.draw(waiting.len());
         waiting.charge.is_some()
     }
 
-    /// Charges a call for which nobody waits. Returns whether it may go on waiting.
+    /// Reserves memory for a waiting call that no task awaits, in place of any earlier reservation.
+    /// Returns `false` if the budget for such calls is full.
     pub(crate) fn charge_detached(&self, waiting: &mut WaitingCall) -> bool {
         let least = WAITING_ALLOWANCE / DETACHED_CALLS_MAX;
         waiting.charge = None;
@@ -216,7 +225,7 @@ impl Room {
         waiting.charge.is_some()
     }
 
-    /// Keeps gossip until the peer's hello is in. Returns whether there is room for it.
+    /// Queues gossip until the peer's hello arrives. Returns `false` if too much is queued.
     pub(crate) fn keep_gossip(&mut self, payload: &[u8]) -> bool {
         let len = payload.len() + WAITING_OVERHEAD;
         let has_room = self.gossip_len + len <= GOSSIP_OUT_LEN_MAX;
@@ -233,8 +242,9 @@ impl Room {
         mem::take(&mut self.gossip)
     }
 
-    /// Takes out the call of this level that begins next, if one has room now: its number on the
-    /// wire, and what it sends. The queues of a level take turns, and so do the callers of a queue.
+    /// Dequeues the next call at nesting depth `level` that has capacity, and gives it a slot.
+    /// Returns its local id, its id on the wire, and its request. The queues of a depth are served
+    /// round-robin, and so are the callers of a queue.
     pub(crate) fn next(
         &mut self,
         level: usize,
@@ -254,7 +264,7 @@ impl Room {
                 continue;
             };
             let class = calls.get(waiter.call)?.class;
-            // A stream begins with what it is promised (§5.12.5).
+            // A stream also needs the memory for its initial receive window (§5.12.5).
             queue.lack = calls.shares.lack(limits, class).or_else(|| {
                 (!streams.reserve(StreamRef::Call(waiter.call))).then_some(Lack::OwnReserve)
             });
@@ -272,13 +282,15 @@ impl Room {
         None
     }
 
-    /// When a call has been stalled for as long as it may, or is refused early (§5.12.2, §5.12.12).
+    /// Returns the earliest time at which a waiting call may have to be refused, because it is
+    /// stalled or its queue is overloaded (§5.12.2, §5.12.12).
     pub(crate) fn next_at(&self) -> Option<Instant> {
         let timers = |queue: &Queue| [queue.ends_at(self.stall_max), queue.overload.next_at()];
         self.queues.iter().flat_map(timers).flatten().min()
     }
 
-    /// An open call runs out of time. If it has waited long, that counts against its queue.
+    /// Records that `call` has missed its deadline. If it waited for over a tenth of its timeout,
+    /// the miss counts towards load shedding in its queue.
     pub(crate) fn handle_miss(&mut self, now: Instant, call: CallId, calls: &mut Calls) {
         let Some(open) = calls.get(call) else { return };
         let (Some(timeout), Some(Queue { waiters, overload, .. })) =
@@ -295,8 +307,8 @@ impl Room {
         }
     }
 
-    /// Returns a call that has waited for as long as an overloaded queue lets it, with what it
-    /// lacks.
+    /// Returns a waiting call that load shedding refuses now, and the resource that blocks it. The
+    /// caller must end the call.
     pub(crate) fn pop_refused(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
         self.queues.iter_mut().find_map(|queue| {
             let mut due = core::iter::from_fn(|| queue.overload.pop_due(now));
@@ -304,8 +316,9 @@ impl Room {
         })
     }
 
-    /// Takes a call out of its queue that has been stalled for as long as it may, with what it
-    /// lacks. The deepest goes first, since its failure ends the calls around it.
+    /// Dequeues a call that has been stalled for `stall_max`, and returns it with the resource that
+    /// blocks it. The most deeply nested goes first, because its failure also ends the calls that
+    /// it is nested in.
     pub(crate) fn pop_stalled(&mut self, now: Instant, calls: &Calls) -> Option<(CallId, Lack)> {
         self.queues.iter_mut().rev().find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;
@@ -314,16 +327,16 @@ impl Room {
         })
     }
 
-    /// Takes any call out of its queue; with `keeps_streams`, any unary one.
+    /// Dequeues any waiting call; only a unary one if `keeps_streams`.
     pub(crate) fn pop(&mut self, calls: &Calls, keeps_streams: bool) -> Option<CallId> {
-        // The queues of streams have the odd numbers.
+        // Streaming calls have the queues with odd indexes.
         self.queues.iter_mut().step_by(1 + usize::from(keeps_streams)).find_map(|queue| {
             queue.waiters.next(|call| calls.is_waiting(call))?;
             Some(queue.waiters.pop_oldest()?.call)
         })
     }
 
-    /// A call that waited is over, or begins.
+    /// Subtracts a call that has begun or ended from the totals of waiting calls.
     pub(crate) fn leave(&mut self, waiting: &WaitingCall) {
         let len = waiting.len();
         (self.count, self.len) = (self.count - 1, self.len - len);
@@ -338,7 +351,7 @@ impl Room {
         }
     }
 
-    /// Entries of the queues, those that are over too.
+    /// Returns the number of entries in all queues, including stale ones.
     #[cfg(test)]
     pub(crate) fn queued(&self) -> usize {
         self.queues.iter().map(|queue| queue.waiters.len()).sum()
@@ -346,8 +359,8 @@ impl Room {
 }
 
 impl Queue {
-    /// When its oldest call is refused. That call may be over: then this is too early, and nothing
-    /// happens at that time.
+    /// Returns the time at which the oldest call of a stalled queue is refused. If that call has
+    /// ended, the time is too early, and nothing happens then.
     fn ends_at(&self, stall_max: Duration) -> Option<Instant> {
         Some(self.stalled_since?.max(self.waiters.oldest_since()?) + stall_max)
     }

@@ -1,18 +1,18 @@
-//! What a search over connections needs (`docs/protocol.md` §5.12.10): stamps that stand still,
-//! and a whole machine as text.
+//! Hooks for the state-space search that tests connections (`docs/protocol.md` §5.12.10): constant
+//! timestamps, and a printable state.
 
 use super::Connection;
 
 impl Connection {
-    /// All that it sends from now on has the same stamp: else whatever is sent in another order
-    /// would leave another state, and no two orders could be seen to come to the same one.
+    /// Makes all further messages carry the timestamp 0. Otherwise different orders of sending
+    /// would never lead to equal states, and the search could not merge them.
     #[doc(hidden)]
     pub fn stop_stamps(&mut self) {
         self.stamps.are_zero = true;
     }
 
-    /// All that this machine holds and can matter later: not who it is, its limits, its counters
-    /// and its clock.
+    /// Returns the state that can affect later behaviour, for comparing states. It leaves out the
+    /// side, the limits, the counters, the clock, the heartbeat and the calls set aside.
     #[doc(hidden)]
     pub fn state(&self) -> impl core::fmt::Debug {
         #[rustfmt::skip]

@@ -1,4 +1,4 @@
-//! [`Stamps`]: the shared clock, as the messages of one connection use it (`docs/protocol.md`
+//! [`Stamps`]: one connection's access to the node's hybrid logical clock (`docs/protocol.md`
 //! §5.3.2).
 
 use alloc::sync::Arc;
@@ -6,13 +6,14 @@ use alloc::sync::Arc;
 use crate::clock::{SharedHlc, Timestamp};
 use crate::time::Now;
 
-/// Stamps what is sent, and moves the clock past what has come.
+/// A handle to the node's clock. It timestamps outgoing messages, and advances the clock past the
+/// timestamps of incoming ones.
 pub(crate) struct Stamps {
     clock: Arc<SharedHlc>,
-    /// Stamps that the clock refused as too far ahead.
+    /// The number of received timestamps that the clock refused as too far ahead.
     pub(crate) refused: u64,
-    /// All stamps are 0, for a search: else whatever is sent in another order would leave another
-    /// state.
+    /// Whether all outgoing timestamps are 0, so that a state-space search sees equal states after
+    /// different orders of sending.
     #[cfg(feature = "fuzzing")]
     pub(crate) are_zero: bool,
 }
@@ -27,7 +28,7 @@ impl Stamps {
         }
     }
 
-    /// The stamp of what is sent next.
+    /// Ticks the clock, and returns the timestamp for an outgoing message.
     pub(crate) fn next(&self, now: Now) -> Timestamp {
         #[cfg(feature = "fuzzing")]
         if self.are_zero {
@@ -36,7 +37,7 @@ impl Stamps {
         self.clock.tick(now.wall)
     }
 
-    /// A message with this stamp has come.
+    /// Advances the clock past a received timestamp. A timestamp too far ahead is only counted.
     pub(crate) fn observe(&mut self, now: Now, stamp: Timestamp) {
         if self.clock.observe(now.wall, stamp).is_err() {
             self.refused += 1;

@@ -1,4 +1,5 @@
-//! The verbs of a connection: what the user commands (`docs/protocol.md` §5.4, §5.6, §5.9, §5.11).
+//! The user's commands to a connection: request, respond, cancel, send and others
+//! (`docs/protocol.md` §5.4, §5.6, §5.9, §5.11).
 
 use alloc::sync::Arc;
 
@@ -31,14 +32,14 @@ use crate::time::Now;
 impl Connection {
     // ---- calls ----
 
-    /// Calls the peer. The call's one [`Response`](crate::rpc::Event::Response) follows, unless it is
-    /// cancelled.
+    /// Starts a call to the peer, and returns its id. Exactly one
+    /// [`Response`](crate::rpc::Event::Response) event follows, unless the call is cancelled.
     ///
     /// # Errors
     /// See [`RequestError`]; nothing changed.
     #[inline(always)]
     pub fn request(&mut self, now: Now, request: Request<'_>) -> Result<CallId, RequestError> {
-        // Taken apart and put together again, so that the short way does not pay for a copy of it.
+        // Destructured and rebuilt, so that the fast path does not pay for a copy of the request.
         #[rustfmt::skip]
         let Request {
             service, method, fingerprint, headers, deadline, body, attachments, shape,
@@ -59,7 +60,8 @@ impl Connection {
         self.request_any(now, request)
     }
 
-    /// The long way of [`Connection::request`], which any request may take.
+    /// Starts a call on the general path of [`Connection::request`], which handles any request.
+    /// Queues the call if it cannot begin at once.
     pub(crate) fn request_any(
         &mut self,
         now: Now,
@@ -83,7 +85,8 @@ impl Connection {
             charge: charge_of_request(len),
             reserve: if shape.streams_in { reserve_of(chunk_len_max(declared)) } else { 0 },
         };
-        // A stream has its reserve first, and those of its class that wait go before it.
+        // Queue a stream, which must reserve its window first, and any call that would overtake
+        // waiting calls of its class.
         let method = method.filter(|_| !class.is_streaming && !self.room.has_calls_of(class));
         let begun = method.and_then(|method| {
             let limits = self.call_limits()?;
@@ -116,8 +119,9 @@ impl Connection {
         Ok(call)
     }
 
-    /// Charges a call that waits, if the application does not hold it back by waiting for it. It
-    /// ends if there is no memory for it (`docs/protocol.md` §5.12.2).
+    /// Reserves memory for a waiting call that is detached or was made by a handler, because
+    /// nothing else limits those. Fails the call as `Overloaded` if there is not enough
+    /// (`docs/protocol.md` §5.12.2).
     pub(super) fn charge_waiting(&mut self, now: Now, call: CallId) {
         let is_nested = self.calls.get(call).is_some_and(|open| open.class.depth > 0);
         let Some(waiting) = self.calls.waiting_mut(call) else { return };
@@ -132,9 +136,9 @@ impl Connection {
         self.begin_waiting(now);
     }
 
-    /// Nobody waits for this call any more, and it is to go on. Nothing holds back whoever makes
-    /// such calls, so it ends as `Overloaded` if it waits for room beside 16,384 others, or
-    /// 128 MiB (`docs/protocol.md` §5.12.2).
+    /// Marks a call that continues although no task awaits it. Such calls have no back-pressure, so
+    /// the call ends as `Overloaded` if it has to wait while 16,384 detached calls, or 128 MiB of
+    /// them, already do (`docs/protocol.md` §5.12.2).
     pub fn detach(&mut self, now: Now, call: CallId) {
         if let Some(waiting) = self.waiting_or_unsent(call) {
             waiting.is_detached = true;
@@ -142,8 +146,8 @@ impl Connection {
         }
     }
 
-    /// Ends a call as `Overloaded`, never sent, if it still waits for room, so that it can be made
-    /// elsewhere. Returns whether it did.
+    /// Ends a call that still waits for capacity as `Overloaded`, never sent, so that it can be
+    /// retried elsewhere. Returns `false` if the call is not waiting.
     pub fn withdraw(&mut self, now: Now, call: CallId) -> bool {
         let is_waiting = self.calls.is_waiting(call);
         if is_waiting {
@@ -170,8 +174,8 @@ impl Connection {
         self.respond_with(now, id, &Headers::new(), &[], result)
     }
 
-    /// Answers a call of the peer, with headers, and with bytes beside the body of a success. It
-    /// ends the call in both directions; chunks sent before it arrive before it.
+    /// Answers a call of the peer with `headers`, and with `attachments` if it succeeded. This ends
+    /// the call in both directions. Chunks sent earlier arrive before the response.
     ///
     /// # Errors
     /// See [`RespondError`].
@@ -191,7 +195,8 @@ impl Connection {
         self.respond_any(now, id, headers, attachments, result)
     }
 
-    /// The long way of [`Connection::respond_with`], which any answer may take.
+    /// Answers a call on the general path of [`Connection::respond_with`], which handles any
+    /// response.
     pub(crate) fn respond_any(
         &mut self,
         now: Now,
@@ -234,9 +239,9 @@ impl Connection {
         taken
     }
 
-    /// Gives a call up; its handler is notified. No event follows but chunks that are in the
-    /// queue. Returns whether the call was open: if not, its
-    /// [`Response`](crate::rpc::Event::Response) is in the queue or was given out.
+    /// Cancels an outbound call, and notifies its handler. No further event is emitted for the
+    /// call, but pending `Chunk` events remain. Returns whether the call was open. If not, its
+    /// [`Response`](crate::rpc::Event::Response) has been emitted already.
     ///
     /// No waiting call takes its place before the next transmit or input. So a user who cancels a
     /// batch of calls starts none of them.
@@ -253,8 +258,8 @@ impl Connection {
 
     // ---- chunks ----
 
-    /// Sends a chunk. It is taken only when the peer has room for it, so nothing is queued without
-    /// bound; the order of a stream's chunks is kept.
+    /// Sends a chunk on `stream`. The chunk is accepted only if the peer has capacity for it, so
+    /// queues stay bounded. A stream's chunks keep their order.
     ///
     /// # Errors
     /// See [`StreamError`]; nothing changed. After `Blocked` an
@@ -286,10 +291,10 @@ impl Connection {
         }
     }
 
-    /// Sends no more chunks of this stream. The peer gets the end after the chunks sent before.
+    /// Ends this side's half of `stream`. The peer sees the end after the chunks sent before.
     ///
     /// # Errors
-    /// `Ended` and `Finished`, as [`StreamError`] has them.
+    /// [`StreamError`]: `Ended` if the call is over, `Finished` if this half is finished or absent.
     pub fn finish(&mut self, now: Now, stream: StreamRef) -> Result<(), StreamError> {
         if let StreamRef::Call(call) = stream
             && let Some(unsent) = self.unsent.calls.get_mut(&call)
@@ -307,7 +312,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Gives back what a message held, so that the peer may send as much again.
+    /// Releases the receive capacity of a chunk or response that the application has taken, so that
+    /// the peer may send more.
     pub fn release(&mut self, now: Now, held: Held) {
         if self.is_closed() {
             return;
@@ -317,8 +323,8 @@ impl Connection {
             HeldKind::Nothing | HeldKind::Answer { .. } => {}
             HeldKind::Chunk { stream, charge, .. } => {
                 self.streams.release(stream, charge, now.mono, round_trip);
-                // With the last chunk of a stream that has ended goes what the stream was promised,
-                // which another one may wait for (§5.12.5).
+                // Releasing the last chunk of an ended stream frees its window's memory, which a
+                // waiting call may need (§5.12.5).
                 drop(held);
                 self.room.is_freed = self.has_waiting();
             }
@@ -356,8 +362,8 @@ impl Connection {
 
     // ---- the connection ----
 
-    /// Draws what this connection holds for its peer on the budget of its node, too
-    /// (`docs/protocol.md` §5.12.9). To be called before anything else.
+    /// Makes the memory that this connection holds for its peer also count against `node`, the
+    /// budget of the whole node (`docs/protocol.md` §5.12.9). Call it before any other method.
     pub fn draw_on(&mut self, node: &Arc<Budget>) {
         let (config, node) = (&self.config, Some(node));
         self.charges = Charges::new(config, node);
@@ -366,16 +372,19 @@ impl Connection {
         self.room = Room::new(config, node);
     }
 
-    /// Offers the peer reports of this side's room (`docs/protocol.md` §5.12.11). If it offers them
-    /// too, each side waits until the other has room for its large requests and one-way messages.
-    /// The driver must then [settle](Self::settle_one_ways) every one-way message that it gets.
+    /// Offers the peer reports of this side's free capacity (`docs/protocol.md` §5.12.11). If the
+    /// peer offers them too, each side holds back its large requests and one-way messages until the
+    /// other has capacity. The driver must then [settle](Self::settle_one_ways) every one-way
+    /// message that it gets.
     ///
     /// It has no effect once a byte has been transmitted or received.
     pub fn report_room(&mut self) {
         self.offer(self.reports.offered.and_then(|offer| offer.nonce));
     }
 
-    /// Replaces the hello that has not left yet with one that offers reports.
+    /// Replaces the queued hello with one that offers capacity reports, and also channels if
+    /// `nonce` is given. Does nothing once any byte was transmitted, or the peer's hello was
+    /// accepted.
     pub(super) fn offer(&mut self, nonce: Option<u64>) {
         if let Phase::Greeting { hello, .. } = &self.phase
             && self.outbox.bytes_left() == 0
@@ -389,16 +398,16 @@ impl Connection {
         }
     }
 
-    /// Takes out what users gave and this machine has done with. It is to be dropped where no lock
-    /// is held: the drop of a user's bytes may do anything, call this connection too. The machine
-    /// drops none of them itself, but those that are still in it when it is dropped.
+    /// Takes the user buffers that the connection no longer needs. Drop them where no lock is held:
+    /// dropping a user's bytes may run any code, including calls to this connection. The connection
+    /// drops such buffers only when it is dropped itself.
     #[inline]
     pub fn take_trash(&mut self) -> Trash {
         core::mem::take(&mut self.outbox.trash)
     }
 
-    /// Whether [`Connection::take_trash`] has anything to give. Unlike taking, asking writes
-    /// nothing, so cores can share the cache line.
+    /// Returns whether [`Connection::take_trash`] would return anything. Unlike that method it
+    /// writes no memory, so cores can share the cache line.
     #[inline]
     pub fn has_trash(&self) -> bool {
         !self.outbox.trash.is_empty()
