@@ -1,4 +1,4 @@
-//! [`Body`]: what a message carries, borrowed or owned.
+//! [`Body`]: the payload of an outgoing message, borrowed or owned.
 
 use alloc::vec::Vec;
 use core::ops::Deref;
@@ -8,16 +8,16 @@ use bytes::Bytes;
 use super::config::COPY_LEN_MAX;
 use super::headers::Headers;
 
-/// A message's body on its way out.
+/// The payload of an outgoing message.
 ///
-/// A short one is copied into the frame whichever it is, so lending it saves the caller an
-/// allocation: it can encode into one buffer for ever. A long one ([`COPY_LEN_MAX`] and more) is
-/// written from where it lies if it is [`Body::Owned`], and copied if it is borrowed.
+/// A short body is always copied into its frame. So borrowing it saves an allocation: the caller
+/// can reuse one buffer for encoding. A long body (over [`COPY_LEN_MAX`]) is written without a copy
+/// if it is [`Body::Owned`], and copied if it is borrowed.
 #[derive(Clone, Debug)]
 pub enum Body<'a> {
-    /// Read before the verb returns.
+    /// Bytes that are copied before the sending method returns.
     Borrowed(&'a [u8]),
-    /// Kept until it is written.
+    /// Bytes that the connection keeps until they are written.
     Owned(Bytes),
 }
 
@@ -25,7 +25,7 @@ impl Body<'_> {
     /// A body of no bytes.
     pub const EMPTY: Self = Self::Borrowed(&[]);
 
-    /// The body as bytes that can be kept: a copy if it was borrowed.
+    /// Converts the body to owned bytes, copying it if it was borrowed.
     pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
@@ -33,7 +33,8 @@ impl Body<'_> {
         }
     }
 
-    /// The bytes of a small body that is lent and travels alone.
+    /// Returns the bytes if the message can take the fast path: its body is borrowed and small, and
+    /// it has no headers or attachments.
     #[inline(always)]
     pub(crate) fn plain(&self, headers: &Headers, attachments: &[Bytes]) -> Option<&[u8]> {
         let Self::Borrowed(bytes) = *self else { return None };
@@ -41,7 +42,7 @@ impl Body<'_> {
             .then_some(bytes)
     }
 
-    /// Whether it is short enough to be copied into its frame.
+    /// Returns whether the body is short enough to be copied into its frame.
     pub(crate) fn is_small(&self) -> bool {
         self.len() <= COPY_LEN_MAX
     }

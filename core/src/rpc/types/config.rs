@@ -1,154 +1,165 @@
-//! The limits and timers of a [`Connection`](crate::rpc::Connection): every number a peer could push
-//! against is here, with the reason for it (`docs/protocol.md` §5.7, §5.8).
+//! The limits and timers of a [`Connection`](crate::rpc::Connection). Every limit that a peer can
+//! reach is here, with the reason for its value (`docs/protocol.md` §5.7, §5.8).
 
 use core::fmt;
 use core::time::Duration;
 
 use super::sizes::{LANES, LEVELS, MESSAGE_CHARGE, charge_of, padded};
 
-/// Bytes of one frame header, and the unit everything on a stream is padded to (§5.2): rkyv's
-/// largest alignment.
+/// The multiple of bytes to which everything on a stream is padded, and the size of a frame header
+/// (§5.2). It is rkyv's largest alignment.
 pub const ALIGN: usize = 16;
 
-/// Bytes of a hello, without its 16-byte prefix: about eight times what one needs today, so that
-/// later versions can add to it, and little enough to hold for a stranger.
+/// The maximum bytes of a hello, without its 16-byte prefix. That is about eight times the usual
+/// size, so later versions can add fields, but still cheap to buffer for an unknown peer.
 pub const HELLO_LEN_MAX: usize = 1_024;
 
-/// Bytes of a service's or a method's name, and of a cluster's name in a hello: their length is one
-/// byte.
+/// The maximum bytes of a service or method name, and of the cluster name in a hello. Their length
+/// is encoded in one byte.
 pub const NAME_LEN_MAX: usize = 255;
 
-/// Bytes of a status message; longer ones are cut at a character boundary. A message is for a
-/// human's eyes.
+/// The maximum bytes of a status message on the wire. Longer ones are cut at a character boundary,
+/// which is harmless because only humans read them.
 pub const STATUS_MESSAGE_LEN_MAX: usize = 1_024;
 
-/// Bytes of one gossip frame's payload: a bounded chunk of a member table, room for 64 KiB and its
-/// framing, and little enough that it delays calls on the same connection by well under a
-/// millisecond.
+/// The maximum bytes of one gossip frame's payload. That holds a 64 KiB part of a member table with
+/// its framing, and delays calls on the same connection by well under a millisecond.
 pub const GOSSIP_LEN_MAX: usize = 256 * 1024;
 
-/// Bodies up to this many bytes are copied (out of the receive slab, into the send queue): a copy
-/// of 8 KiB costs about 200 ns, less than the bookkeeping of not making it. Larger ones have a
-/// buffer of their own.
+/// The largest body, in bytes, that is copied out of the read buffer or into the send queue.
+/// Copying 8 KiB takes about 200 ns, less than the bookkeeping to avoid it. Larger bodies have
+/// their own buffer.
 pub const COPY_LEN_MAX: usize = 8 * 1024;
 
-/// Bytes of buffers for large bodies that a connection keeps to use again: four of a megabyte are
-/// as many as are under way at once where bodies are handled as they come. Freed when the
-/// connection has nothing but keepalives to do.
+/// Bytes of receive buffers for large bodies that a connection keeps for reuse. That covers four 1
+/// MiB bodies, as many as are in use at once if bodies are handled promptly. The buffers are freed
+/// when only keepalives pass.
 pub const POOL_LEN_MAX: usize = 4 * 1024 * 1024;
 
-/// Attachments of one message. A few blobs are what they are for; their lengths stay a small part
-/// of an extension.
+/// The maximum number of attachments of one message. They are meant for a few blobs, and this keeps
+/// their table of lengths small.
 pub const ATTACHMENTS_MAX: usize = 16;
 
-/// Bytes of the largest chunk of a call that declares none: one fragment (`docs/protocol.md`
-/// §5.12.5).
+/// The chunk size limit, in bytes, of a streaming call that declares none. It equals one default
+/// fragment (`docs/protocol.md` §5.12.5).
 pub const CHUNK_LEN_DEFAULT: u32 = 64 * 1024;
 
-/// The least that a direction of a stream is promised: more than two chunks that are copied.
+/// The minimum bytes that a receiver reserves for one direction of a stream: twice `COPY_LEN_MAX`.
 pub(crate) const RESERVE_LEN_MIN: u32 = 16 * 1024;
 
 /// Bytes of gossip that may wait to be sent: two of the largest frames.
 pub(crate) const GOSSIP_OUT_LEN_MAX: usize = 2 * GOSSIP_LEN_MAX;
 
-/// The largest body that is skipped; a header that announces more ends the connection. A reader of
-/// an older version must be able to pass over what it does not know, but not for ever.
+/// The largest body, in bytes, that a receiver skips. A header that announces more ends the
+/// connection. Older versions must be able to skip unknown frames, but not endless ones.
 pub const SKIP_LEN_MAX: usize = 256 * 1024 * 1024;
 
-/// Bytes of answers that the machine itself owes (refusals, pongs) and that the peer has not let
-/// out. A peer within its limits is owed at most one refusal a slot, which is below this; one that
-/// is owed more floods without reading.
+/// The maximum unsent bytes of automatic replies (refusals and pongs). A peer within its limits
+/// causes at most one refusal per slot, which stays below this. A peer that exceeds it floods
+/// without reading, and is disconnected.
 pub const OWED_LEN_MAX: usize = 256 * SLOTS_MAX as usize;
 
-/// Slots of calls in one direction of one connection: a call id has 14 bits for them (§5.4).
+/// The maximum number of concurrent calls in one direction of a connection. A call id has 14 bits
+/// for its slot (§5.4).
 pub const SLOTS_MAX: u32 = 1 << 14;
 
-/// Slots for calls that are not patient, where both ends have [`SLOTS_MAX`] (§5.12.2). At 100 µs a
-/// call that is ten million calls a second.
+/// The number of slots for calls with at most 10 s left, if both ends have [`SLOTS_MAX`] slots
+/// (§5.12.2). At 100 µs per call, that allows ten million calls a second.
 pub const BRIEF_SLOTS: u32 = 1_024;
 
-/// The time that a call must have left, and exceed, to be patient: twice the default timeout.
+/// The timeout above which a call is *patient*, and uses the larger pool of slots. It is twice the
+/// default timeout.
 pub(crate) const PATIENT_AFTER: Duration = Duration::from_secs(10);
 
 /// The default of [`Config::stream_reserve_max`].
 pub(crate) const STREAM_RESERVE_DEFAULT: u32 = 64 * 1024 * 1024;
 
-/// The largest message that can be configured.
+/// The upper bound of `Config::message_len_max`, in bytes.
 pub const MESSAGE_LEN_CEILING: u32 = 128 * 1024 * 1024;
 
-/// The largest header block that can be configured: with the fixed fields it still has a 16-bit
-/// length.
+/// The upper bound of `Config::headers_len_max`, in bytes. With it, an extension's length still
+/// fits 16 bits.
 pub const HEADERS_LEN_CEILING: u32 = 32 * 1024;
 
-/// The smallest window: more than one body that is copied.
+/// The smallest configurable window, in bytes. It is larger than `COPY_LEN_MAX`.
 const WINDOW_FLOOR: u32 = 16 * 1024;
-/// The largest window to begin with.
+/// The largest configurable initial window, in bytes.
 const WINDOW_CEILING: u32 = 64 * 1024 * 1024;
-/// The largest that a window can be let grow to, and the largest budget.
+/// The upper bound, in bytes, of every configurable budget and of `stream_window_max`.
 const BUDGET_CEILING: u32 = 1024 * 1024 * 1024;
 
-/// Bytes of one-way messages that may be sent and not begun at their receiver. Each counts its
-/// headers, its body up to 8 KiB, and 128 bytes. So thousands of small ones travel in a round trip.
+/// Bytes of one-way messages that may be in flight: sent, but their handlers not yet started. Each
+/// counts its headers, its body up to 8 KiB, and 128 bytes. So thousands of small messages fit into
+/// one round trip.
 pub const MAILBOX_WINDOW: usize = 1024 * 1024;
 
-/// Bytes of waiting calls of handlers that one connection holds without drawing on its node. As
-/// many bytes of calls may wait for which nobody waits.
+/// Bytes of waiting calls made by handlers that one connection may hold before it uses the node's
+/// overflow budget. Detached calls (which no task awaits) have a separate limit of the same size.
 pub(crate) const WAITING_ALLOWANCE: usize = 128 * 1024 * 1024;
 
-/// Calls of one connection that may wait for room while nobody waits for them.
+/// The maximum number of detached calls (which no task awaits) that may wait for capacity on one
+/// connection.
 pub(crate) const DETACHED_CALLS_MAX: usize = 16_384;
 
-/// How many times `outbound_len_max` of small messages may wait before new requests are refused.
+/// The multiple of `outbound_len_max` at which unsent small messages make this side refuse the
+/// peer's new requests.
 pub const ANSWERS_FACTOR: usize = 4;
 
-/// Limits and timers of a connection. The first group travels in the hello and binds the peer.
+/// Limits and timers of a connection. Some limits are sent in the hello, and bind the peer.
 ///
-/// Values outside the stated ranges are refused by [`Config::validate`] and moved to the nearest
-/// end of the range by [`Connection::new`](crate::rpc::Connection::new), which cannot fail.
+/// [`Config::validate`] refuses values outside the stated ranges.
+/// [`Connection::new`](crate::rpc::Connection::new), which cannot fail, clamps them instead.
 ///
 /// Most programs set at most the first five fields. The others tune buffers and timers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Calls from the peer that are open at once, and calls to it: 1..=16,384. The lower value of
-    /// the two ends counts.
+    /// The maximum number of concurrent calls in each direction: 1..=16,384. The lower value of the
+    /// two ends applies.
     ///
-    /// The default, 16,384, is divided. Calls with at most 10 s left have 1,024 slots, so that an
-    /// overload waits at the caller and not in handlers. Long polls, subscriptions and other
-    /// patient calls have the rest. Any other value is one pool for all calls.
+    /// The default, 16,384, is split into two pools. Calls with at most 10 s left have 1,024 slots,
+    /// so that under overload they wait at the caller and not in handlers. Long polls,
+    /// subscriptions and other calls with more time have the rest. Any other value is one pool for
+    /// all calls.
     pub in_flight_max: u32,
-    /// Bytes of one message's body that are accepted: 1,024..=128 MiB. Default 16 MiB: one such
-    /// message is held in memory whole, per connection.
+    /// Bytes of the largest message body that is accepted: 1,024..=128 MiB. Default 16 MiB, because
+    /// each connection may hold such a message in memory whole.
     pub message_len_max: u32,
-    /// Bytes of requests and one-way messages of more than 8 KiB that are held for the peer,
-    /// whoever holds them: at least twice `message_len_max`, ..=1 GiB. Default 64 MiB: four of the
-    /// largest, or thousands of ten kilobytes, each of which a handler may keep for as long as it
-    /// likes. Nested calls may exceed it by one message for each depth up to 7, so that they cannot
-    /// wait for each other. As many bytes of one-way messages to the peer may wait here.
+    /// Bytes of the peer's requests and one-way messages over 8 KiB that may be in memory,
+    /// including those that handlers keep: ..=1 GiB, and at least twice the sum of
+    /// `message_len_max` (rounded up to a multiple of 16) and 128. Default 64 MiB: four of the
+    /// largest messages, or thousands of 10 KB.
+    ///
+    /// Nested calls may exceed it by one message for each depth up to 7, so that they cannot
+    /// deadlock. The same number of bytes limits the one-way messages queued for the peer.
     pub request_budget: u32,
-    /// Calls that wait for room: 1..=1,048,576, which is the default. Set it to shed load. One
-    /// caller may have as many as are left for all others: half of them while it is alone.
+    /// The maximum number of calls that wait for capacity: 1..=1,048,576, which is the default.
+    /// Lower it to shed load. One caller may hold only as many places as are still free, so a lone
+    /// caller gets half.
     pub waiting_calls_max: usize,
     /// Time that open calls have to end after a go-away. Default 30 s.
     pub drain_timeout: Duration,
 
-    /// Bytes of one message's encoded headers that are accepted: 256..=32 KiB. Default 8 KiB, what
-    /// web servers settled on.
+    /// Bytes of the largest encoded header block that is accepted: 256..=32 KiB. Default 8 KiB, as
+    /// in common web servers.
     pub headers_len_max: u32,
-    /// Bytes that the streams of the peer's calls are promised together, and those of the calls to
-    /// it: 64 KiB..=1 GiB. Default 64 MiB: a thousand directions whose chunks have 64 KiB. Unless
-    /// it is lowered, further streams of this node's own calls draw on the overflow of the node.
+    /// Bytes reserved for the initial receive windows of streams: 64 KiB..=1 GiB. The peer's calls
+    /// and this side's calls each have this much. Default 64 MiB: a thousand windows for chunks of
+    /// 64 KiB. Unless it is lowered, further streams of this node's own calls use the node's
+    /// overflow budget.
     pub stream_reserve_max: u32,
-    /// Bytes that all streams may have beyond what they are promised: ..=1 GiB. Default 16 MiB.
-    /// When it is used up, a stream that is read fast grows on the overflow of its node.
+    /// Bytes by which the receive windows of all streams together may grow beyond their initial
+    /// size: ..=1 GiB. Default 16 MiB. When that is used up, a stream that is read fast grows into
+    /// the node's overflow budget.
     pub stream_pool_max: u32,
-    /// What a stream's window grows to once it is used: 16 KiB..=16 MiB. Default 256 KiB: 25
-    /// MB/s at 10 ms of round trip, and it grows when it is used up fast.
+    /// Bytes to which a stream's receive window grows once the stream is busy: 16 KiB..=16 MiB.
+    /// Default 256 KiB, which allows 25 MB/s at a round trip of 10 ms. A window that is consumed
+    /// fast grows further.
     pub stream_window: u32,
-    /// What that may grow to: at least `stream_window`, and at most a quarter of the pool whatever
-    /// is said here. Default 4 MiB.
+    /// Bytes to which the window of a stream that is read fast may grow: at least `stream_window`.
+    /// A quarter of `stream_pool_max` caps it too. Default 4 MiB.
     pub stream_window_max: u32,
-    /// Bytes of responses of more than 8 KiB that the peer may send in the round trip after the
-    /// first one: 16 KiB..=64 MiB. Default 1 MiB. After that, answers need no credit.
+    /// Bytes of responses over 8 KiB that the peer may send at first: 16 KiB..=64 MiB. Default 1
+    /// MiB. One round trip after the first such response, its credit becomes unlimited.
     pub response_window: u32,
     /// Has no effect.
     #[deprecated(note = "answers have no window; `answers_out_max` bounds their memory")]
@@ -157,80 +168,82 @@ pub struct Config {
     #[deprecated(note = "an answer is kept until it is taken")]
     pub answer_wait_max: Duration,
 
-    /// Bytes of calls that wait for room, and of one-way messages: at least 64 KiB. By default there
-    /// is no limit, since whoever waits for a call holds its memory anyway. Set it to shed load.
+    /// The maximum bytes of calls, and of one-way messages, that wait for capacity: at least 64
+    /// KiB. By default there is no limit, because a task that awaits a call holds its memory
+    /// anyway. Set it to shed load.
     pub waiting_len_max: usize,
-    /// How long a call waits for room that nothing is certain to give back: room that is held by
-    /// streams without a deadline, by requests that handlers have kept, or by the calls around it.
+    /// How long a call waits for capacity that may never be freed: capacity held by streams without
+    /// a deadline, by requests that handlers have kept, or by the calls that it is nested in.
     /// Default 2 s. Any other call waits until its deadline.
     pub room_wait_max: Duration,
 
-    /// Methods the peer may name on one connection: 1..=65,535. Default 1,024: a thousand
-    /// services' worth, at most half a megabyte of names.
+    /// The number of distinct methods that the peer may use on one connection: 1..=65,535. Default
+    /// 1,024, which is at most half a megabyte of names.
     pub methods_max: u16,
 
-    /// Bytes that wait for the socket beyond which calls and one-way messages wait for room
-    /// (each may overshoot by one message): at least 64 KiB. Default 8 MiB, about 70 ms of a
-    /// 1 Gbit/s link.
+    /// Bytes queued for the socket beyond which calls and one-way messages have to wait: at least
+    /// 64 KiB. Each may overshoot by one message. Default 8 MiB, about 70 ms of a 1 Gbit/s link.
     pub outbound_len_max: usize,
-    /// Bytes of answers that wait to be sent, and of answers that wait to be taken, beyond which a
-    /// connection draws on the overflow of its node: at least 64 KiB. Default 64 MiB. While more
-    /// wait to be sent, handlers with large answers wait to begin.
+    /// Bytes of unsent responses, and separately of received responses not yet taken, beyond which
+    /// a connection uses the node's overflow budget: at least 64 KiB. Default 64 MiB. While more
+    /// are unsent, handlers with large responses are not started.
     pub answers_out_max: usize,
-    /// Events queued beyond which new requests are refused, and one-way messages and gossip
-    /// dropped: at least 16. Default 8,192: as many as one full receive slab can hold, so a
-    /// driver that drains after each read never meets it.
+    /// The number of pending events beyond which new requests are refused, and one-way messages and
+    /// gossip are dropped: at least 16. Default 8,192: as many frames as a full read buffer holds,
+    /// so a driver that takes the events after each read never reaches it.
     pub events_max: usize,
-    /// Bytes the receive slab may grow to: 32 KiB..=1 MiB. Default 128 KiB: a hundred calls of a
-    /// kilobyte in one read; with half of it, 64 of them came in two, of 61 and of 3.
-    /// The slab begins with 2 KiB, grows to this when reads fill it, and is given back when only
-    /// keepalives come.
+    /// Bytes to which the read buffer may grow: 32 KiB..=1 MiB. Default 128 KiB, which fits a
+    /// hundred 1 KiB calls into one read. With half of that, a batch of 64 such calls needs two
+    /// reads. The buffer starts at 2 KiB, grows when reads fill it, and is freed when only
+    /// keepalives arrive.
     pub recv_len: usize,
-    /// Bytes one `poll_transmit` adds at most: 4 KiB..=16 MiB. Default 256 KiB: larger writes gain
-    /// nothing, and a peer on another core starts earlier.
+    /// The maximum bytes that one `poll_transmit` adds: 4 KiB..=16 MiB. Default 256 KiB: larger
+    /// writes gain nothing, and smaller ones let a peer on another core start earlier.
     pub transmit_len_max: usize,
 
-    /// Bytes of a body above which a message travels in fragments, and of a fragment while a
-    /// message of at most 256 KiB takes turns with others: 16 KiB..=1 MiB, a multiple of 16.
-    /// Default 64 KiB: 50 µs at 10 Gbit/s.
+    /// Bytes of a fragment while a message of at most 256 KiB takes turns with others: 16 KiB..=1
+    /// MiB, a multiple of 16. A body over 1.25 times this length is fragmented. Default 64 KiB: 50
+    /// µs at 10 Gbit/s.
     pub fragment_len: usize,
-    /// Messages in fragments that are under way at once: 1..=4. Default 3, one of them for messages
-    /// of at most 256 KiB: one that is slow to come does not hold up all others, and no more than
-    /// three are half done.
+    /// The number of fragmented messages that may be partly sent at once: 1..=4. Default 3, with
+    /// one place kept for messages of at most 256 KiB. So one long message does not block all
+    /// others, and the peer buffers at most three incomplete ones.
     pub interleaved_max: u8,
 
-    /// Time the peer has for its hello. Default 5 s: a few round trips on the worst link, and
-    /// short enough that strangers who connect and say nothing do not pile up.
+    /// The time within which the peer's hello must arrive. Default 5 s: a few round trips on the
+    /// worst link, but short enough that silent connections do not pile up.
     pub hello_timeout: Duration,
     /// Silence after which a ping is sent while calls are open. Default 5 s.
     pub keepalive_calls: Duration,
-    /// Silence after which a ping is sent while none are. Default 30 s: below the idle time of
-    /// common middleboxes.
+    /// Silence after which a ping is sent while no call is open. Default 30 s: below the idle
+    /// timeout of common middleboxes.
     pub keepalive_idle: Duration,
     /// Silence after a ping that ends the connection. Default 10 s.
     pub keepalive_timeout: Duration,
 
-    /// The lowest stream version spoken. For tests of the negotiation; default
+    /// The lowest protocol version offered, for tests of the negotiation. Default
     /// [`STREAM_VERSION_MIN`](crate::rpc::STREAM_VERSION_MIN).
     pub version_min: u8,
-    /// The highest stream version spoken. Default
-    /// [`STREAM_VERSION_MAX`](crate::rpc::STREAM_VERSION_MAX). [`Config::validate`] refuses a version
-    /// that this build does not speak; a bare connection offers it, for tests of the negotiation.
+    /// The highest protocol version offered. Default
+    /// [`STREAM_VERSION_MAX`](crate::rpc::STREAM_VERSION_MAX). [`Config::validate`] refuses a
+    /// version that this build does not support, but `Connection::new` offers it, for tests of the
+    /// negotiation.
     pub version_max: u8,
 
-    /// If changed, `stream_pool_max` is at least this.
+    /// A deprecated setting. A value other than the default is a lower bound for `stream_pool_max`.
     #[doc(hidden)]
     #[deprecated(note = "set `stream_pool_max`")]
     pub data_window: u32,
-    /// If changed, it takes the place of `stream_pool_max`.
+    /// A deprecated setting. A value other than the default replaces `stream_pool_max`.
     #[doc(hidden)]
     #[deprecated(note = "set `stream_pool_max`")]
     pub data_window_max: u32,
-    /// If changed, `request_budget` is at least this.
+    /// A deprecated setting. A value other than the default is a lower bound for `request_budget`.
     #[doc(hidden)]
     #[deprecated(note = "set `request_budget`")]
     pub request_window: u32,
-    /// If changed, it takes the place of `request_budget`, within the range of that field.
+    /// A deprecated setting. A value other than the default replaces `request_budget`, clamped to
+    /// that field's range.
     #[doc(hidden)]
     #[deprecated(note = "set `request_budget`")]
     pub request_window_max: u32,
@@ -278,10 +291,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether every value is in its range.
+    /// Checks that every value is in its range.
     ///
     /// # Errors
-    /// The name of the first field that is not.
+    /// Names the first field that is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let c = self.clamped();
         let spoken = super::sizes::STREAM_VERSION_MIN..=super::sizes::STREAM_VERSION_MAX;
@@ -320,9 +333,9 @@ impl Config {
         }
     }
 
-    /// Bytes of memory that a connection holds for its peer at most, whatever the peer does
-    /// (`docs/protocol.md` §5.7.7). What the node's own application asked to send comes beside it,
-    /// and so does what the connection draws on the overflow of its node.
+    /// Returns the most bytes of memory that a peer can make a connection hold (`docs/protocol.md`
+    /// §5.7.7). That excludes data that the local application sends, and memory from the node's
+    /// overflow budget.
     pub fn held_max(&self) -> usize {
         let of = |bytes: u32| bytes as usize;
         let modern = self.modernized();
@@ -365,26 +378,29 @@ impl Config {
         Self { stream_pool_max, request_budget, ..moved }
     }
 
-    /// Whether a call with this timeout has the slots of patient calls, if the peer has them too.
+    /// Returns whether a call with this timeout uses the pool of slots for long calls. That pool
+    /// exists only if the peer has `SLOTS_MAX` slots too.
     #[inline]
     pub(crate) fn is_patient(&self, timeout: Option<Duration>) -> bool {
         self.in_flight_max == SLOTS_MAX && timeout.is_none_or(|timeout| timeout > PATIENT_AFTER)
     }
 
-    /// Bytes of large requests that are held at most for a peer that reports its room.
+    /// Returns the most bytes of large requests held for a peer that sends capacity reports:
+    /// `request_budget`, plus one largest message for each nesting depth above 0.
     pub(crate) fn requests_held_max(&self) -> usize {
         let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
         (self.request_budget as usize).saturating_add(largest.saturating_mul(LEVELS - 1))
     }
 
-    /// Bytes of untaken answers that need no overflow: at least those that can arrive at once.
+    /// Returns the bytes of received, untaken responses that a connection may hold before it uses
+    /// the node's overflow budget. It covers at least one largest message per lane.
     pub(crate) fn untaken_max(&self) -> usize {
         let largest = padded(self.message_len_max as usize) + MESSAGE_CHARGE;
         self.answers_out_max.max(largest.saturating_mul(LANES.into()))
     }
 
-    /// This configuration with every value moved into its range. Timers are at least 1 ms, so that
-    /// a timer that fires always moves time forward.
+    /// Returns this configuration with every value clamped to its range. Timers are at least 1 ms,
+    /// so that a timer that fires always moves time forward.
     pub(crate) fn clamped(&self) -> Self {
         let at_least = |timer: Duration| timer.max(Duration::from_millis(1));
         let message_len_max = self.message_len_max.clamp(1_024, MESSAGE_LEN_CEILING);

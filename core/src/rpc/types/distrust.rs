@@ -1,4 +1,4 @@
-//! [`Distrust`]: why a peer is shut out (`docs/protocol.md` §5.9.6).
+//! [`Distrust`]: the reasons for no longer trusting a peer (`docs/protocol.md` §5.9.6).
 
 use core::fmt;
 

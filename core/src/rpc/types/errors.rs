@@ -1,4 +1,4 @@
-//! Why a connection ended, and why one of its verbs failed.
+//! The reasons why a connection ends, and the errors of its methods.
 
 use alloc::string::String;
 use core::fmt;
@@ -11,9 +11,9 @@ use super::distrust::Distrust;
 pub enum CloseReason {
     /// The stream ended or was reset.
     Lost,
-    /// What the peer sent does not begin with the magic: not this protocol.
+    /// The peer's first bytes are not chinwag's magic, so it speaks another protocol.
     NotChinwag,
-    /// No version is spoken by both. Ranges as (lowest, highest).
+    /// The two sides have no protocol version in common.
     Version {
         /// The lowest and highest protocol version of this node.
         ours: (u8, u8),
@@ -24,7 +24,7 @@ pub enum CloseReason {
     ForeignCluster {
         /// The name of this node's cluster.
         ours: String,
-        /// The peer's, as it says; at most 255 bytes.
+        /// The name of the peer's cluster, from its hello; at most 255 bytes.
         theirs: String,
     },
     /// The peer archives messages in another rkyv format (endianness, pointer width, alignment).
@@ -36,23 +36,23 @@ pub enum CloseReason {
     },
     /// The peer's hello did not come in time.
     HelloTimeout,
-    /// A ping was not answered, and nothing else came, in time.
+    /// Nothing arrived within `keepalive_timeout` after a ping.
     KeepaliveTimeout,
-    /// The peer broke a rule that leaves the stream unreadable; which one.
+    /// The peer violated the protocol. The text names the rule.
     Protocol(&'static str),
-    /// The peer floods with frames that must be answered and does not read the answers.
+    /// The peer keeps sending frames that need a reply, and does not read the replies.
     Overrun,
     /// Membership declared the peer dead or restarted.
     PeerGone,
-    /// Both sides went away and every call ended.
+    /// The graceful close has completed: both sides sent `GoAway`, and every call ended.
     Drained,
-    /// A go-away was given, and calls were still open when its time was over.
+    /// Calls were still open `drain_timeout` after a graceful close began.
     DrainTimeout,
-    /// The peer runs a release whose wire format no later one speaks (`docs/upgrading.md`).
+    /// The peer runs an old release whose wire format is no longer supported (`docs/upgrading.md`).
     TooOld,
-    /// This side no longer trusts the peer, and calls were still open when their time was over.
+    /// This side no longer trusts the peer, and the connection did not finish draining.
     PeerUntrusted(Distrust),
-    /// The peer no longer trusts this side, and calls were still open when their time was over.
+    /// The peer no longer trusts this side, and the connection did not finish draining.
     LocalUntrusted(Distrust),
 }
 
@@ -91,11 +91,11 @@ impl fmt::Display for CloseReason {
     }
 }
 
-/// Why a call or a one-way message was not taken. Nothing changed; nothing was sent.
+/// The reason why a call or a one-way message was not accepted. Nothing changed; nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// Too many calls, or too many bytes of one-way messages, wait for room.
+    /// Too many calls, or too many bytes of one-way messages, wait for capacity.
     #[error("too many calls wait for the peer (`waiting_calls_max`, `waiting_len_max`)")]
     Full,
     /// The message is larger than the peer accepts (or, before its hello, than this side would), or
@@ -104,7 +104,7 @@ pub enum RequestError {
     TooLarge {
         /// Bytes of the message with its attachments.
         len: usize,
-        /// Bytes that are accepted.
+        /// Bytes of the largest message that is accepted.
         len_max: usize,
     },
     /// The headers are larger than the peer accepts (or, before its hello, than this side would).
@@ -112,24 +112,24 @@ pub enum RequestError {
     HeadersTooLarge {
         /// Bytes of the headers.
         len: usize,
-        /// Bytes that are accepted.
+        /// Bytes of the largest header block that is accepted.
         len_max: usize,
     },
     /// The largest chunk that the call declares is larger than a message may be.
     #[error("chunks may have {len} bytes, and the peer accepts {len_max}")]
     ChunkTooLarge {
-        /// Bytes of the chunk.
+        /// Bytes of the largest chunk that the call declares.
         len: usize,
-        /// Bytes that are accepted.
+        /// Bytes of the largest message that is accepted.
         len_max: usize,
     },
-    /// A name is empty or longer than 255 bytes.
+    /// The service or method name is empty, or longer than 255 bytes.
     #[error("a service or method name has 1 to 255 bytes")]
     Name,
     /// The peer's table of method names is full.
     #[error("the peer's table of method names is full")]
     TooManyMethods,
-    /// One of the sides is going away: use another connection.
+    /// One side has begun to close the connection. Use another connection.
     #[error("the connection is going away")]
     GoingAway,
     /// The connection has ended.
@@ -142,7 +142,7 @@ pub enum RequestError {
     Overloaded,
 }
 
-/// Why an answer was not sent as given.
+/// The reason why a response was not sent as given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RespondError {
@@ -154,17 +154,17 @@ pub enum RespondError {
     /// `TooLarge` instead.
     #[error("the answer is larger than the peer accepts")]
     TooLarge,
-    /// The node has no memory left for answers that wait, and this one was not kept. The call was answered with
-    /// `Overloaded` instead (`docs/protocol.md` §5.7.4).
+    /// The node has no memory left for queued responses, so this one was dropped. The call was
+    /// answered with `Overloaded` instead (`docs/protocol.md` §5.7.4).
     #[error("too many answers wait to be sent")]
     Full,
 }
 
-/// Why gossip was not taken. Nothing changed.
+/// The reason why gossip was not accepted. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GossipError {
-    /// Too many bytes wait to be sent.
+    /// Too many bytes of gossip wait to be sent.
     #[error("too many bytes wait to be sent")]
     Full,
     /// The payload is larger than [`GOSSIP_LEN_MAX`](crate::rpc::config::GOSSIP_LEN_MAX).
@@ -175,15 +175,15 @@ pub enum GossipError {
     Closed,
 }
 
-/// Why a chunk was not taken. Nothing changed.
+/// The reason why a chunk was not accepted. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// There is no credit for it, too many bytes wait to be sent, or the request has not left yet.
-    /// One [`Event::Sendable`](crate::rpc::Event::Sendable) follows when it is worth another try.
+    /// The chunk has no credit, too many bytes wait to be sent, or the call's request is not sent
+    /// yet. One [`Event::Sendable`](crate::rpc::Event::Sendable) follows when a retry may succeed.
     #[error("the peer has no room for more")]
     Blocked,
-    /// Body and attachments are larger than a chunk of this call may be, or more attachments than
+    /// Body and attachments exceed the call's chunk size limit, or there are more attachments than
     /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX).
     #[error("the chunk has {len} bytes, and the call declares {len_max}")]
     TooLarge {
@@ -195,7 +195,7 @@ pub enum StreamError {
     /// The call is over.
     #[error("the call is over")]
     Ended,
-    /// This side has finished, or its shape lets it send no chunks.
+    /// This side has finished its half of the stream, or the call's shape lets it send no chunks.
     #[error("this half of the stream is finished")]
     Finished,
 }

@@ -1,13 +1,13 @@
-//! What two ends compare before a call runs: a [`Fingerprint`], and the [`LayoutHashes`] that may
-//! come with it (`docs/protocol.md` §5.2.5).
+//! The hashes that caller and handler compare before a call runs: a [`Fingerprint`], and optional
+//! [`LayoutHashes`] (`docs/protocol.md` §5.2.5).
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use crate::layout::LayoutHash;
 
-/// The hash of a method's request and reply layout: both ends must hold the same for a call to be
-/// dispatched.
+/// A hash of a method's request and reply layout. A call runs only if caller and handler have the
+/// same fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint {
     raw: u64,
@@ -15,7 +15,7 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// The fingerprint with this value, and without deep layouts.
+    /// Returns the fingerprint with the value `raw`, and without hashes of deep layouts.
     pub const fn new(raw: u64) -> Self {
         Self { raw, layouts: LayoutHashes::NONE }
     }
@@ -25,14 +25,15 @@ impl Fingerprint {
         self.raw
     }
 
-    /// Returns the fingerprint with deep layouts. They travel once for each connection, and the
-    /// peer reads them with [`Connection::method_layouts`](crate::rpc::Connection::method_layouts).
+    /// Returns the fingerprint with these hashes of deep layouts. They are sent once per
+    /// connection, and the peer reads them with
+    /// [`Connection::method_layouts`](crate::rpc::Connection::method_layouts).
     #[must_use]
     pub const fn with_layouts(self, layouts: LayoutHashes) -> Self {
         Self { layouts, ..self }
     }
 
-    /// Returns the deep layouts.
+    /// Returns the hashes of the deep layouts.
     pub const fn layouts(self) -> LayoutHashes {
         self.layouts
     }
@@ -46,7 +47,8 @@ impl fmt::Debug for Fingerprint {
     }
 }
 
-/// A part of a call that has a type. The numbers are those on the wire.
+/// A typed part of a call, such as its request or its reply. The discriminants are the tags on the
+/// wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CallPart {
@@ -78,15 +80,16 @@ impl fmt::Display for CallPart {
     }
 }
 
-/// The hashes of the deep layouts of a method, for those parts whose layout is known.
+/// The hash of the deep layout (all fields and variants, at every depth) of each part of a method
+/// whose layout is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LayoutHashes([Option<LayoutHash>; CallPart::ALL.len()]);
 
 impl LayoutHashes {
-    /// No layout is known.
+    /// The value without any hash.
     pub const NONE: Self = Self([None; CallPart::ALL.len()]);
 
-    /// Returns the hashes with that of `part`.
+    /// Returns these hashes, with the hash of `part` set to `hash`.
     #[must_use]
     pub const fn with(mut self, part: CallPart, hash: LayoutHash) -> Self {
         self.0[part as usize - 1] = Some(hash);
@@ -98,7 +101,8 @@ impl LayoutHashes {
         self.0[part as usize - 1]
     }
 
-    /// Returns the parts whose layout both know, and that differ. A call with any is refused.
+    /// Returns the parts for which both sides have a hash, and the hashes differ. A call is refused
+    /// if there is any such part.
     pub fn differing(self, other: Self) -> impl Iterator<Item = CallPart> {
         let differs = move |(part, hash)| (other.get(part)? != hash).then_some(part);
         self.iter().filter_map(differs)
@@ -121,7 +125,7 @@ impl LayoutHashes {
         }
     }
 
-    /// Reads the end of an `Intern` frame. Anything unknown in it is skipped.
+    /// Decodes the hashes at the end of an `Intern` frame. Skips unknown and malformed entries.
     pub(crate) fn decode(mut bytes: &[u8]) -> Self {
         let mut hashes = Self::NONE;
         while let [tag, len, rest @ ..] = bytes

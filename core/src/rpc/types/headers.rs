@@ -7,25 +7,26 @@ use core::fmt;
 use super::config::{HEADERS_LEN_CEILING, NAME_LEN_MAX};
 use crate::wire::Reader;
 
-/// Bounded metadata of a message, in the order it was pushed. A key may occur more than once.
+/// Key/value metadata of a message, in insertion order. A key may occur more than once.
 ///
-/// Kept as it travels: per pair a key length (u8), a value length (u16), the key (UTF-8) and the
-/// value (any bytes). Empty headers allocate nothing.
+/// The pairs are stored in their wire form: a key length (u8), a value length (u16), the key
+/// (UTF-8) and the value (any bytes). Empty headers allocate nothing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Headers {
-    /// Boxed, because most messages have none and every event has room for them. Never empty.
+    /// The encoded pairs, or `None` if there are none. Boxed to keep events small, because most
+    /// messages have no headers.
     #[expect(clippy::box_collection, reason = "8 bytes where a vector has 24")]
     block: Option<Box<Vec<u8>>>,
 }
 
-/// Why a pair was not added. Nothing changed.
+/// The reason why a header was not added. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HeadersError {
     /// The key is empty or longer than 255 bytes.
     #[error("a header's key has 1 to 255 bytes")]
     Key,
-    /// The headers would pass 32 KiB with this pair.
+    /// The headers would exceed 32 KiB with this pair.
     #[error("headers have at most 32 KiB")]
     TooLarge,
 }
@@ -57,7 +58,7 @@ impl Headers {
         Ok(())
     }
 
-    /// These headers with one more pair, to build them in one expression.
+    /// Returns these headers with one more pair, for building them in one expression.
     ///
     /// # Errors
     /// As [`Headers::push`].
@@ -66,33 +67,33 @@ impl Headers {
         Ok(self)
     }
 
-    /// The value of the first pair with this key.
+    /// Returns the value of the first pair with this key.
     pub fn get(&self, key: &str) -> Option<&[u8]> {
         self.iter().find(|(k, _)| *k == key).map(|(_, value)| value)
     }
 
-    /// The pairs, in order.
+    /// Returns the pairs, in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         let mut rest = Reader::new(self.as_bytes());
         core::iter::from_fn(move || pair(&mut rest))
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no pairs.
     pub fn is_empty(&self) -> bool {
         self.block.is_none()
     }
 
-    /// Bytes of their encoding: what limits are about.
+    /// Returns the encoded size in bytes, which `headers_len_max` limits.
     pub fn encoded_len(&self) -> usize {
         self.as_bytes().len()
     }
 
-    /// The encoding.
+    /// Returns the pairs in their wire form.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.block.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Headers from their encoding, or `None` if it is not one.
+    /// Parses headers from their wire form. Returns `None` if `block` is malformed.
     pub(crate) fn decode(block: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(block);
         while !rest.is_empty() {
@@ -102,7 +103,7 @@ impl Headers {
     }
 }
 
-/// Takes one pair off `rest`.
+/// Reads one key and value from `rest`. Returns `None` at the end, or if the pair is malformed.
 fn pair<'a>(rest: &mut Reader<'a>) -> Option<(&'a str, &'a [u8])> {
     let key_len = usize::from(rest.u8()?);
     let value_len = usize::from(rest.u16()?);

@@ -4,8 +4,8 @@ use core::fmt;
 
 use super::config::SLOTS_MAX;
 
-/// A call made over this connection, from when it was made, also while it waits for room. Never
-/// given out twice by a connection, up to 2^32 calls.
+/// The local id of an outbound call, valid from when the call is made, also while it waits for
+/// capacity. A connection repeats no id within 2^32 calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId {
     pub(crate) slot: u32,
@@ -20,8 +20,8 @@ impl CallId {
         self.serial
     }
 
-    /// The slot: a small dense index of at most one open call at a time, of those that wait for
-    /// room too. A driver can keep its wakers in a plain table by it.
+    /// Returns a small, dense index that no other open or waiting call has. A driver can use it to
+    /// keep its wakers in an array.
     pub const fn slot(self) -> usize {
         self.slot as usize
     }
@@ -33,8 +33,8 @@ impl fmt::Debug for CallId {
     }
 }
 
-/// A call of the peer that waits for [`respond`](crate::rpc::Connection::respond). Never given out twice
-/// by a connection, up to 2^32 calls with the same wire id.
+/// The id of a call from the peer, to be passed to [`respond`](crate::rpc::Connection::respond). A
+/// connection repeats no id within 2^32 calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InboundId {
     pub(crate) call: u32,
@@ -42,7 +42,8 @@ pub struct InboundId {
 }
 
 impl InboundId {
-    /// The slot: a small dense index, below `in_flight_max`, of at most one open call at a time.
+    /// Returns a small, dense index below `in_flight_max` that no other open call from the peer
+    /// has.
     pub const fn slot(self) -> usize {
         (self.call & (SLOTS_MAX - 1)) as usize
     }
@@ -54,11 +55,11 @@ impl fmt::Debug for InboundId {
     }
 }
 
-/// The stream of a call: one of ours, or one of the peer's.
+/// The id of a stream, which is the id of its outbound or inbound call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StreamRef {
-    /// A call made here.
+    /// An outbound call, made by this side.
     Call(CallId),
-    /// A call of the peer.
+    /// An inbound call, made by the peer.
     Inbound(InboundId),
 }

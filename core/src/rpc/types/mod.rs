@@ -1,4 +1,4 @@
-//! The values that every layer speaks of: ids, requests, statuses, errors and limits.
+//! The types that all RPC layers share: ids, requests, statuses, errors and limits.
 
 pub(super) mod body;
 pub mod config;

@@ -14,34 +14,35 @@ use super::shape::Shape;
 pub struct Request<'a> {
     /// The service's explicit name, 1 to 255 bytes.
     pub service: &'a str,
-    /// The method's name within it, 1 to 255 bytes.
+    /// The method's name within the service, 1 to 255 bytes.
     pub method: &'a str,
-    /// The layout of request and reply.
+    /// The hash of the request and reply layout, which must match the handler's.
     pub fingerprint: Fingerprint,
     /// The headers of the request.
     pub headers: Headers,
-    /// How long from now the call may take; `None` is without end. Zero has already passed.
+    /// The time from now that the call may take; `None` means no limit. Zero has already expired.
     pub deadline: Option<Duration>,
     /// The body of the request.
     pub body: Body<'a>,
-    /// Bytes beside it that are neither copied into the body nor out of it: at most
-    /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX). They count as part of the message.
+    /// Byte strings sent beside the body, without being copied into or out of it: at most
+    /// [`ATTACHMENTS_MAX`](crate::rpc::config::ATTACHMENTS_MAX). They count towards the message's
+    /// size.
     pub attachments: &'a [Bytes],
-    /// Who sends chunks. Of a one-way message, nobody, whatever this says.
+    /// The directions in which the call streams chunks. Ignored for a one-way message.
     pub shape: Shape,
-    /// Bytes of the largest chunk of either direction, if the call streams; 0 is
+    /// Bytes of the largest chunk in either direction, if the call streams. 0 selects
     /// [`CHUNK_LEN_DEFAULT`](crate::rpc::config::CHUNK_LEN_DEFAULT).
     pub chunk_len_max: u32,
-    /// Calls around this one: 0 if no handler makes it, else one more than that of the handler's
+    /// The nesting depth: 0 outside a handler, otherwise one more than the depth of the handler's
     /// own call (`docs/protocol.md` §5.12.3).
     pub depth: u8,
-    /// Who makes the call, any number: calls of one caller begin in order, and callers whose calls
-    /// wait for room take turns (`docs/protocol.md` §5.12.2).
+    /// Any number that identifies the caller. One caller's calls begin in order, and callers that
+    /// wait for capacity are served round-robin (`docs/protocol.md` §5.12.2).
     pub caller: u64,
 }
 
 impl<'a> Request<'a> {
-    /// A unary call that no handler makes, without headers, attachments or a deadline.
+    /// Returns a unary call at depth 0, without headers, attachments or a deadline.
     pub fn new(
         service: &'a str,
         method: &'a str,

@@ -1,12 +1,12 @@
 //! [`Shape`]: the directions in which a call streams.
 
-/// Who sends chunks beside the request and the response.
-/// Without a direction the call is unary (`docs/protocol.md` §5.11.1).
+/// The directions in which a call streams chunks, in addition to its request and response. A call
+/// with neither is unary (`docs/protocol.md` §5.11.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Shape {
-    /// The caller sends chunks to the handler.
+    /// Whether the caller sends chunks to the handler.
     pub streams_in: bool,
-    /// The handler sends chunks to the caller.
+    /// Whether the handler sends chunks to the caller.
     pub streams_out: bool,
 }
 
@@ -20,7 +20,7 @@ impl Shape {
     /// The shape of a call that carries chunks in both directions.
     pub const BIDIRECTIONAL: Self = Self { streams_in: true, streams_out: true };
 
-    /// Whether chunks go either way.
+    /// Returns whether the call has chunks in at least one direction.
     pub const fn is_streaming(self) -> bool {
         self.streams_in || self.streams_out
     }

@@ -1,36 +1,38 @@
-//! Numbers of the protocol that the limits are derived from.
+//! Protocol constants and size calculations from which the limits are derived.
 
 use super::config::{ALIGN, CHUNK_LEN_DEFAULT};
 
-/// The stream versions this build speaks, lowest and highest. Peers use the highest both speak
-/// (§5.1).
+/// The lowest version of the stream protocol that this build supports. Peers use the highest
+/// version that both support (§5.1).
 pub const STREAM_VERSION_MIN: u8 = 1;
 /// The highest version of the stream protocol supported; see [`STREAM_VERSION_MIN`].
 pub const STREAM_VERSION_MAX: u8 = 1;
 
-/// Lanes there are.
+/// The number of lanes per direction. Each lane carries the fragments of one message at a time.
 pub(crate) const LANES: u8 = 4;
 
-/// Depths that have shares of their own. The last one is also that of all deeper calls.
+/// The number of nesting depths that have their own share of capacity. Deeper calls use the last
+/// one.
 pub(crate) const LEVELS: usize = 8;
 
-/// `len` rounded up to a multiple of [`ALIGN`].
+/// Returns `len` rounded up to a multiple of [`ALIGN`].
 pub(crate) const fn padded(len: usize) -> usize {
     len.next_multiple_of(ALIGN)
 }
 
-/// What a message is charged beside its padded body: about what its event takes in memory, so that
-/// a flood of empty chunks is bounded.
+/// Bytes of overhead that each message counts beside its padded body. That is about the size of its
+/// event, so that a flood of empty chunks is bounded too.
 pub(crate) const MESSAGE_CHARGE: usize = 128;
 
-/// What a message with a body of this length is charged (§5.12.1).
+/// Returns the bytes that a message counts against budgets and windows: its padded body plus a
+/// fixed overhead (§5.12.1).
 #[inline]
 pub(crate) fn charge_of(body_len: usize) -> u32 {
     u32::try_from(padded(body_len) + MESSAGE_CHARGE)
         .expect("bodies are checked against limits below 4 GiB")
 }
 
-/// The largest chunk of a call that declares this one (§5.12.5).
+/// Returns a call's chunk size limit in bytes: `declared`, or the default if that is 0 (§5.12.5).
 pub(crate) const fn chunk_len_max(declared: u32) -> u32 {
     if declared == 0 { CHUNK_LEN_DEFAULT } else { declared }
 }

@@ -1,4 +1,4 @@
-//! [`Status`]: how a call ended when it did not end well (`docs/protocol.md` §5.5).
+//! [`Status`]: the error with which a call fails (`docs/protocol.md` §5.5).
 
 use alloc::borrow::Cow;
 use alloc::format;
@@ -12,14 +12,14 @@ use super::headers::Headers;
 pub(crate) const UNTAKEN: &str =
     "the answer was dropped: answers that nobody has taken fill this node (`held_max`)";
 
-/// What went wrong, as a kind that programs branch on.
-/// Their numbers on the wire are in `docs/protocol.md` §5.5.1.
+/// The kind of a call's failure, for programs to match on. The numbers on the wire are in
+/// `docs/protocol.md` §5.5.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Code {
     /// The handler ran and answered with an error of its own.
     AppError,
-    /// The peer has no service of that name (now).
+    /// The peer currently has no service of that name.
     UnknownService,
     /// The service has no method of that name.
     UnknownMethod,
@@ -29,9 +29,9 @@ pub enum Code {
     DeadlineExceeded,
     /// The caller cancelled.
     Cancelled,
-    /// A limit on calls or queues was reached; later may work.
+    /// A limit on calls or queues was reached. A later retry may succeed.
     Overloaded,
-    /// The request, its headers, or the reply is larger than the side that has to hold it allows.
+    /// The request, its headers, or the reply exceeds the size limit of its receiver.
     TooLarge,
     /// Membership declared the peer dead or restarted.
     PeerGone,
@@ -40,14 +40,14 @@ pub enum Code {
     Unavailable,
     /// The connection ended while the call was open: it may have run.
     ConnectionLost,
-    /// The handler or the driver failed in a way that is nobody's answer, such as a panic.
+    /// The handler or the driver failed without producing an answer, for example by a panic.
     Internal,
-    /// A code of a later version.
+    /// A code that this version does not know, with its number on the wire.
     Other(u16),
 }
 
 impl Code {
-    /// The number on the wire; 0 is success and no code.
+    /// Returns the code's number on the wire, where 0 is reserved for success.
     pub const fn get(self) -> u16 {
         match self {
             Self::AppError => 1,
@@ -66,7 +66,7 @@ impl Code {
         }
     }
 
-    /// The code of a number on the wire.
+    /// Returns the code for a number on the wire. An unknown number becomes `Other`.
     pub const fn from_raw(raw: u16) -> Self {
         match raw {
             1 => Self::AppError,
@@ -85,8 +85,8 @@ impl Code {
         }
     }
 
-    /// Whether this code alone says that no handler ran: it is what a dispatcher answers instead of
-    /// calling one.
+    /// Returns whether this code implies that no handler ran, because a dispatcher sends it instead
+    /// of calling one.
     const fn says_never_ran(self) -> bool {
         matches!(
             self,
@@ -95,9 +95,9 @@ impl Code {
     }
 }
 
-/// How far a failed call got.
+/// The progress that a call made before it failed, which decides whether a retry is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// As wide as the padding that it would leave, so that a `Result` moves in whole words.
+// A `u32` fills the space that would be padding, so that a `Result` is moved in whole words.
 #[repr(u32)]
 enum Reach {
     NeverSent,
@@ -111,32 +111,35 @@ enum Reach {
 pub struct Status {
     /// The kind of failure.
     pub code: Code,
-    /// For humans. At most 1,024 bytes travel: a longer one is cut, and ends with how long it was.
+    /// A description for humans. At most 1,024 bytes are sent: a longer one is cut, and ends with
+    /// its original length.
     pub message: String,
     reach: Reach,
     headers: Headers,
 }
 
 impl Status {
-    /// The status a handler or a dispatcher answers with. [`Status::may_have_run`] follows from the
-    /// code; once a handler has answered with it, its caller is told that it may have run.
+    /// Returns a status for a handler or a dispatcher to answer with. `code` determines
+    /// [`Status::may_have_run`]. If a handler answers with it, its caller always sees that the call
+    /// may have run.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         let reach = if code.says_never_ran() { Reach::NeverRan } else { Reach::MayHaveRun };
         Self::reaching(reach, code, message.into())
     }
 
-    /// A status for a request that no handler has seen or will see: safe to send again.
+    /// Returns a status for a request that no handler has seen or will see, and that is safe to
+    /// retry.
     pub fn never_ran(code: Code, message: impl Into<String>) -> Self {
         Self::reaching(Reach::NeverRan, code, message.into())
     }
 
-    /// A status for a request of which no byte left this node.
+    /// Returns a status for a request of which no byte left this node.
     pub fn unsent(code: Code, message: impl Into<String>) -> Self {
         Self::reaching(Reach::NeverSent, code, message.into())
     }
 
-    /// How a call ends whose answer was dropped because earlier ones that nobody has taken fill the
-    /// memory of its node (`docs/protocol.md` §5.12.7).
+    /// Returns the status of a call whose response was dropped on arrival, because earlier
+    /// responses that were not taken fill the node's memory (`docs/protocol.md` §5.12.7).
     pub fn untaken() -> Self {
         Self::new(Code::Overloaded, UNTAKEN)
     }
@@ -145,39 +148,39 @@ impl Status {
         Self { code, message, reach, headers: Headers::new() }
     }
 
-    /// The same, of a handler that has begun: whatever the code says, and whoever's status it was
-    /// at first.
+    /// Returns this status marked as "may have run", regardless of its code. Use it once a handler
+    /// has started, also if the status comes from a nested call.
     #[must_use]
     pub fn having_run(self) -> Self {
         Self { reach: Reach::MayHaveRun, ..self }
     }
 
-    /// The same with the metadata that came beside it.
+    /// Returns this status with `headers`, the headers of the failed response.
     #[must_use]
     pub fn with_headers(self, headers: Headers) -> Self {
         Self { headers, ..self }
     }
 
-    /// The metadata that came beside a failed answer. To be read by the caller: a handler that
-    /// answers with a status sends what was set on its context, and of these only
-    /// [errors](crate::rpc::AppError).
+    /// Returns the headers of the failed response, for the caller to read. A handler that answers
+    /// with this status forwards only the [errors](crate::rpc::AppError) among them, beside the
+    /// headers set on its context.
     pub const fn headers(&self) -> &Headers {
         &self.headers
     }
 
-    /// Whether no byte of the request left this node.
+    /// Returns whether no byte of the request left this node.
     pub const fn never_sent(&self) -> bool {
         matches!(self.reach, Reach::NeverSent)
     }
 
-    /// Whether a handler may have run, wholly or in part. `false` is certain: sending again
-    /// elsewhere runs it once.
+    /// Returns whether a handler may have run, wholly or in part. `false` is certain, so a retry
+    /// cannot run the call twice.
     pub const fn may_have_run(&self) -> bool {
         matches!(self.reach, Reach::MayHaveRun)
     }
 
-    /// The message as it travels: at most [`STATUS_MESSAGE_LEN_MAX`] bytes. One that is cut says
-    /// so. (`docs/protocol.md` §5.5.2)
+    /// Returns the message to send, cut to [`STATUS_MESSAGE_LEN_MAX`] bytes. A cut message ends
+    /// with its original length (`docs/protocol.md` §5.5.2).
     pub(crate) fn wire_message(&self) -> Cow<'_, str> {
         if self.message.len() <= STATUS_MESSAGE_LEN_MAX {
             return Cow::Borrowed(&self.message);
@@ -187,8 +190,8 @@ impl Status {
         Cow::Owned(format!("{kept}{cut}"))
     }
 
-    /// A status from the wire (§5.5). An unreadable message is repaired, not refused: the code is
-    /// what counts.
+    /// Builds a status from the fields of a `Response` frame (§5.5). A message that is too long or
+    /// not UTF-8 is repaired, not refused, because only the code matters.
     pub(crate) fn decode(code: u16, never_ran: bool, message: &[u8]) -> Self {
         let message = message.get(..STATUS_MESSAGE_LEN_MAX).unwrap_or(message);
         let reach = if never_ran { Reach::NeverRan } else { Reach::MayHaveRun };
@@ -196,7 +199,7 @@ impl Status {
     }
 }
 
-/// The longest prefix of `text` that has at most `len` bytes and ends between characters.
+/// Returns the longest prefix of `text` that has at most `len` bytes and ends between characters.
 pub(crate) fn clip(text: &str, len: usize) -> &str {
     let mut end = len.min(text.len());
     while !text.is_char_boundary(end) {
@@ -212,14 +215,15 @@ impl serde::Serialize for Code {
     }
 }
 
-/// The code's name, and the number of one that this version does not know.
+/// Prints the code's name, with the number if this version does not know the code.
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
 }
 
-/// As for people: it is what a `main` that returns an error prints.
+/// Prints the same text as `Display`, because a `main` that returns an error prints it with
+/// `Debug`.
 impl fmt::Debug for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

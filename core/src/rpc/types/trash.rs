@@ -1,5 +1,5 @@
-//! [`Trash`]: bytes of users that a machine has done with. Their owner's drop may run any code, so
-//! a machine never drops them itself: its driver does, where it holds no lock.
+//! [`Trash`]: user buffers that a connection no longer needs. Dropping them may run any code, so
+//! the driver drops them where it holds no lock.
 
 use alloc::vec::Vec;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::body::Body;
 
-/// What is to be dropped where no lock is held: see
+/// User buffers that must be dropped where no lock is held. See
 /// [`Connection::take_trash`](crate::rpc::Connection::take_trash).
 #[must_use = "it is to be dropped where no lock is held"]
 #[derive(Debug, Default)]
@@ -15,11 +15,12 @@ pub struct Trash(Vec<Bytes>);
 
 impl Trash {
     pub(crate) fn put(&mut self, bytes: Bytes) {
-        // Also if it is empty: it may have an owner all the same.
+        // Keep an empty buffer too: it may still have an owner whose drop runs user code.
         self.0.push(bytes);
     }
 
-    /// A body that is not sent, or has been copied.
+    /// Keeps an owned `body` that was copied or will not be sent, to be dropped later. Ignores a
+    /// borrowed one.
     pub(crate) fn put_body(&mut self, body: Body<'_>) {
         if let Body::Owned(bytes) = body {
             self.put(bytes);
@@ -30,7 +31,7 @@ impl Trash {
         all.into_iter().for_each(|bytes| self.put(bytes));
     }
 
-    /// Whether there is nothing to drop.
+    /// Returns whether there is nothing to drop.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
