@@ -9,22 +9,22 @@
 //!               \---- flows <----------------------/
 //! ```
 //!
-//! [`Connection`] is the machine. Its parts own their state and know no connection, so each can be
-//! read and tested alone. Every folder imports only those above it in this table:
+//! [`Connection`] is the state machine. Its parts own their state and do not refer to it, so each
+//! can be read and tested alone. Every folder imports only those above it in this table:
 //!
 //! | folder | contents |
 //! |---|---|
 //! | `types` | ids, requests, statuses, headers, errors and [`config`] |
 //! | `wire` | the hello, frames, names of methods, and the outbox of encoded bytes |
-//! | `flow` | budgets, windows, the shares of each depth, and reports of room |
-//! | `send` | this side's open calls, its one-way messages, and turns for long messages |
+//! | `flow` | budgets, windows, the share of each nesting depth, and capacity reports |
+//! | `send` | this side's open calls, its one-way messages, and the scheduling of long messages |
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
 //! | `stream` | the halves of streams, their windows, and [`Event`] |
-//! | `connection` | the machine, its timers, and its queues of calls that wait for room |
+//! | `connection` | the state machine, its timers, and its queues of calls that wait for capacity |
 //! | [`channel`] | one-way messages that outlive connections |
 //!
-//! Not here: opening and reconnecting streams, choosing a peer, retries, encoding messages. Those
-//! are the driver's.
+//! The driver does the rest: opening and reconnecting streams, choosing a peer, retries, and
+//! encoding messages.
 
 pub mod channel;
 
