@@ -6,21 +6,21 @@ use core::str::FromStr;
 
 use super::Cryptography;
 
-/// Keys of a keyring at most: a rotation needs two.
+/// The maximum number of keys in a keyring. A key rotation needs two.
 pub const KEYS_MAX: usize = 8;
 
-/// Which key, as it travels in clear: it follows from the secret and from the cluster's name, and
-/// reveals nothing about the secret.
+/// The id of a key, sent unencrypted in each sealed datagram. It is derived from the secret and the
+/// cluster's name, and reveals nothing about the secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(u32);
 
 impl KeyId {
-    /// The id with this number.
+    /// Wraps an integer as a key id.
     pub const fn new(id: u32) -> Self {
         Self(id)
     }
 
-    /// The id as an integer.
+    /// Returns the id as an integer.
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -38,7 +38,7 @@ impl fmt::Debug for KeyId {
     }
 }
 
-/// A key id is eight hexadecimal digits.
+/// The error for text that is not a key id, which is eight hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a key id is eight hexadecimal digits")]
 pub struct ParseKeyIdError;
@@ -46,7 +46,7 @@ pub struct ParseKeyIdError;
 impl FromStr for KeyId {
     type Err = ParseKeyIdError;
 
-    /// Reads what [`Display`](fmt::Display) writes.
+    /// Parses eight hexadecimal digits, as [`Display`](fmt::Display) writes them.
     fn from_str(text: &str) -> Result<Self, ParseKeyIdError> {
         let is_right = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let id = is_right.then(|| u32::from_str_radix(text, 16).ok()).flatten();
@@ -54,17 +54,17 @@ impl FromStr for KeyId {
     }
 }
 
-/// Why a keyring was not changed.
+/// The reason why a keyring was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
     /// The keyring has no such key.
     #[error("the keyring has no key {0}: install it first")]
     Unknown(KeyId),
-    /// It has [`KEYS_MAX`] keys: remove one first.
+    /// The keyring already has [`KEYS_MAX`] keys. Remove one first.
     #[error("the keyring has {KEYS_MAX} keys: remove one first")]
     Full,
-    /// The key is the one that is in use: use another one first.
+    /// The key to remove is in use. Switch to another key first.
     #[error("key {0} is in use: use another one first")]
     InUse(KeyId),
     /// The keyring has a file, which could not be written. The node's log has the cause.
@@ -72,13 +72,13 @@ pub enum KeyError {
     Unsaved,
 }
 
-/// One key: what follows from one secret in one cluster.
+/// One key of a keyring: its id, and the HKDF key extracted from the secret and the cluster's name.
 pub(super) struct Entry<C: Cryptography> {
     pub(super) id: KeyId,
     pub(super) root: C::Root,
 }
 
-/// Keys in the order in which they were installed.
+/// The keys that a node accepts, in order of installation. One of them is in use for sending.
 pub(super) struct Keyring<C: Cryptography> {
     entries: Vec<Entry<C>>,
     in_use: KeyId,
@@ -101,7 +101,7 @@ impl<C: Cryptography> Keyring<C> {
         self.entries.iter().map(|entry| entry.id)
     }
 
-    /// Installing a key twice changes nothing.
+    /// Adds a key, or fails if the keyring is full. Does nothing if the key is already installed.
     pub(super) fn install(&mut self, entry: Entry<C>) -> Result<(), KeyError> {
         if self.get(entry.id).is_some() {
             return Ok(());

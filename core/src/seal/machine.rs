@@ -1,4 +1,5 @@
-//! [`Seal`]: seals what a node sends and opens what it receives (`docs/protocol.md` §2.6).
+//! [`Seal`]: encrypts a node's outgoing datagrams and decrypts incoming ones (`docs/protocol.md`
+//! §2.6).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -16,36 +17,37 @@ use crate::id::{Epoch, Fence, NodeId};
 use crate::time::Now;
 use crate::wire::datagram::{self, HEADER_LEN};
 
-/// Bytes before the sealed part. They take the place of the version and the fence of a plain
-/// payload, which a receiver knows: so the rest stays where it is.
+/// The length in bytes of a sealed datagram's unencrypted head: version, key id and counter. The
+/// head overwrites the version and fence (cluster hash) of the plain payload, which the receiver
+/// knows, so the remaining bytes do not move.
 const HEAD_LEN: usize = 9;
 
-/// Bytes that sealing adds to a payload.
+/// The number of bytes that sealing adds to a payload.
 pub const OVERHEAD: usize = TAG_LEN + SALT_LEN;
 
-/// Where the sender's id is.
+/// The byte offset of the sender's id in a decrypted datagram.
 const SENDER_AT: usize = HEAD_LEN;
 
-/// The bit of the first byte that says that a datagram is sealed.
+/// The bit in a datagram's first byte that marks the datagram as sealed.
 const SEALED: u8 = 0x80;
 
-/// What a node with a secret does about nodes that do not encrypt (`docs/protocol.md` §2.10).
+/// How a node with a secret treats nodes that do not encrypt (`docs/protocol.md` §2.10).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
-    /// It hears nobody who does not encrypt, and sends nothing in clear.
+    /// The node refuses plaintext and never sends any.
     #[default]
     Required,
-    /// It hears them too, and speaks in clear to those of whom it does not know that they encrypt.
-    /// For the time in which a running cluster is given a secret: it protects against nobody who
-    /// can send packets.
+    /// The node also accepts plaintext, and sends plaintext to peers that are not known to encrypt.
+    /// This mode is for giving a running cluster a secret. It does not protect against an attacker
+    /// who can send packets.
     Transitional,
 }
 
-/// Seals and opens the datagrams of one node.
+/// The state machine that seals (encrypts and authenticates) and opens one node's datagrams.
 pub struct Seal<C: Cryptography> {
     crypto: C,
-    /// HKDF's salt: it binds every key to the cluster's name.
+    /// The HKDF salt. It contains the cluster's name, so each cluster derives different keys.
     context: Vec<u8>,
     fence: Fence,
     local: NodeId,
@@ -59,8 +61,8 @@ pub struct Seal<C: Cryptography> {
 }
 
 impl<C: Cryptography> Seal<C> {
-    /// The seal of node `local` in the cluster `cluster`, which begins with one key. `started` is
-    /// the node's own stamp at its start.
+    /// Creates the seal of node `local` in `cluster`, with one key derived from `secret`. `started`
+    /// is the node's own timestamp at its start; older datagrams may be replays.
     pub fn new(
         crypto: C,
         cluster: &str,
@@ -86,34 +88,36 @@ impl<C: Cryptography> Seal<C> {
         }
     }
 
-    /// What is done from now on about nodes that do not encrypt.
+    /// Sets how nodes that do not encrypt are treated from now on.
     pub fn set_mode(&mut self, mode: Mode) {
         self.mode = mode;
     }
 
-    /// What is done about nodes that do not encrypt.
+    /// Returns how nodes that do not encrypt are treated.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// This run is a member, and says that it uses `key`; `None` if it has no secret.
+    /// Records that node `id`, started at `epoch`, is a member and announces `key` in its metadata.
+    /// `key` is `None` if the member has no secret.
     pub fn handle_member(&mut self, id: NodeId, epoch: Epoch, key: Option<KeyId>) {
         self.peers.joined(id, epoch, key);
         self.runs.joined(id, epoch, key);
     }
 
-    /// The node is no member any more.
+    /// Records that node `id` is no longer a member.
     pub fn handle_gone(&mut self, id: NodeId) {
         self.peers.gone(id);
         self.runs.gone(id);
     }
 
-    /// Whether the node encrypts with a key that this one has. `None` if nothing is known of it.
+    /// Returns whether node `id` encrypts with a key of the local keyring, or `None` if the node is
+    /// unknown.
     pub fn encrypts(&self, id: NodeId) -> Option<bool> {
         self.peers.encrypts(id, |key| self.keyring.get(key).is_some())
     }
 
-    // docs/protocol.md §2.7
+    // Derives a key and its id from `secret` (docs/protocol.md §2.7).
     fn entry(crypto: &C, context: &[u8], secret: &[u8; 32]) -> Entry<C> {
         let root = crypto.extract(context, secret);
         let mut id = [0; 4];
@@ -121,13 +125,14 @@ impl<C: Cryptography> Seal<C> {
         Entry { id: KeyId::new(u32::from_le_bytes(id)), root }
     }
 
-    /// Whether 32 random bytes are wanted before the next datagram is sealed
+    /// Returns whether `handle_random` must be called before the next datagram is sealed
     /// (`docs/protocol.md` §2.8).
     pub fn poll_random(&self, now: Now) -> bool {
         self.sending.as_ref().is_none_or(|sending| sending.is_over(now, self.key_in_use()))
     }
 
-    /// Begins new sessions, with salts made of `random`, which the operating system gave.
+    /// Starts new sending sessions, with salts derived from `random`. The bytes must come from the
+    /// operating system's generator.
     pub fn handle_random(&mut self, now: Now, epoch: Epoch, random: &[u8; 32]) {
         let hash = self.crypto.hash(&[
             random,
@@ -139,21 +144,22 @@ impl<C: Cryptography> Seal<C> {
         self.sending = Some(Sending::new(hash, now, self.key_in_use()));
     }
 
-    /// Leaves one counter of the session.
+    /// Advances the counter of the current sending session so that only one value is left.
     #[cfg(test)]
     pub(super) fn use_up(&mut self) {
         let sending = self.sending.as_mut().expect("a draw");
         sending.session(&self.crypto, self.keyring.in_use()).counter = u32::MAX - 1;
     }
 
-    /// Seals `payload`, which [`poll_transmit`](crate::membership::Membership::poll_transmit) has
-    /// written, for the node `to`: what `payload` has afterwards is the datagram. False if there is
-    /// no session to seal in: then `payload` is empty, for nothing may leave in clear. In
-    /// [`Mode::Transitional`] it may, and `payload` stays as it is if the receiver is not known to
-    /// encrypt.
+    /// Encrypts `payload` in place into a datagram for node `to`. `payload` comes from
+    /// [`poll_transmit`](crate::membership::Membership::poll_transmit).
     ///
-    /// The key is the one that the receiver announces, if the keyring has it, and otherwise the one
-    /// in use. So a node that has only one of two keys hears everybody (`docs/protocol.md` §2.7).
+    /// Returns `false` and clears `payload` if there is no usable session, so that no plaintext is
+    /// sent. In [`Mode::Transitional`], returns `true` and leaves `payload` unchanged if the
+    /// receiver is not known to encrypt.
+    ///
+    /// Uses the key that the receiver announces if the keyring has it, and otherwise the key in
+    /// use. So a node that has only one of two keys can read all peers (`docs/protocol.md` §2.7).
     pub fn seal(&mut self, to: NodeId, payload: &mut Vec<u8>) -> bool {
         if self.mode == Mode::Transitional && self.encrypts(to) != Some(true) {
             self.stats.plain_out += 1;
@@ -182,11 +188,11 @@ impl<C: Cryptography> Seal<C> {
         true
     }
 
-    /// Opens a datagram in place. The replay window is asked before anything is decrypted, and
-    /// moves only once the tag has turned out to be good (`docs/protocol.md` §2.9).
+    /// Authenticates and decrypts a datagram in place. The replay window is checked before
+    /// decryption, and advances only after the tag is verified (`docs/protocol.md` §2.9).
     ///
     /// # Errors
-    /// [`Refusal`]; it has been counted.
+    /// Returns a [`Refusal`] if the datagram is rejected, and counts it in the statistics.
     pub fn open(&mut self, now: Now, datagram: &mut [u8]) -> Result<Opened, Refusal> {
         let opened = self.try_open(now, datagram);
         match &opened {
@@ -252,13 +258,13 @@ impl<C: Cryptography> Seal<C> {
             if !session.take(counter.into(), stamp) {
                 return Err(Refusal::Replayed);
             }
-            // Looking it up marks it as used.
+            // The lookup marks the session as recently used.
             self.sessions.get(&salt).is_some()
         } else {
             let floor = self.sessions.floor(&by, self.runs.newest(sender, epoch), now.wall);
             floor.inspect(|floor| self.begin(&by, *floor)).is_some()
         };
-        // What a receiver knows goes before the rest, as the plain payload has it.
+        // Restore the version and fence at the front, as in the plain payload.
         datagram[0] &= !SEALED;
         datagram[1..HEAD_LEN].copy_from_slice(&self.fence.get().to_le_bytes());
         let len = datagram.len() - TAG_LEN;
@@ -283,8 +289,8 @@ impl<C: Cryptography> Seal<C> {
         }
     }
 
-    /// The datagram has answered a question that this node asked just now, so its session is no
-    /// replay: what is sealed in it later is believed.
+    /// Trusts later datagrams of the session that `opened` belongs to. Call this when the datagram
+    /// answers a ping that this node has just sent, which proves that it is not a replay.
     pub fn prove(&mut self, opened: &Opened) {
         let Some(by) = &opened.by else { return };
         if self.sessions.get(&by.salt).is_none() {
@@ -301,7 +307,8 @@ impl<C: Cryptography> Seal<C> {
         self.sessions.insert(by.salt, Box::new(session));
     }
 
-    /// Accepts what is sealed with this secret, from now on.
+    /// Adds the key derived from `secret` to the keyring, and returns its id. Datagrams sealed with
+    /// that key are accepted from now on.
     ///
     /// # Errors
     /// [`KeyError::Full`].
@@ -312,7 +319,7 @@ impl<C: Cryptography> Seal<C> {
         Ok(id)
     }
 
-    /// Prefers this key from now on. Every member should have it by then.
+    /// Makes `id` the key in use, the default for sealing. Install it on every member first.
     ///
     /// # Errors
     /// [`KeyError::Unknown`].
@@ -320,7 +327,7 @@ impl<C: Cryptography> Seal<C> {
         self.keyring.use_key(id)
     }
 
-    /// Accepts nothing any more that is sealed with this key.
+    /// Removes key `id` and its sessions. Datagrams sealed with that key are refused from now on.
     ///
     /// # Errors
     /// [`KeyError::Unknown`], [`KeyError::InUse`].
@@ -333,22 +340,23 @@ impl<C: Cryptography> Seal<C> {
         Ok(())
     }
 
-    /// The id of the key that follows from `secret`, installed or not.
+    /// Returns the id of the key derived from `secret`, whether or not that key is installed.
     pub fn key_id(&self, secret: &[u8; 32]) -> KeyId {
         Self::entry(&self.crypto, &self.context, secret).id
     }
 
-    /// The key that this node announces, and seals with unless the receiver announces another.
+    /// Returns the id of the key that this node announces. The node seals with that key unless the
+    /// receiver announces another.
     pub fn key_in_use(&self) -> KeyId {
         self.keyring.in_use().id
     }
 
-    /// The keys that this node accepts.
+    /// Returns the ids of all installed keys.
     pub fn keys(&self) -> Vec<KeyId> {
         self.keyring.ids().collect()
     }
 
-    /// Sessions of peers that are remembered.
+    /// Returns the number of peers' sessions that are remembered for replay detection.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
@@ -358,7 +366,7 @@ impl<C: Cryptography> Seal<C> {
         self.stats
     }
 
-    /// The algorithms it was given.
+    /// Returns the implementation of the cryptographic algorithms.
     pub fn crypto(&self) -> &C {
         &self.crypto
     }
@@ -371,7 +379,8 @@ impl<C: Cryptography> fmt::Debug for Seal<C> {
     }
 }
 
-/// As TLS 1.3 makes it: the session's own bytes, and the counter over the last of them.
+/// Returns a datagram's nonce as in TLS 1.3: the session's `iv`, with `counter` XORed into its last
+/// four bytes.
 fn nonce(iv: &[u8; 12], counter: u32) -> [u8; 12] {
     let mut nonce = *iv;
     for (byte, counter) in nonce[8..].iter_mut().zip(counter.to_be_bytes()) {
@@ -380,8 +389,8 @@ fn nonce(iv: &[u8; 12], counter: u32) -> [u8; 12] {
     nonce
 }
 
-/// What is authenticated beside the sealed part: the version, and who it is for. Key and nonce
-/// follow from all else that stands in clear.
+/// Returns the associated data that the tag also covers: the version and the receiver's id. The
+/// other unencrypted fields need no cover, because they determine the key and the nonce.
 fn aad(version: u8, to: NodeId) -> [u8; 9] {
     let mut aad = [version; 9];
     aad[1..].copy_from_slice(&to.get().to_le_bytes());

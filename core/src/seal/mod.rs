@@ -6,9 +6,9 @@
 //!   network -> Seal::open -> Membership::handle_datagram
 //! ```
 //!
-//! [`Seal`] is a machine like the others: it has no clock, no randomness and no cryptography of its
-//! own. Time and random bytes are arguments, and the algorithms are behind [`Cryptography`], so
-//! that this crate depends on none of their implementations.
+//! Like the other state machines, [`Seal`] has no clock, randomness or cryptography of its own.
+//! Time and random bytes are arguments. The algorithms are behind [`Cryptography`], so this crate
+//! depends on no implementation of them.
 
 mod keyring;
 mod machine;
@@ -27,22 +27,23 @@ pub use window::WINDOW;
 
 use core::fmt;
 
-/// The key of the metadata under which a node with a secret says which key it uses
+/// The name of the metadata entry in which a node with a secret announces the id of its key in use
 /// (`docs/protocol.md` §2.10).
 pub const KEY_ID_KEY: &str = "chinwag.key";
 
-/// Bytes of a session's salt.
+/// The length of a session's salt, in bytes.
 pub const SALT_LEN: usize = 12;
 
-/// Bytes of a tag.
+/// The length of a datagram's authentication tag, in bytes.
 pub const TAG_LEN: usize = 16;
 
-/// Names one sealing session of one run: who opens its datagrams derives the session's key from it.
+/// The random identifier of a session: a series of datagrams that one sender seals with one key.
+/// The receiver derives the session's key from the salt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Salt([u8; SALT_LEN]);
 
 impl Salt {
-    /// The salt with these bytes.
+    /// Wraps `bytes` as a salt.
     pub const fn new(bytes: [u8; SALT_LEN]) -> Self {
         Self(bytes)
     }
@@ -62,30 +63,31 @@ impl fmt::Debug for Salt {
 /// The algorithms that a [`Seal`] needs: HKDF and SHA-256 (RFC 5869, FIPS 180-4) and AES-256-GCM
 /// (NIST SP 800-38D).
 pub trait Cryptography {
-    /// What HKDF extracts from a secret. It is as secret as that.
+    /// The pseudorandom key that HKDF extracts from a secret. It is as sensitive as the secret.
     type Root;
     /// A key of AES-256-GCM.
     type Key;
 
-    /// HKDF's first step, with HMAC-SHA-256.
+    /// Runs HKDF-Extract with HMAC-SHA-256, and returns the pseudorandom key.
     fn extract(&self, salt: &[u8], secret: &[u8]) -> Self::Root;
 
-    /// HKDF's second step: fills `out` with what follows from `root` and from `info`, whose parts
-    /// count as one string. `out` has at most 255 × 32 bytes.
+    /// Runs HKDF-Expand: fills `out` with bytes derived from `root` and the concatenated parts of
+    /// `info`. `out` has at most 255 × 32 bytes.
     fn expand(&self, root: &Self::Root, info: &[&[u8]], out: &mut [u8]);
 
-    /// The key whose 32 bytes [`Cryptography::expand`] would give.
+    /// Returns the AES key made of the 32 bytes that [`Cryptography::expand`] derives from `root`
+    /// and `info`.
     fn key(&self, root: &Self::Root, info: &[&[u8]]) -> Self::Key;
 
-    /// Encrypts `body` in place and returns the tag over it and over `aad`.
+    /// Encrypts `body` in place, and returns the tag that authenticates `body` and `aad`.
     fn seal(&self, key: &Self::Key, nonce: &[u8; 12], aad: &[u8], body: &mut [u8])
     -> [u8; TAG_LEN];
 
-    /// Decrypts `body`, which ends with its tag, in place. False if the tag is another one: then
-    /// nothing may be read of `body`.
+    /// Decrypts `body`, which ends with its tag, in place. Returns `false` if the tag is wrong, in
+    /// which case `body` must not be read.
     fn open(&self, key: &Self::Key, nonce: &[u8; 12], aad: &[u8], body: &mut [u8]) -> bool;
 
-    /// SHA-256 of the parts, one after another.
+    /// Returns the SHA-256 hash of the concatenated `parts`.
     fn hash(&self, parts: &[&[u8]]) -> [u8; 32];
 }
 

@@ -1,4 +1,4 @@
-//! [`Opened`]: what came of a datagram that was received.
+//! The results of opening a received datagram: [`Opened`], a refusal, and their counters.
 
 use super::Salt;
 use super::keyring::KeyId;
@@ -14,38 +14,38 @@ pub struct Stats {
     pub sealed: u64,
     /// The number of datagrams opened.
     pub opened: u64,
-    /// Of those opened: datagrams of a session that may be a replay, so that only pings in them are
+    /// The number of opened datagrams that may have been replays, so that only their pings were
     /// answered.
     pub unproven: u64,
-    /// Datagrams that were not sealed, and were refused.
+    /// The number of plaintext datagrams refused.
     pub plain: u64,
-    /// Datagrams that were not sealed, and were heard in
+    /// The number of plaintext datagrams accepted in
     /// [`Mode::Transitional`](super::Mode::Transitional).
     pub plain_in: u64,
-    /// Datagrams that were sent in clear in
-    /// [`Mode::Transitional`](super::Mode::Transitional).
+    /// The number of plaintext datagrams sent in [`Mode::Transitional`](super::Mode::Transitional).
     pub plain_out: u64,
-    /// Sealed datagrams that were too short, or had a counter out of range.
+    /// The number of sealed datagrams that were too short, had a counter of 0, or did not match
+    /// their session's key or sender.
     pub malformed: u64,
-    /// Datagrams sealed with a key that this node does not have.
+    /// The number of datagrams sealed with a key that this node does not have.
     pub unknown_key: u64,
-    /// Datagrams that had been received before, or were overtaken by too many.
+    /// The number of datagrams refused as duplicates, or as too old for the replay check.
     pub replayed: u64,
-    /// Datagrams whose tag was wrong: forged, damaged, or sealed for another node.
+    /// The number of datagrams with a wrong tag: forged, damaged, or sealed for another node.
     pub forged: u64,
 }
 
-/// A datagram that was opened.
+/// The description of an accepted datagram. The plain payload stays in the caller's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Bytes of the plain payload: the first of those that were opened.
+    /// The length in bytes of the plain payload, which starts at the front of the buffer.
     pub(super) len: usize,
-    /// `None` if it was not sealed.
+    /// The datagram's sender and session, or `None` if the datagram was plaintext.
     pub(super) by: Option<SealedBy>,
     pub(super) is_proven: bool,
 }
 
-/// Who sealed a datagram, and as which of theirs.
+/// The origin of a sealed datagram: its sender, its session, and its counter and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SealedBy {
     pub(super) salt: Salt,
@@ -57,35 +57,36 @@ pub(super) struct SealedBy {
 }
 
 impl Opened {
-    /// The plain payload, as the sender's machine wrote it, in the bytes that were opened.
+    /// Returns the plain payload within `datagram`, the buffer that was opened in place.
     pub fn payload<'a>(&self, datagram: &'a [u8]) -> &'a [u8] {
         &datagram[..self.len]
     }
 
-    /// Whether it was sealed. In [`Mode::Required`](super::Mode::Required) every one was.
+    /// Returns whether the datagram was sealed. Always `true` in
+    /// [`Mode::Required`](super::Mode::Required).
     pub fn is_sealed(&self) -> bool {
         self.by.is_some()
     }
 
-    /// Whether it is certain that the datagram was not received before. If not, it is for
-    /// [`Membership::handle_unproven`](crate::membership::Membership::handle_unproven), and for
-    /// [`Seal::prove`](super::Seal::prove) if that says so.
+    /// Returns whether the datagram is certainly not a replay. If it may be one, pass it to
+    /// [`Membership::handle_unproven`](crate::membership::Membership::handle_unproven), and call
+    /// [`Seal::prove`](super::Seal::prove) if that returns `true`.
     pub fn is_proven(&self) -> bool {
         self.is_proven
     }
 }
 
-/// Why a datagram was not opened. It is counted, and nothing else changes.
+/// The reason why a datagram was rejected. The refusal is counted, and the datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is not sealed.
+    /// The datagram is plaintext, and encryption is required.
     Plain,
-    /// It is too short, its counter is out of range, or its session has another sender.
+    /// The datagram is too short, its counter is 0, or its session has another key or sender.
     Malformed,
-    /// This node does not have the key.
+    /// The datagram is sealed with a key that this node does not have.
     UnknownKey(KeyId),
-    /// Its counter was taken before, or is too old to check.
+    /// The datagram's counter was seen before, or the datagram is too old for the replay check.
     Replayed,
     /// The datagram's authentication tag is wrong.
     Forged,

@@ -1,4 +1,4 @@
-//! [`Peers`]: which nodes encrypt, for a node that still speaks to some that do not
+//! [`Peers`]: tracks which nodes encrypt, while a node still talks to some that do not
 //! (`docs/protocol.md` §2.10).
 
 use alloc::collections::BTreeMap;
@@ -6,23 +6,23 @@ use alloc::collections::BTreeMap;
 use super::keyring::KeyId;
 use crate::id::{Epoch, NodeId};
 
-/// Nodes that are remembered because they were heard, beside the members.
+/// The maximum number of nodes remembered only for having sent a sealed datagram.
 const HEARD_MAX: usize = 1_024;
 
-/// What a run of a member says about itself.
+/// A member's epoch (start time) and the key that its metadata announces.
 #[derive(Clone, Copy)]
 struct Member {
     epoch: Epoch,
-    /// The key that it uses, if it has a secret.
+    /// The member's key in use, or `None` if the member has no secret.
     key: Option<KeyId>,
 }
 
-/// Which nodes encrypt.
+/// The evidence of which nodes encrypt: their metadata, and sealed datagrams received from them.
 #[derive(Default)]
 pub(super) struct Peers {
-    /// By what members say in their metadata.
+    /// The current members, with the keys that their metadata announces.
     members: BTreeMap<NodeId, Member>,
-    /// The latest run of each node of which something sealed has been opened.
+    /// For each node seen to encrypt, the latest epoch (start time) in which it did.
     heard: BTreeMap<NodeId, Epoch>,
 }
 
@@ -35,28 +35,30 @@ impl Peers {
         self.members.insert(id, Member { epoch, key });
     }
 
-    /// The node is no member any more. It may still be there.
+    /// Removes `id` from the members. If it announced a key, it is still remembered as encrypting,
+    /// because it may still be running.
     pub(super) fn gone(&mut self, id: NodeId) {
         if let Some(Member { epoch, key: Some(_) }) = self.members.remove(&id) {
             self.heard(id, epoch);
         }
     }
 
-    /// Something sealed by this run has been opened.
+    /// Records that node `id` encrypts in `epoch`, as a sealed datagram from it shows.
     pub(super) fn heard(&mut self, id: NodeId, epoch: Epoch) {
         if self.members.get(&id).is_some_and(|member| member.epoch >= epoch && member.key.is_some())
         {
             return;
         }
         if self.heard.len() >= HEARD_MAX && !self.heard.contains_key(&id) {
-            // They are heard again.
+            // Forgetting is safe: each node's next sealed datagram adds it again.
             self.heard.clear();
         }
         let latest = self.heard.entry(id).or_insert(epoch);
         *latest = (*latest).max(epoch);
     }
 
-    /// Whether the node encrypts with one of `keys`. `None` if nothing is known of it.
+    /// Returns whether node `id` encrypts with a local key, or `None` if the node is unknown. `has`
+    /// returns whether a key is in the local keyring.
     pub(super) fn encrypts(&self, id: NodeId, has: impl Fn(KeyId) -> bool) -> Option<bool> {
         let heard = self.heard.get(&id);
         match self.members.get(&id) {
@@ -72,7 +74,7 @@ impl Peers {
 mod tests {
     use super::*;
 
-    /// §2.10: whoever is heard encrypted does encrypt, whatever its metadata says.
+    /// §2.10: a node that has sent a sealed datagram encrypts, whatever its metadata says.
     #[test]
     fn a_member_without_a_key_that_is_heard_encrypted_encrypts() {
         let (mut peers, id, epoch) = (Peers::default(), NodeId::new(1), Epoch::new(5));

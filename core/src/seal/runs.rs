@@ -1,5 +1,5 @@
-//! [`Runs`]: the key that each peer reads, and how far its stamps have come (`docs/protocol.md`
-//! §2.7, §2.9).
+//! [`Runs`]: the key that each peer can decrypt, and each peer's latest timestamp
+//! (`docs/protocol.md` §2.7, §2.9).
 
 use alloc::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use super::opened::SealedBy;
 use crate::clock::Timestamp;
 use crate::id::{Epoch, NodeId};
 
-/// Nodes at which those that are no members are forgotten. Forgetting is safe: it costs a round
-/// trip at most.
+/// The number of entries at which those of non-members are removed. Removal is safe: it costs a
+/// peer at most one round trip.
 const RUNS_MAX: usize = 8_192;
 
-/// What is known of the last run of each peer. It outlasts the peer's membership, because a member
-/// that was declared dead may still be there.
+/// The announced key and newest datagram of each peer's latest run (process lifetime). An entry
+/// outlives the peer's membership, because a member that was declared dead may still be running.
 #[derive(Default)]
 pub(super) struct Runs(BTreeMap<NodeId, Run>);
 
 #[derive(Default)]
 struct Run {
     is_member: bool,
-    /// The key that its metadata names.
+    /// The key that the peer announces in its metadata.
     announced: Option<KeyId>,
-    /// The datagram with the latest stamp that was believed.
+    /// The peer's newest datagram, by timestamp, of those known not to be replays.
     newest: Option<SealedBy>,
 }
 
@@ -39,7 +39,7 @@ impl Runs {
         }
     }
 
-    /// A datagram was believed.
+    /// Records a datagram that is known not to be a replay, if it is its sender's newest.
     pub(super) fn heard(&mut self, by: &SealedBy) {
         let run = self.entry(by.sender);
         if run.newest.is_none_or(|newest| newest.epoch != by.epoch || newest.stamp < by.stamp) {
@@ -54,16 +54,17 @@ impl Runs {
         self.0.entry(id).or_default()
     }
 
-    /// The latest stamp that was believed of this run.
+    /// Returns the latest timestamp accepted from node `id` in `epoch`, if one is remembered.
     pub(super) fn newest(&self, id: NodeId, epoch: Epoch) -> Option<Timestamp> {
         let newest = self.0.get(&id)?.newest?;
         (newest.epoch == epoch).then_some(newest.stamp)
     }
 
-    /// The key that the node reads, if `in_use` may not be one.
+    /// Returns the key that node `id` announces, to seal with instead of `in_use`. Returns `None`
+    /// if the node announces no key, or sealed its newest datagram with `in_use`.
     ///
-    /// Its last datagram counts before its metadata, which travels by gossip and can be late: the
-    /// node may have removed the key that it announced before.
+    /// The datagram wins because metadata travels by gossip and can be late: the node may already
+    /// have removed the key that it announced.
     pub(super) fn other_key(&self, id: NodeId, in_use: KeyId) -> Option<KeyId> {
         let run = self.0.get(&id)?;
         run.announced.filter(|_| run.newest.is_none_or(|newest| newest.key_id != in_use))

@@ -8,25 +8,25 @@ use super::sessions::Subkey;
 use super::{Cryptography, SALT_LEN, Salt};
 use crate::time::Now;
 
-/// How long a salt is used.
+/// The time after which the sending sessions are replaced by ones with new salts.
 const SALT_AGE_MAX: Duration = Duration::from_secs(600);
 
-/// How far the wall clock and the monotonic one may part before the salt is drawn anew: a machine
-/// that was suspended, or cloned, has its own session from then on.
+/// The divergence of wall clock and monotonic clock at which new salts are drawn. A host that was
+/// suspended or cloned thus gets sessions of its own.
 const CLOCKS_PART_MAX: Duration = Duration::from_secs(1);
 
-/// The sessions that follow from one draw of random bytes.
+/// The node's sending sessions, one per key, with salts derived from one draw of random bytes.
 pub(super) struct Sending<C: Cryptography> {
-    /// What the next salt is cut from. It is hashed again for each, so that no salt comes twice,
-    /// not even for a key that is removed and installed again.
+    /// The source of the next salt. It is hashed again after each salt, so no salt repeats, even
+    /// for a key that is removed and installed again.
     seed: [u8; 32],
     began: Now,
-    /// The key that was in use at the draw.
+    /// The key that was in use when the random bytes were drawn.
     in_use: KeyId,
     sessions: Vec<Outgoing<C>>,
 }
 
-/// One session in which this node seals.
+/// One sending session: its salt, its derived key, and the counter of its last datagram.
 pub(super) struct Outgoing<C: Cryptography> {
     pub(super) key_id: KeyId,
     pub(super) salt: Salt,
@@ -39,7 +39,8 @@ impl<C: Cryptography> Sending<C> {
         Self { seed, began, in_use, sessions: Vec::new() }
     }
 
-    /// Whether it is time for another draw.
+    /// Returns whether the sessions need new random bytes: they are too old, a counter is
+    /// exhausted, the key in use has changed, or the two clocks have diverged.
     pub(super) fn is_over(&self, now: Now, in_use: KeyId) -> bool {
         let (mono, wall) = (now.mono.since(self.began.mono), now.wall);
         let expected = self.began.wall + mono;
@@ -50,7 +51,7 @@ impl<C: Cryptography> Sending<C> {
             || expected > wall + CLOCKS_PART_MAX
     }
 
-    /// The session under `key`, which begins if there is none.
+    /// Returns the sending session for `key`, and creates it if there is none.
     pub(super) fn session(&mut self, crypto: &C, key: &Entry<C>) -> &mut Outgoing<C> {
         let known = self.sessions.iter().position(|session| session.key_id == key.id);
         let at = known.unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! [`Sessions`]: what is remembered of those who seal datagrams for this node
+//! [`Sessions`]: the keys and replay state of the sessions in which peers send to this node
 //! (`docs/protocol.md` §2.9).
 
 use alloc::boxed::Box;
@@ -14,14 +14,15 @@ use crate::clock::Timestamp;
 use crate::id::NodeId;
 use crate::time::WallTime;
 
-/// Sessions that are remembered at most, about 700 bytes each. Every member has one, and begins
-/// another one every ten minutes.
+/// The maximum number of peers' sessions that are remembered, at about 700 bytes each. Every member
+/// has one session, and starts a new one every ten minutes.
 pub const SESSIONS_MAX: usize = 8_192;
 
-/// How old the stamp of a session's first datagram may be.
+/// The maximum age of a datagram's timestamp for the local wall clock alone to let the datagram
+/// start a session.
 pub const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// What follows from a salt, to open datagrams with.
+/// The AES key and base nonce of one session, derived from a keyring key and the session's salt.
 pub(super) struct Subkey<C: Cryptography> {
     pub(super) key: C::Key,
     pub(super) iv: [u8; 12],
@@ -36,16 +37,17 @@ impl<C: Cryptography> Subkey<C> {
     }
 }
 
-/// One session of one peer.
+/// The receiver's state for one session of one peer: the key to decrypt with, and the replay
+/// window.
 pub(super) struct Session<C: Cryptography> {
     pub(super) key_id: KeyId,
     pub(super) subkey: Subkey<C>,
     pub(super) window: Window,
-    /// Who seals in it.
+    /// The only node that may send in this session.
     pub(super) sender: NodeId,
-    /// What was sealed up to this stamp may have been received before.
+    /// The replay threshold: datagrams stamped at or before it may have been received before.
     floor: Timestamp,
-    /// The latest stamp that a datagram of it had.
+    /// The latest timestamp of any datagram in this session.
     newest: Timestamp,
 }
 
@@ -54,8 +56,8 @@ impl<C: Cryptography> Session<C> {
         Self { key_id, subkey, window: Window::new(), sender, floor, newest: floor }
     }
 
-    /// The datagram with this counter has a good tag. Whether it is new for certain: it may have
-    /// been sealed, and received, before the session was known here.
+    /// Marks `counter` as seen, for a datagram with a valid tag. Returns `false` if `stamp` is not
+    /// after `floor`: the datagram may have been received before this session was known here.
     pub(super) fn take(&mut self, counter: u64, stamp: Timestamp) -> bool {
         self.window.take(counter);
         self.newest = self.newest.max(stamp);
@@ -68,15 +70,16 @@ impl<C: Cryptography> Session<C> {
     }
 }
 
-/// Sessions by salt, in two halves: when the younger half is full, the older one is forgotten. A
-/// session that is used moves to the younger half.
+/// Peers' sessions by salt, in two generations that approximate an LRU cache. When `young` is full,
+/// `old` is discarded and `young` replaces it. A session that is used moves to `young`.
 pub(super) struct Sessions<C: Cryptography> {
     young: BTreeMap<Salt, Box<Session<C>>>,
     old: BTreeMap<Salt, Box<Session<C>>>,
-    /// The start of this run.
+    /// The timestamp at which this node started.
     started: Timestamp,
-    /// For each key, the latest stamp of any session that was forgotten. Whoever has one key must
-    /// not raise that of another. Only keys that the operator has installed get an entry.
+    /// For each key, the latest timestamp of any discarded session; earlier datagrams may be
+    /// replays. It is per key, so that the holder of one key cannot raise it for another. Only keys
+    /// that the operator has installed get an entry.
     forgotten: BTreeMap<KeyId, Timestamp>,
 }
 
@@ -92,17 +95,20 @@ impl<C: Cryptography> Sessions<C> {
         self.young.get_mut(salt).map(|session| &mut **session)
     }
 
-    /// The session, left where it is: whether the datagram belongs to it is not known yet.
+    /// Returns the session for `salt` without marking it as used, because the datagram has not been
+    /// authenticated yet.
     pub(super) fn find(&mut self, salt: &Salt) -> Option<&mut Session<C>> {
         let found = self.young.get_mut(salt).or_else(|| self.old.get_mut(salt));
         found.map(|session| &mut **session)
     }
 
-    /// The floor of a session that may begin by the stamp of its first datagram alone. `None` if
-    /// that may be a replay: of what was recorded before this run, or before what is remembered.
+    /// Returns the replay threshold for a new session that starts with the datagram `by`. Returns
+    /// `None` if its timestamp does not rule out a replay, from before this node's start or from a
+    /// discarded session.
     ///
-    /// `newest` is the latest stamp that was believed of the sender's run. Stamps rise within a
-    /// run, so a later one was sealed after this node's start, whatever the wall clocks say.
+    /// `newest` is the latest timestamp accepted from the sender's run (process lifetime).
+    /// Timestamps rise within a run, so a later one was sealed after this node's start, whatever
+    /// the wall clocks say.
     pub(super) fn floor(
         &self,
         by: &SealedBy,
@@ -125,8 +131,8 @@ impl<C: Cryptography> Sessions<C> {
         self.young.insert(salt, session);
     }
 
-    /// Sessions under a key that is removed are forgotten. It may be installed again: what was
-    /// sealed in them up to now does not open a session then.
+    /// Discards the sessions of key `id`, but keeps their latest timestamp. If the key is installed
+    /// again, replays of their datagrams cannot start a session.
     pub(super) fn remove_key(&mut self, id: KeyId) {
         for half in [&mut self.young, &mut self.old] {
             half.retain(|_, session| {

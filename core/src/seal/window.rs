@@ -1,17 +1,18 @@
-//! [`Window`]: which of a session's counters have been seen (`docs/protocol.md` §2.9). It
-//! also remembers the numbers of an origin's broadcasts (§4.10).
+//! [`Window`]: a sliding window of the datagram counters seen in a session (`docs/protocol.md`
+//! §2.9). It also detects duplicates among one node's broadcasts (§4.10).
 
-/// Counters below the newest one that may still come, once each. A datagram that is overtaken by
-/// more than these is lost.
+/// The size of the replay window: the number of most recent counters that may arrive out of order,
+/// once each. A datagram with an older counter is dropped.
 pub const WINDOW: u64 = 1_024;
 
-/// One word more than the window needs, so that a whole word can be cleared when the newest counter
-/// enters it (RFC 6479).
+/// The length of the bitmap in 64-bit words. It has one more word than the window needs, so that a
+/// whole word can be cleared when the newest counter enters it (RFC 6479).
 const WORDS: u64 = WINDOW / 64 + 1;
 const WORDS_LEN: usize = 17;
 const _: () = assert!(WORDS_LEN as u64 == WORDS);
 
-/// The counters of one session: the newest one and those below it, a bit each.
+/// A replay window: the highest counter seen, and one bit per recent counter that is set once that
+/// counter has been seen.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     newest: u64,
@@ -23,13 +24,13 @@ impl Window {
         Self { newest: 0, seen: [0; WORDS_LEN] }
     }
 
-    /// Whether `counter` has not been taken, as far as is remembered. Counters begin at 1.
+    /// Returns whether `counter` is unseen and not too old for the window. Counters start at 1.
     pub(crate) fn is_new(&self, counter: u64) -> bool {
         counter > self.newest
             || self.covers(counter) && self.seen[word(counter)] & bit(counter) == 0
     }
 
-    /// Whether `counter`, which is not above the newest one, is still remembered.
+    /// Returns whether `counter` is within the window. It must not exceed the highest counter seen.
     pub(crate) fn covers(&self, counter: u64) -> bool {
         counter > 0 && self.newest - counter < WINDOW
     }
