@@ -1,4 +1,4 @@
-//! The clock as a plain machine: what [`SharedHlc`](super::SharedHlc) does, one step at a time.
+//! The single-owner version of [`SharedHlc`](super::SharedHlc), without atomics.
 
 use core::num::NonZeroU32;
 use core::time::Duration;
@@ -6,8 +6,7 @@ use core::time::Duration;
 use super::{Limits, Timestamp, Timestamps, TooFarAhead, ahead};
 use crate::time::WallTime;
 
-/// A hybrid logical clock for one owner. Every step is total: no panic, no wait, no error on
-/// [`Hlc::tick`].
+/// A hybrid logical clock for one owner. No method panics or waits, and [`Hlc::tick`] cannot fail.
 #[derive(Clone, Debug)]
 pub struct Hlc {
     last: Timestamp,
@@ -17,41 +16,41 @@ pub struct Hlc {
 }
 
 impl Hlc {
-    /// A clock that has given no stamp yet. `drift_max` is how far ahead of the wall clock a peer's
-    /// stamp may be ([`DRIFT_MAX_DEFAULT`](super::DRIFT_MAX_DEFAULT)); it counts in whole
-    /// microseconds.
-    /// With wall clocks this close to each other nothing is refused (`docs/protocol.md` §3.7).
+    /// Creates a clock that has issued no timestamp yet.
+    ///
+    /// `drift_max` is how far a peer's timestamp may be ahead of the local wall clock, in whole
+    /// microseconds ([`DRIFT_MAX_DEFAULT`](super::DRIFT_MAX_DEFAULT)). If all wall clocks are this
+    /// close to each other, no timestamp is refused (`docs/protocol.md` §3.7).
     pub fn new(drift_max: Duration) -> Self {
         Self::resume(Timestamp::default(), drift_max)
     }
 
-    /// A clock whose stamps are all past `bound`, which an earlier run persisted
-    /// ([`Hlc::persist_bound`]).
+    /// Creates a clock that issues only timestamps after `bound`, which was persisted before a
+    /// restart ([`Hlc::persist_bound`]).
     ///
-    /// The bound is believed whatever it is: a damaged one leaves the clock ahead, which
-    /// [`Hlc::ahead`] shows.
-    /// Nothing sleeps (`docs/protocol.md` §3.8).
+    /// The bound is not checked. A damaged one leaves the clock ahead, which [`Hlc::ahead`] shows.
+    /// The clock does not wait for the wall clock to catch up (`docs/protocol.md` §3.8).
     pub fn resume(bound: Timestamp, drift_max: Duration) -> Self {
         let bound = bound.min(Timestamp::MAX);
         Self { last: bound, limits: Limits::new(drift_max), refused_count: 0, bound }
     }
 
-    /// The stamp of a local event or of a message about to be sent: `max(last + 1, wall << 12)`
-    /// (docs/protocol.md §3.3).
+    /// Returns a new timestamp for a local event or an outgoing message: `max(last + 1, wall <<
+    /// 12)` (docs/protocol.md §3.3).
     pub fn tick(&mut self, wall: WallTime) -> Timestamp {
         self.last = self.last.saturating_add(1).max(Timestamp::at(wall));
         self.last
     }
 
-    /// `count` stamps at once, as if by as many [`Hlc::tick`]s.
+    /// Returns `count` consecutive timestamps, as that many calls of [`Hlc::tick`] would.
     pub fn reserve(&mut self, wall: WallTime, count: NonZeroU32) -> Timestamps {
         let first = self.tick(wall);
         self.last = first.saturating_add(u64::from(count.get() - 1));
         Timestamps::new(first, count.get())
     }
 
-    /// Takes in the stamp of a message from a peer: every later [`Hlc::tick`] is past it
-    /// (docs/protocol.md §3.4).
+    /// Advances the clock to a peer's timestamp, so that every later [`Hlc::tick`] returns a
+    /// greater one (docs/protocol.md §3.4).
     ///
     /// # Errors
     /// [`TooFarAhead`] if `remote` is more than `drift_max` ahead of `wall`. The refusal is
@@ -62,22 +61,22 @@ impl Hlc {
         Ok(())
     }
 
-    /// The last stamp given or observed; 0 on a new clock.
+    /// Returns the greatest timestamp issued or observed, or 0 on a new clock.
     pub fn last(&self) -> Timestamp {
         self.last
     }
 
-    /// How far the clock is ahead of `wall`; zero if it is not.
+    /// Returns how far the clock is ahead of `wall`, or zero if it is not ahead.
     pub fn ahead(&self, wall: WallTime) -> Duration {
         ahead(self.last, wall)
     }
 
-    /// How many stamps [`Hlc::observe`] has refused.
+    /// Returns the number of timestamps that [`Hlc::observe`] has refused.
     pub fn refused_count(&self) -> u64 {
         self.refused_count
     }
 
-    /// The bound to persist now, if one is due; see
+    /// Returns a new upper bound of the timestamps to write to disk, if one is due. See
     /// [`SharedHlc::persist_bound`](super::SharedHlc::persist_bound).
     pub fn persist_bound(&mut self, wall: WallTime) -> Option<Timestamp> {
         let next = self.limits.next_bound(wall, self.last, self.bound)?;

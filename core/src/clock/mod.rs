@@ -20,17 +20,17 @@
 //!
 //! let (ada, bob) = (SharedHlc::new(DRIFT_MAX_DEFAULT), SharedHlc::new(DRIFT_MAX_DEFAULT));
 //! let sent = ada.tick(WallTime::from_nanos(5_000_000));
-//! // Bob's wall clock is 3 ms behind Ada's; what he does after hearing her is stamped later all
-//! // the same.
+//! // Bob's wall clock is 3 ms behind Ada's. After he observes her stamp, his own stamps are
+//! // still later than hers.
 //! let wall = WallTime::from_nanos(2_000_000);
 //! bob.observe(wall, sent)?;
 //! assert!(bob.tick(wall) > sent);
 //! # Ok::<(), chinwag_core::clock::TooFarAhead>(())
 //! ```
 //!
-//! [`Hlc`] is the machine by itself, [`SharedHlc`] the same on one atomic word for all tasks of a
-//! node. Neither reads a clock, waits, sleeps, or fails to give a stamp. What neither does: tell
-//! concurrent events apart, or set anybody's wall clock.
+//! [`Hlc`] is the clock for one owner. [`SharedHlc`] is the same clock in one atomic word, for all
+//! tasks of a node. Neither reads a system clock, waits, or fails to issue a stamp. They do not
+//! detect concurrent events, and they never set a wall clock.
 
 mod hlc;
 mod shared;
@@ -48,15 +48,14 @@ use core::time::Duration;
 
 use crate::time::WallTime;
 
-/// How far ahead of the local wall clock a peer's stamp may be: 500 ms.
+/// The default limit on how far a peer's timestamp may be ahead of the local wall clock: 500 ms.
 ///
-/// The same number as uhlc's and CockroachDB's. It is far above what NTP leaves between hosts
-/// (1–50 ms) and bounds what a wrong clock can do to the others to half a second.
+/// uhlc and CockroachDB use the same number. It is far above the skew that NTP leaves between hosts
+/// (1–50 ms), and a wrong clock can push the other clocks ahead by at most half a second.
 pub const DRIFT_MAX_DEFAULT: Duration = Duration::from_millis(500);
 
-/// The shortest window of [`SharedHlc::persist_bound`], for clocks whose `drift_max` is next to
-/// nothing: writing a bound more often than each half millisecond would cost more than the clock is
-/// worth.
+/// The minimum distance by which a bound from [`SharedHlc::persist_bound`] is ahead of the clock.
+/// Without it, a tiny `drift_max` would need a disk write more often than every half millisecond.
 const PERSIST_WINDOW_MIN: Duration = Duration::from_millis(1);
 
 /// A peer's stamp was further ahead of the local wall clock than `drift_max`. The clock has not
@@ -70,18 +69,19 @@ pub struct TooFarAhead {
     pub by: Duration,
 }
 
-/// What a clock may accept and how it is persisted: fixed at its creation.
+/// A clock's fixed settings: the drift that it accepts, and the lead of its persisted bounds.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     drift_max_micros: u64,
-    /// How far past the clock a persisted bound lies, in raw units of [`Timestamp`].
+    /// The distance by which a persisted bound is ahead of the clock, in raw units of
+    /// [`Timestamp`].
     persist_window: u64,
 }
 
 impl Limits {
     fn new(drift_max: Duration) -> Self {
-        // Half of `drift_max`: a clock that resumes at its bound the moment it stopped is ahead by
-        // one window, and its peers must still accept its stamps (docs/protocol.md §3.9).
+        // Use half of `drift_max`. A clock that restarts immediately from its bound is one window
+        // ahead, and its peers must still accept its stamps (docs/protocol.md §3.9).
         let window = (drift_max / 2).max(PERSIST_WINDOW_MIN);
         Self {
             drift_max_micros: micros(drift_max),
@@ -89,7 +89,8 @@ impl Limits {
         }
     }
 
-    /// Whether `remote` may move the clock (docs/protocol.md §3.5, §3.6).
+    /// Fails if a peer's timestamp `remote` is more than `drift_max` ahead of `wall`, or exceeds
+    /// `Timestamp::MAX` (docs/protocol.md §3.5, §3.6).
     fn check(&self, wall: WallTime, remote: Timestamp) -> Result<(), TooFarAhead> {
         let ahead = remote.micros().saturating_sub(Timestamp::at(wall).micros());
         if ahead > self.drift_max_micros || remote > Timestamp::MAX {
@@ -98,8 +99,8 @@ impl Limits {
         Ok(())
     }
 
-    /// The bound to persist next, or `None` while `bound` is good for another half window
-    /// (docs/protocol.md §3.9).
+    /// Returns the next upper bound of the timestamps to persist, or `None` while `bound` is still
+    /// more than half a `persist_window` ahead (docs/protocol.md §3.9).
     fn next_bound(&self, wall: WallTime, last: Timestamp, bound: Timestamp) -> Option<Timestamp> {
         let reached = last.max(Timestamp::at(wall));
         let next = reached.saturating_add(self.persist_window);
@@ -108,12 +109,12 @@ impl Limits {
     }
 }
 
-/// How far `last` is ahead of `wall`, to the microsecond.
+/// Returns how far `last` is ahead of `wall`, in whole microseconds, or zero if it is not ahead.
 fn ahead(last: Timestamp, wall: WallTime) -> Duration {
     Duration::from_micros(last.micros().saturating_sub(Timestamp::at(wall).micros()))
 }
 
-/// `Duration` as whole microseconds, saturating after 584,000 years.
+/// Converts a duration to whole microseconds, saturating at 584,000 years.
 fn micros(of: Duration) -> u64 {
     u64::try_from(of.as_micros()).unwrap_or(u64::MAX)
 }

@@ -9,8 +9,8 @@ use crate::time::WallTime;
 
 /// A hybrid logical clock that any number of threads use at once, without a lock.
 ///
-/// Used by one thread it is exactly [`Hlc`](super::Hlc). Used by many, every stamp is unique to one
-/// call and every call's stamp is past all stamps whose calls returned before it began.
+/// With one thread it behaves exactly like [`Hlc`](super::Hlc). With many, every call gets a unique
+/// stamp, greater than the stamps of all calls that returned before it began.
 ///
 /// Why this holds: each call's stamp is the value that its own read-modify-write left in `last`,
 /// and that operation raised `last`. `Relaxed` is enough: all operations are on one word, whose
@@ -19,28 +19,29 @@ use crate::time::WallTime;
 /// and cost three times as much.
 #[derive(Debug)]
 pub struct SharedHlc {
-    /// The last stamp, raw. May pass [`Timestamp::MAX`] by what is under way when it gets there;
-    /// never read without the cap.
+    /// The raw value of the greatest timestamp issued or observed. Concurrent additions can push it
+    /// past [`Timestamp::MAX`], so every read caps it.
     last: AtomicU64,
     limits: Limits,
     refused_count: AtomicU64,
-    /// The last bound that [`SharedHlc::persist_bound`] gave, raw.
+    /// The raw value of the last bound that [`SharedHlc::persist_bound`] returned.
     bound: AtomicU64,
 }
 
 impl SharedHlc {
-    /// A clock that has given no stamp yet. `drift_max` is how far ahead of the wall clock a peer's
-    /// stamp may be ([`DRIFT_MAX_DEFAULT`](super::DRIFT_MAX_DEFAULT)); it counts in whole
-    /// microseconds.
+    /// Creates a clock that has issued no timestamp yet.
+    ///
+    /// `drift_max` is how far a peer's timestamp may be ahead of the local wall clock, in whole
+    /// microseconds ([`DRIFT_MAX_DEFAULT`](super::DRIFT_MAX_DEFAULT)).
     pub fn new(drift_max: Duration) -> Self {
         Self::resume(Timestamp::default(), drift_max)
     }
 
-    /// A clock whose stamps are all past `bound`, which an earlier run persisted
-    /// ([`SharedHlc::persist_bound`]).
+    /// Creates a clock that issues only timestamps after `bound`, which was persisted before a
+    /// restart ([`SharedHlc::persist_bound`]).
     ///
-    /// The bound is believed whatever it is: a damaged one leaves the clock ahead, which
-    /// [`SharedHlc::ahead`] shows.
+    /// The bound is not checked. A damaged one leaves the clock ahead, which [`SharedHlc::ahead`]
+    /// shows.
     pub fn resume(bound: Timestamp, drift_max: Duration) -> Self {
         let bound = bound.min(Timestamp::MAX).get();
         Self {
@@ -51,22 +52,22 @@ impl SharedHlc {
         }
     }
 
-    /// The stamp of a local event or of a message about to be sent: `max(last + 1, wall << 12)`
-    /// (docs/protocol.md §3.3). Never waits and never fails.
+    /// Returns a new timestamp for a local event or an outgoing message: `max(last + 1, wall <<
+    /// 12)` (docs/protocol.md §3.3). Never waits and never fails.
     #[inline]
     pub fn tick(&self, wall: WallTime) -> Timestamp {
         self.advance(wall, 1)
     }
 
-    /// `count` stamps at once, as if by as many [`SharedHlc::tick`]s with no other call between
-    /// them, for the price of one.
+    /// Returns `count` consecutive timestamps, as that many uninterrupted calls of
+    /// [`SharedHlc::tick`] would, at the cost of one call.
     #[inline]
     pub fn reserve(&self, wall: WallTime, count: NonZeroU32) -> Timestamps {
         Timestamps::new(self.advance(wall, count.get()), count.get())
     }
 
-    /// Takes in the stamp of a message from a peer: every later [`SharedHlc::tick`] is past it
-    /// (docs/protocol.md §3.4).
+    /// Advances the clock to a peer's timestamp, so that every later [`SharedHlc::tick`] returns a
+    /// greater one (docs/protocol.md §3.4).
     ///
     /// # Errors
     /// [`TooFarAhead`] if `remote` is more than `drift_max` ahead of `wall`. The refusal is
@@ -77,55 +78,57 @@ impl SharedHlc {
             self.refused_count.fetch_add(1, Relaxed);
             return Err(refusal);
         }
-        // Most stamps are old news; reading first keeps the word shared between the cores.
+        // Most stamps are older than the clock. Reading first avoids a write, which would take the
+        // cache line from the other cores.
         if self.last.load(Relaxed) < remote.get() {
             self.last.fetch_max(remote.get(), Relaxed);
         }
         Ok(())
     }
 
-    /// The last stamp given or observed; 0 on a new clock.
+    /// Returns the greatest timestamp issued or observed, or 0 on a new clock.
     pub fn last(&self) -> Timestamp {
         Timestamp::from_raw(self.last.load(Relaxed)).min(Timestamp::MAX)
     }
 
-    /// How far the clock is ahead of `wall`; zero if it is not. Past `drift_max` this node's own
-    /// stamps are refused by others: its wall clock has stepped back.
+    /// Returns how far the clock is ahead of `wall`, or zero if it is not ahead. More than
+    /// `drift_max` means that the wall clock has stepped back, and peers refuse this node's stamps.
     pub fn ahead(&self, wall: WallTime) -> Duration {
         ahead(self.last(), wall)
     }
 
-    /// How many stamps [`SharedHlc::observe`] has refused.
+    /// Returns the number of timestamps that [`SharedHlc::observe`] has refused.
     pub fn refused_count(&self) -> u64 {
         self.refused_count.load(Relaxed)
     }
 
-    /// The bound to persist now, if one is due: on the first call, and again each time the clock or
-    /// the wall comes within half a window of the last bound given. The window is half of
-    /// `drift_max`, at least 1 ms.
+    /// Returns a new upper bound of the timestamps to write to disk, if one is due.
     ///
-    /// Write it to disk and give it to [`SharedHlc::resume`] at the next start: no stamp of this
-    /// run is given again, even if the wall clock has stepped back in between. That holds as
-    /// long as this is called, and what it gives is on disk, more often than every half window.
-    /// Nothing waits for the disk, so a stall there weakens the guarantee and not the node. Of
-    /// several threads that call at once, one gets the bound.
+    /// A bound is due on the first call, and whenever this clock or the wall clock comes within
+    /// half a window of the last bound. The window is half of `drift_max`, and at least 1 ms.
+    ///
+    /// Pass the stored bound to [`SharedHlc::resume`] at the next start. Then no timestamp is
+    /// issued twice, even if the wall clock has stepped back. For that, call this method and store
+    /// its result more often than every half window. The clock never waits for the disk, so a
+    /// stalled disk weakens the guarantee but does not stall the node. If several threads call at
+    /// once, only one gets the bound.
     pub fn persist_bound(&self, wall: WallTime) -> Option<Timestamp> {
         let bound = self.bound.load(Relaxed);
         let next = self.limits.next_bound(wall, self.last(), Timestamp::from_raw(bound))?;
         self.bound.compare_exchange(bound, next.get(), Relaxed, Relaxed).is_ok().then_some(next)
     }
 
-    /// Gives `count` stamps in a row and returns the first. `count` is at least 1.
+    /// Issues `count` consecutive timestamps and returns the first. `count` must be at least 1.
     #[inline]
     fn advance(&self, wall: WallTime, count: u32) -> Timestamp {
         let count = u64::from(count);
         let now = Timestamp::at(wall).get();
         let mut last = self.last.load(Relaxed);
         if last < now {
-            // `now` is at most `Timestamp::MAX`, so the sum stays in the room above it.
+            // `now` is at most `Timestamp::MAX`, so the sum cannot overflow.
             match self.last.compare_exchange(last, now + (count - 1), Relaxed, Relaxed) {
                 Ok(_) => return Timestamp::from_raw(now),
-                // Whoever was first has most likely brought the clock to `now` or past it.
+                // The thread that won has most likely advanced the clock to `now` or beyond.
                 Err(_) => last = self.last.fetch_max(now, Relaxed).max(now),
             }
         }

@@ -9,9 +9,8 @@ use crate::time::WallTime;
 
 /// Hybrid logical time: 52 bits of microseconds since the UNIX epoch, then 12 bits of counter.
 ///
-/// Later is greater. Two nodes can give the same timestamp; [`Stamp`] tells these apart. The
-/// default is 0, before every timestamp that a clock gives.
-/// Its bits are in `docs/protocol.md` §3.1.
+/// Later is greater. Two nodes can issue the same timestamp; [`Stamp`] distinguishes them. The
+/// default is 0, which is before every timestamp that a clock issues. See `docs/protocol.md` §3.1.
 #[derive(
     Clone,
     Copy,
@@ -29,55 +28,54 @@ use crate::time::WallTime;
 pub struct Timestamp(u64);
 
 impl Timestamp {
-    /// Bits of counter below the microseconds.
+    /// The number of low bits that hold the counter.
     pub const COUNTER_BITS: u32 = 12;
 
-    /// The last timestamp that a clock gives, in the year 2112: 19 hours short of the end of the 52
-    /// bits.
+    /// The greatest timestamp that a clock issues: in the year 2112, 19 hours before the 52 bits
+    /// overflow.
     ///
-    /// A clock that reaches it stays there: it does not wrap and does not panic, but its stamps are
-    /// no longer unique. The 2^48 values above are room for additions that are under way when
-    /// it is reached: a `fetch_add` of at most 2^32 by each of 65,536 threads (docs/protocol.md
-    /// §3.6).
+    /// A clock that reaches it stays there. It does not wrap or panic, but its stamps are no longer
+    /// unique. The 2^48 values above it leave room for concurrent additions: a `fetch_add` of at
+    /// most 2^32 by each of 65,536 threads (docs/protocol.md §3.6).
     pub const MAX: Self = Self(u64::MAX - (1 << 48));
 
-    /// The timestamp with the value `raw`, as read from the wire. Any value is a timestamp.
+    /// Wraps `raw`, as read from the wire. Every value is a valid timestamp.
     pub const fn from_raw(raw: u64) -> Self {
         Self(raw)
     }
 
-    /// The first timestamp of the microsecond `wall` is in; at most [`Timestamp::MAX`].
+    /// Returns the timestamp for `wall` with a counter of 0, capped at [`Timestamp::MAX`].
     pub const fn at(wall: WallTime) -> Self {
         Self::from_micros(wall.as_micros())
     }
 
-    /// The value on the wire.
+    /// Returns the raw value, as sent on the wire.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Microseconds since the UNIX epoch, below 2^52.
+    /// Returns the microseconds since the UNIX epoch, which are below 2^52.
     pub const fn micros(self) -> u64 {
         self.0 >> Self::COUNTER_BITS
     }
 
-    /// The counter, below 4,096.
+    /// Returns the counter, which is below 4,096.
     pub const fn counter(self) -> u16 {
         (self.0 & ((1 << Self::COUNTER_BITS) - 1)) as u16
     }
 
-    /// The wall-clock reading this timestamp stands for.
+    /// Returns the timestamp's microseconds as a wall-clock time.
     pub const fn wall(self) -> WallTime {
-        // 2^52 µs are 4.5e18 ns, which fits.
+        // 2^52 µs are 4.5e18 ns, which fits in a `u64`.
         WallTime::from_nanos(self.micros() * 1_000)
     }
 
-    /// The first timestamp of a microsecond; at most [`Timestamp::MAX`].
+    /// Returns the timestamp for `micros` with a counter of 0, capped at [`Timestamp::MAX`].
     pub(super) const fn from_micros(micros: u64) -> Self {
         if micros > Self::MAX.micros() { Self::MAX } else { Self(micros << Self::COUNTER_BITS) }
     }
 
-    /// `self` moved by `raw` units, at most to [`Timestamp::MAX`].
+    /// Adds `raw` to the raw value, saturating at [`Timestamp::MAX`].
     pub(super) fn saturating_add(self, raw: u64) -> Self {
         Self(self.0.saturating_add(raw)).min(Self::MAX)
     }
@@ -89,7 +87,7 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// As it is displayed: a number of this length is more than a float holds.
+/// Serialises the `Display` text, because a float cannot hold the raw value exactly.
 #[cfg(feature = "serde")]
 impl serde::Serialize for Timestamp {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -104,14 +102,15 @@ impl<'de> serde::Deserialize<'de> for Timestamp {
     }
 }
 
-/// `micros.counter`, the counter with all its four digits, so that text sorts as the timestamps do.
+/// Writes `micros.counter`. The counter always has four digits, so the text sorts like the
+/// timestamps.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{:04}", self.micros(), self.counter())
     }
 }
 
-/// Reads what `Display` writes, and nothing else: digits, a dot, and four digits of counter.
+/// Parses exactly the format of `Display`: digits, a dot, and a counter of four digits.
 ///
 /// ```
 /// use chinwag_core::clock::Timestamp;
@@ -137,15 +136,16 @@ impl FromStr for Timestamp {
     }
 }
 
-/// The text is not a timestamp as [`Timestamp`] is displayed: microseconds below 2^52, a dot, and
-/// a counter of four digits below 4,096.
+/// The error for text that is not a [`Timestamp`]: microseconds below 2^52, a dot, and a four-digit
+/// counter below 4,096.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a timestamp is microseconds, a dot, and a counter of four digits below 4,096")]
 pub struct ParseTimestampError;
 
-/// When and where: the total order across nodes, time first (docs/protocol.md §3.2).
+/// A timestamp with the id of the node that issued it. Stamps are totally ordered across nodes, by
+/// time and then by id (docs/protocol.md §3.2).
 ///
-/// The node id stands beside the time and is never packed into it, so ids keep their 64 bits.
+/// The id is a separate field and is not packed into the time, so ids keep their 64 bits.
 #[derive(
     Clone,
     Copy,
@@ -162,7 +162,7 @@ pub struct ParseTimestampError;
 #[rkyv(derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Stamp {
-    /// When, by the clock of `node`.
+    /// The timestamp, from the clock of `node`.
     pub time: Timestamp,
     /// The id of the node whose clock made the timestamp.
     pub node: NodeId,
@@ -180,9 +180,9 @@ read_in_place!(ArchivedStamp, Stamp, |it| Stamp {
     node: it.node.to_native()
 });
 
-/// Timestamps that a clock has reserved for its caller, rising, as many as were asked for.
+/// An iterator over consecutive timestamps that a clock has reserved for the caller.
 ///
-/// What is not used is lost, which costs nothing: there are 4,096 to a microsecond.
+/// Unused timestamps are lost. That is harmless, because each microsecond has 4,096.
 #[derive(Clone, Debug)]
 pub struct Timestamps {
     next: Timestamp,
