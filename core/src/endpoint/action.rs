@@ -1,4 +1,4 @@
-//! What the connection table asks of a driver, and its errors.
+//! The actions that the connection table requests from a driver, and the table's errors.
 
 use alloc::string::String;
 use core::fmt;
@@ -8,14 +8,15 @@ use crate::membership::Destination;
 use crate::rpc::{Connection, Side};
 use crate::time::{Instant, Now};
 
-/// The handle of a connection. Handles rise, and none is used twice.
+/// The handle of a connection. Handles increase and are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// What a driver has to do about a connection.
+/// An instruction to the driver (the code that does the I/O) about a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make a [`Connection`] now, and dial its stream. It queues calls and gossip meanwhile.
+    /// Create a [`Connection`] now, and dial its stream. Until the stream is open, the connection
+    /// queues calls and gossip.
     Dial {
         /// The handle of the new connection.
         id: ConnectionId,
@@ -23,35 +24,38 @@ pub enum Action {
         to: Destination,
         /// The end of the backoff: do not dial sooner.
         not_before: Instant,
-        /// Why the last dial there failed, for the calls that wait for this one.
+        /// The error of the last failed dial to this destination, to report to waiting calls.
         trouble: Option<String>,
     },
-    /// Calls to a peer use another connection from now on, or have to ask for one.
+    /// Send calls to this peer over the given connection from now on. With `None`, the peer has no
+    /// connection, and a call must request one.
     Route(NodeId, Option<ConnectionId>),
-    /// The connection takes no new calls, and is to end.
+    /// Make no new calls on this connection, and close it in the given way.
     Close(ConnectionId, Close),
 }
 
-/// Why a connection is to end, which decides how.
+/// The reason for closing a connection, which determines how it is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Close {
-    /// Another connection carries the peer's calls. The dialler closes this one once it is quiet.
+    /// Another connection carries the peer's calls. The dialler closes this one once it is idle.
     Superseded,
     /// The peer has left. Calls in flight may finish (`docs/protocol.md` §5.9.5).
     Left,
-    /// The peer's run is over, or it is a stranger that makes room. Its calls end at once.
+    /// The peer has died or restarted, or is an idle non-member evicted to free a slot. The
+    /// connection's calls fail at once.
     Gone,
-    /// The dial has reached somebody else. Its calls end unsent.
+    /// The dial reached an unexpected peer. The connection's calls fail without being sent.
     WrongPeer(WrongPeer),
 }
 
 impl Close {
-    /// Ends `connection` in this way, for a driver that keeps no idle timers of its own.
+    /// Closes `connection` as this reason requires, for a driver without idle timers of its own.
     pub fn apply(self, now: Now, connection: &mut Connection) {
         let is_greeted = connection.peer().is_some();
         let has_calls = connection.calls_open() > 0 || connection.mailbox().accepted > 0;
         match self {
-            // Going away before the hello would drop what waits. The table asks again then.
+            // A go-away before the hello would drop the queued calls. The table repeats the action
+            // once the hello has arrived.
             Self::Superseded if !is_greeted || connection.side() != Side::Dialer => {}
             Self::Superseded => connection.give_way(now),
             Self::Left if is_greeted => connection.go_away(now),
@@ -63,16 +67,17 @@ impl Close {
     }
 }
 
-/// A dial was answered by another node or run than the one that was wanted.
+/// The error for a dial that reached another node, or another run (process lifetime) of the node,
+/// than the expected one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WrongPeer {
-    /// What was dialled.
+    /// The destination that was dialled.
     pub target: Destination,
     /// The node that answered.
     pub found: NodeId,
-    /// Whether only the run is wrong. Then the connection stays for gossip, unless calls wait on it
-    /// (`docs/protocol.md` §4.9.5).
+    /// Whether the node is right and only its run is wrong. Such a connection stays open for
+    /// gossip, unless calls are queued on it (`docs/protocol.md` §4.9.5).
     pub may_gossip: bool,
 }
 
@@ -91,13 +96,13 @@ impl fmt::Display for WrongPeer {
 
 impl core::error::Error for WrongPeer {}
 
-/// Why there is no connection. Nothing has changed.
+/// The reason why no connection was created. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoConnection {
-    /// The node has ended.
+    /// This node has shut down.
     #[error("this node has ended")]
     Closed,
-    /// There are too many connections.
+    /// This node has reached its limit of connections.
     #[error("this node has as many connections as it may (`connections_max`)")]
     TooMany,
 }

@@ -1,4 +1,4 @@
-//! [`Backoffs`]: how long a failed dial keeps the next one waiting.
+//! [`Backoffs`]: the delays before redialling destinations whose dials have failed.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,12 +11,12 @@ use crate::membership::Destination;
 use crate::rng::Rng;
 use crate::time::{Instant, nanos};
 
-/// The state of the way to a member, from best to worst.
+/// How reachable a member is for calls, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
     /// A connection is established.
     Connected,
-    /// There is no connection, and nothing speaks against a dial.
+    /// There is no connection, and no failed or slow dial is on record.
     Untried,
     /// The dial has taken longer than a call was willing to wait.
     Slow,
@@ -24,8 +24,8 @@ pub enum Reach {
     Failed,
 }
 
-/// The dials that have failed, by address and by who was wanted there: another member may have
-/// taken the address.
+/// The backoff state of each destination. The key is the address and the expected node id, because
+/// another member may have taken over the address.
 #[derive(Debug)]
 pub(super) struct Backoffs {
     by_place: Places,
@@ -37,12 +37,13 @@ type Places = BTreeMap<(SocketAddr, Option<NodeId>), Backoff>;
 #[derive(Debug)]
 pub(super) struct Backoff {
     failures: u32,
-    /// Connections in a row that have ended before they worked.
+    /// The number of consecutive connections that ended early: without a successful call, and
+    /// within `WORKED_AFTER` of the hello.
     early_ends: u32,
     /// Whether a call has given up waiting for a dial since the last one that succeeded.
     is_slow: bool,
     pub(super) until: Instant,
-    /// What the last dial came to.
+    /// The error of the last failed dial.
     pub(super) trouble: Option<String>,
 }
 
@@ -60,7 +61,8 @@ impl Backoffs {
         self.by_place.get(&(to.addr, to.id))
     }
 
-    /// A dial to `to` has failed.
+    /// Records a failed dial to `to`, with its error `trouble`, and doubles the delay before the
+    /// next dial.
     pub(super) fn add(&mut self, to: Destination, now: Instant, trouble: Option<String>) {
         let Some(backoff) = entry(&mut self.by_place, to, now) else { return };
         backoff.until = now + wait(backoff.failures, &mut self.rng);
@@ -68,14 +70,14 @@ impl Backoffs {
         backoff.trouble = trouble;
     }
 
-    /// A call has given up waiting for the dial to `to`.
+    /// Records that a call has given up waiting for the dial to `to`.
     pub(super) fn slow(&mut self, to: Destination, now: Instant) {
         if let Some(backoff) = entry(&mut self.by_place, to, now) {
             backoff.is_slow = true;
         }
     }
 
-    /// Returns what to expect of a dial to `to`.
+    /// Returns whether dials to `to` have recently failed, have been slow, or neither.
     pub(super) fn reach(&self, to: Destination, now: Instant) -> Reach {
         match self.get(to) {
             Some(backoff) if backoff.failures > 0 || backoff.until > now => Reach::Failed,
@@ -84,22 +86,23 @@ impl Backoffs {
         }
     }
 
-    /// A dial to `to` has reached it. Whether the connection works is not known yet.
+    /// Clears the backoff of `to` after a successful dial. Keeps the count of early ends, because
+    /// the new connection may also end early.
     pub(super) fn reached(&mut self, to: Destination) {
         if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
             *backoff = Backoff { early_ends: backoff.early_ends, ..Backoff::NONE };
         }
     }
 
-    /// A connection to `to` has ended after it had worked.
+    /// Resets the count of early ends, because a connection to `to` has proved to work.
     pub(super) fn worked(&mut self, to: Destination) {
         if let Some(backoff) = self.by_place.get_mut(&(to.addr, to.id)) {
             backoff.early_ends = 0;
         }
     }
 
-    /// A connection to `to` has ended after the hello, but before it worked (docs/protocol.md
-    /// §5.9.7).
+    /// Records that a connection to `to` ended soon after its hello, without a successful call.
+    /// After `EARLY_ENDS_FREE` such ends in a row, delays the next dial (docs/protocol.md §5.9.7).
     pub(super) fn ended_early(&mut self, to: Destination, now: Instant) {
         let Some(backoff) = entry(&mut self.by_place, to, now) else { return };
         if let Some(failures) = backoff.early_ends.checked_sub(EARLY_ENDS_FREE) {
@@ -108,17 +111,18 @@ impl Backoffs {
         backoff.early_ends = backoff.early_ends.saturating_add(1);
     }
 
-    /// There is news of a member at `addr`.
+    /// Removes all backoffs for `addr`, because a member has joined at that address.
     pub(super) fn forget(&mut self, addr: SocketAddr) {
         self.by_place.retain(|(at, _), _| *at != addr);
     }
 }
 
-/// Returns the entry for `to`, or `None` if there is none and no room for one.
+/// Returns the entry for `to`, and creates it if needed. Returns `None` if the map is full of
+/// backoffs that have not expired.
 fn entry(places: &mut Places, to: Destination, now: Instant) -> Option<&mut Backoff> {
     let place = (to.addr, to.id);
     if places.len() >= BACKOFFS_MAX && !places.contains_key(&place) {
-        // Those that are over mean nothing more than a higher count of failures.
+        // Drop expired backoffs. This only loses their failure counts.
         places.retain(|_, backoff| backoff.until > now);
         if places.len() >= BACKOFFS_MAX {
             return None;
@@ -127,8 +131,8 @@ fn entry(places: &mut Places, to: Destination, now: Instant) -> Option<&mut Back
     Some(places.entry(place).or_insert(Backoff::NONE))
 }
 
-/// The wait after `failures` failures and one more: doubled each time up to the longest, less up to
-/// half of it.
+/// Returns the delay after a failed dial that follows `failures` earlier ones. The delay doubles
+/// with each failure up to `BACKOFF_MAX`, and up to half of it is subtracted as jitter.
 fn wait(failures: u32, rng: &mut Rng) -> Duration {
     let full = BACKOFF_MIN.saturating_mul(1 << failures.min(16)).min(BACKOFF_MAX);
     full - Duration::from_nanos(rng.below_u64(nanos(full / 2)))

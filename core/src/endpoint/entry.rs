@@ -1,5 +1,5 @@
-//! [`Entry`]: what the table knows of one connection, and which of two to a peer is better
-//! (`docs/protocol.md` §4.9.5).
+//! [`Entry`]: the table's record of one connection, and the rule that chooses between two
+//! connections to one peer (`docs/protocol.md` §4.9.5).
 
 use core::net::SocketAddr;
 
@@ -13,21 +13,23 @@ use crate::time::Instant;
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) id: ConnectionId,
-    /// Whom it was dialled for; `None` if it was accepted.
+    /// The destination that was dialled, or `None` for an accepted connection.
     pub(super) target: Option<Destination>,
-    /// Where it comes from, if it was accepted and that is known.
+    /// The remote address of an accepted connection, if known.
     pub(super) from: Option<SocketAddr>,
-    /// What the peer's hello says.
+    /// The peer's id, epoch and address from its hello, or `None` until the hello arrives.
     pub(super) peer: Option<StreamPeer>,
-    /// The member whose calls it may come to carry. A guest's connection has none.
+    /// The member whose calls may be routed over this connection. `None` for a connection from a
+    /// guest (a caller that is not a member).
     pub(super) member: Option<NodeId>,
-    /// Cleared once it takes no new calls.
+    /// Whether the connection still takes new calls.
     pub(super) is_usable: bool,
-    /// From when on it counts as one that has worked (docs/protocol.md §5.9.7).
+    /// The time from which the connection counts as working, so that its end causes no dial backoff
+    /// (docs/protocol.md §5.9.7).
     pub(super) has_worked_at: Instant,
-    /// Whether the backoff of its target has been told if it worked.
+    /// Whether the connection's outcome (worked or ended early) has been recorded in the backoffs.
     pub(super) is_judged: bool,
-    /// When the peer's hello came.
+    /// The time at which the peer's hello arrived.
     pub(super) greeted_at: Option<Instant>,
 }
 
@@ -40,23 +42,28 @@ impl Entry {
         self.from.map(|addr| Host::of(addr.ip()))
     }
 
-    /// Whether it may lead to the run `epoch` at `addr`. An accepted connection has to come from
-    /// that host, because whoever has copied a hello has not got the address too.
+    /// Returns whether the peer may be the process that started at `epoch` and listens at `addr`.
+    /// An accepted connection must also come from that host, because an impostor can copy a hello
+    /// but not the address.
     pub(super) fn leads_to(&self, &(epoch, addr): &(Epoch, SocketAddr)) -> bool {
         self.epoch().is_none_or(|own| own == epoch)
             && self.host().is_none_or(|host| host == Host::of(addr.ip()))
     }
 
-    /// Whether it takes the place of `rival`, both to one peer. A later run of the peer wins; of
-    /// one run, the lower dialler's wins on both sides alike; of one dialler, the newer does, since
-    /// it dials only when the old one is no use. A dial to where the peer no longer is loses to a
-    /// connection with it.
+    /// Returns whether this connection should replace `rival`, another one to the same peer. The
+    /// first rule that applies decides:
+    ///
+    /// 1. A pending dial to an address that the peer no longer has loses.
+    /// 2. The connection to the later run (process lifetime) of the peer wins.
+    /// 3. If the hellos are over `DIALS_CROSS_WITHIN` apart, the newer connection wins.
+    /// 4. The connection dialled by the lower node id wins, so both ends choose alike.
+    /// 5. The newer connection wins, because a node redials only when the old one is useless.
     pub(super) fn supersedes(&self, rival: &Self, local: NodeId) -> bool {
         if self.misses(rival) || rival.misses(self) {
             return rival.misses(self);
         }
         let dialer = |it: &Self| if it.target.is_some() { Some(local) } else { it.member };
-        // The second of two dials that did not cross was made because the first is of no use.
+        // If two dials were not simultaneous, the second was made because the first is useless.
         let hellos = self.greeted_at.zip(rival.greeted_at);
         let are_apart = hellos.is_some_and(|(a, b)| a.max(b).since(a.min(b)) > DIALS_CROSS_WITHIN);
         match (self.epoch(), rival.epoch()) {
@@ -67,8 +74,8 @@ impl Entry {
         }
     }
 
-    /// Whether it is still on its way to another address than the one that the peer of `connected`
-    /// has.
+    /// Returns whether this is a pending dial to an address other than the one in the hello that
+    /// `connected` has received.
     fn misses(&self, connected: &Self) -> bool {
         let target = self.target.filter(|_| self.peer.is_none());
         target.zip(connected.peer).is_some_and(|(target, peer)| target.addr != peer.addr)

@@ -2,39 +2,42 @@
 
 use core::time::Duration;
 
-/// Connections that an [`Endpoint::new`](super::Endpoint::new) may have.
+/// The maximum number of connections of an endpoint made by
+/// [`Endpoint::new`](super::Endpoint::new).
 pub const CONNECTIONS_MAX: usize = 4_096;
 
-/// Addresses whose failures to connect are remembered. Forgetting one costs one early dial.
+/// The maximum number of destinations whose failed dials are remembered. Forgetting one costs one
+/// early dial.
 pub const BACKOFFS_MAX: usize = 1_024;
 
-/// The wait after the first failure to connect; it doubles with each further one, less up to half
-/// as jitter. A peer that restarts is back within a second.
+/// The delay before redialling after a first failure. It doubles with each further failure, and up
+/// to half is subtracted as jitter. It is short, because a restarting peer is back within a second.
 pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
-/// The longest wait before another attempt to connect. With it an attempt still has 3 s of the 5 s
-/// that `rpc::Config::hello_timeout` gives it, the wait included.
+/// The maximum delay before redialling. The delay counts towards the 5 s of
+/// `rpc::Config::hello_timeout`, so the dial still has 3 s.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// How long a connection has to last to count as one that has worked, if no call over it has
-/// succeeded. One dial a second is no burden.
+/// The time that a connection without a successful call must last to count as working. The end of a
+/// working connection causes no backoff, because one dial per second is cheap.
 pub const WORKED_AFTER: Duration = Duration::from_secs(1);
 
-/// Connections in a row that may end before they have worked, without a wait before the next dial.
-/// Honest peers cause one or two, when both change their keys or one of them leaves.
+/// The number of consecutive connections that may end before they count as working, without a delay
+/// before the next dial. Honest peers cause one or two, when both change keys or one leaves.
 pub const EARLY_ENDS_FREE: u32 = 3;
 
-/// How long a stranger's connection must have been idle before a newcomer may take its place. Nodes
-/// that join together are strangers for less, so they do not close each other's connections.
+/// The time that a connection from a non-member must be idle before a new connection may evict it.
+/// Nodes that join together become members sooner, so they do not evict each other's connections.
 pub const STRANGER_IDLE_MIN: Duration = Duration::from_secs(1);
 
-/// How long after one has broken the node dials the members that it observes again. Long enough for
-/// a process that has ended to be known as dead.
+/// The delay before a node redials its lifelines (idle connections that detect a member's crash)
+/// after a connection broke. It is long enough for an ended process to be declared dead.
 pub const LIFELINE_AGAIN: Duration = Duration::from_millis(200);
 
-/// How often the node looks whether it is connected to all of them.
+/// The interval at which a node checks that all its lifelines (idle connections that detect a
+/// member's crash) are connected.
 pub const LIFELINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How far apart the hellos of two connections to one peer may be, for the dials to count as
-/// simultaneous. Of two that are further apart, the newer one stays.
+/// The maximum time between the hellos of two connections to one peer for their dials to count as
+/// simultaneous. If the hellos are further apart, the newer connection is kept.
 pub const DIALS_CROSS_WITHIN: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! [`Endpoint`]: what membership, the seal and the connection table have to do with each other.
+//! [`Endpoint`]: connects membership, the sealing of datagrams and the connection table.
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -31,12 +31,14 @@ pub struct Endpoint<C: Cryptography = NoCipher, S = Seal<C>, T = Table> {
     membership: Membership,
     seal: Option<S>,
     table: T,
-    /// Whether the table was used since it last had no action, so that an idle endpoint does not
-    /// take a shared table's lock.
+    /// Whether the table may have actions to poll. The flag keeps an idle endpoint from locking a
+    /// shared table.
     is_table_due: bool,
-    /// A payload that waits for the output before it, and where it goes.
+    /// A payload held back until the driver has handled the output that it depends on (a request
+    /// for random bytes, or a dial), and the payload's destination.
     waiting: Option<(Waiting, Vec<u8>)>,
-    /// The version of the lifelines that were dialled last; `None` once they are due again.
+    /// The version of membership's list of lifelines (idle connections that detect a member's
+    /// crash) that was last dialled. `None` forces another check.
     lifelines: Option<u64>,
     lifelines_at: Option<Instant>,
     cipher: PhantomData<fn() -> C>,
@@ -48,12 +50,12 @@ enum Waiting {
     Dial(ConnectionId, Destination),
 }
 
-/// What an [`Endpoint`] asks of its driver.
+/// An instruction from an [`Endpoint`] to its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send the buffer to this address, as one datagram.
     Datagram(SocketAddr),
-    /// Give the buffer to this connection's [`gossip`](rpc::Connection::gossip). If that fails,
+    /// Pass the buffer to this connection's [`gossip`](rpc::Connection::gossip). If that fails,
     /// report [`Report::Undelivered`] with the destination.
     Gossip(ConnectionId, Destination),
     /// Dial, route or close a connection.
@@ -61,28 +63,28 @@ pub enum Output {
     /// Dial this address without encryption, close the stream at once, and report
     /// [`Report::Probed`] within 1.5 s (`docs/protocol.md` §4.15.2).
     Probe(SocketAddr),
-    /// Report [`Report::Random`] before the next poll.
+    /// Supply random bytes with [`Report::Random`] before the next poll.
     Random,
-    /// A datagram was dropped, because no random bytes came to seal it with.
+    /// A datagram was dropped, because the driver supplied no random bytes to seal it with.
     Unsealed,
 }
 
-/// What a driver has found out, for [`Endpoint::handle_report`].
+/// An I/O result that a driver passes to [`Endpoint::handle_report`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Report {
-    /// The seeds have these addresses: the answer to [`Endpoint::poll_lookup`].
+    /// The resolved addresses of the seeds, in answer to [`Endpoint::poll_lookup`].
     Seeds(Vec<SocketAddr>),
-    /// Bytes from the operating system's generator: the answer to [`Output::Random`].
+    /// Random bytes from the operating system, in answer to [`Output::Random`].
     Random([u8; 32]),
-    /// What came of an [`Output::Probe`].
+    /// The result of an [`Output::Probe`].
     Probed(SocketAddr, Dialed),
     /// The host at this address refused an [`Action::Dial`], so nothing listens there.
     Refused(SocketAddr),
     /// Gossip for this destination may not have been written.
     Undelivered(Destination),
-    /// A member sent a gossip frame. [`Endpoint::handle_connection`] reports this by itself, as it
-    /// does the two below.
+    /// A member sent a gossip frame. [`Endpoint::handle_connection`] handles this case by itself,
+    /// as it does `Lost` and `Foreign`.
     Gossip(StreamPeer, Bytes),
     /// A member's connection broke without a go-away.
     Lost(StreamPeer),
@@ -91,9 +93,10 @@ pub enum Report {
 }
 
 impl<C: Cryptography> Endpoint<C> {
-    /// A node that knows only itself, with at most [`CONNECTIONS_MAX`] connections. With a `seal`
-    /// it announces its key, and its datagrams keep to `config.datagram_len_max` when sealed.
-    /// `seed` decides everything that is left to chance.
+    /// Creates a node that knows only itself and allows [`CONNECTIONS_MAX`] connections.
+    ///
+    /// With a `seal`, the node announces its key in its metadata, and sealed datagrams stay within
+    /// `config.datagram_len_max`. `seed` determines all random choices.
     ///
     /// # Errors
     /// As [`Membership::new`], or if the metadata has no room for the id of the key.
@@ -117,8 +120,9 @@ impl<C: Cryptography> Endpoint<C> {
 }
 
 impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
-    /// An endpoint of parts that are set up as [`Endpoint::new`] does it. Tasks of connections may
-    /// use a shared table directly, and pass on only the [`Report`]s that membership needs.
+    /// Creates an endpoint from parts, which must be set up as in [`Endpoint::new`]. Connection
+    /// tasks may use a shared table directly, and pass on only the [`Report`]s that membership
+    /// needs.
     pub fn with_parts(membership: Membership, seal: Option<S>, table: T) -> Self {
         Self {
             membership,
@@ -132,10 +136,11 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
     }
 
-    /// Takes in a datagram, which is decrypted in place.
+    /// Decrypts a received datagram in place if the node has a seal, and passes it to membership.
     ///
     /// # Errors
-    /// Why the seal did not open it. That is counted, and worth a log line at most.
+    /// Returns the reason why the seal refused the datagram. It is already counted, and deserves at
+    /// most a log line.
     pub fn handle_datagram(
         &mut self,
         now: Now,
@@ -160,8 +165,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         Ok(())
     }
 
-    /// Takes in a stream that a peer has dialled, as [`Table::handle_accepted`]. With an
-    /// `idle_since` of `|_| None`, no stranger ever gives way to another.
+    /// Registers an accepted stream, as [`Table::handle_accepted`] does, and returns its handle.
+    /// With `|_| None` as `idle_since`, no connection is ever evicted to make room.
     ///
     /// # Errors
     /// [`NoConnection`]: close the stream.
@@ -174,8 +179,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         self.table(|table| table.handle_accepted(now.mono, Some(from), idle_since))
     }
 
-    /// Takes in an event of a connection. Pass all of them, up to `Closed`, and poll the outputs
-    /// before the connection writes: what waits on it may be meant for another node.
+    /// Handles an event of connection `id`. Pass every event, up to `Closed`. Poll the outputs
+    /// before the connection writes, because its queued data may be meant for another node.
     pub fn handle_connection(&mut self, now: Now, id: ConnectionId, event: &rpc::Event) {
         match event {
             rpc::Event::Connected(peer) => {
@@ -189,7 +194,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
                 });
             }
             rpc::Event::Gossip(frame) => {
-                // A guest has no say (docs/protocol.md §5.15.2).
+                // Gossip from guests is ignored (docs/protocol.md §5.15.2).
                 let peer = self.table(|table| table.get(id).and_then(|it| it.member.and(it.peer)));
                 peer.into_iter().for_each(|peer| self.membership.handle_stream(now, peer, frame));
             }
@@ -218,7 +223,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
     }
 
-    /// Takes in what the driver has found out.
+    /// Handles an I/O result from the driver.
     pub fn handle_report(&mut self, now: Now, report: Report) {
         let membership = &mut self.membership;
         match report {
@@ -241,9 +246,9 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
     }
 
-    /// Does everything that is due. `last_received` gives a connection's
-    /// [`last_received`](rpc::Connection::last_received): whatever came over it shows that a probed
-    /// member lives (`docs/protocol.md` §4.3.6).
+    /// Runs all timers that are due. `last_received` returns a connection's
+    /// [`last_received`](rpc::Connection::last_received), because any received bytes show that a
+    /// probed member is alive (`docs/protocol.md` §4.3.6).
     pub fn handle_timeout(
         &mut self,
         now: Now,
@@ -268,13 +273,13 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         self.membership.poll_timeout().into_iter().chain(self.lifelines_at).min()
     }
 
-    /// Whether the seeds are to be looked up now, and reported as [`Report::Seeds`].
+    /// Returns whether the driver should now resolve the seeds and report [`Report::Seeds`].
     pub fn poll_lookup(&mut self) -> bool {
         self.membership.poll_lookup()
     }
 
-    /// Returns the next event of membership. Routes have followed it; the connections that it ends
-    /// are closed by the next [`poll_output`](Self::poll_output).
+    /// Returns the next membership event, after updating the routes for it. Connections that the
+    /// event ends are closed by the next [`poll_output`](Self::poll_output).
     pub fn poll_event(&mut self) -> Option<Event> {
         let event = self.membership.poll_event()?;
         if event.member().is_some() {
@@ -284,7 +289,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         Some(event)
     }
 
-    /// Returns the next thing to do. The bytes of a datagram or of gossip replace those in `buf`.
+    /// Returns the next instruction for the driver. For a datagram or gossip, the bytes to send
+    /// replace the contents of `buf`.
     pub fn poll_output(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Output> {
         loop {
             if let Some(addr) = self.membership.poll_dial() {
@@ -322,7 +328,7 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         }
         let version = Some(self.membership.lifelines_version());
         if replace(&mut self.lifelines, version) != version {
-            // A node that leaves observes nobody, and opens no connections for it.
+            // A leaving node watches no members for crashes, so it dials no lifelines.
             let wanted = if self.membership.has_left() { &[] } else { self.membership.lifelines() };
             let are_connected = self.table.with(|table| table.keep(now, wanted));
             let wait = if are_connected { LIFELINE_INTERVAL } else { LIFELINE_AGAIN };
@@ -334,10 +340,12 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         action
     }
 
-    /// Seals `payload` in place. Returns `None`, and leaves it as it is, if that needs randomness.
+    /// Seals `payload` in place if the node has a seal, and returns the output for the driver.
+    /// Returns `None` and leaves `payload` unchanged if the seal needs random bytes first.
     fn seal(&mut self, now: Now, to: Destination, payload: &mut Vec<u8>) -> Option<Output> {
         let Some(seal) = &mut self.seal else { return Some(Output::Datagram(to.addr)) };
-        // Nobody in particular is the rival of this node's id (docs/protocol.md §2.6).
+        // A destination without an id is a rival that claims this node's id (docs/protocol.md
+        // §2.6).
         let id = to.id.unwrap_or_else(|| self.membership.local().id);
         let is_sealed =
             seal.with(|seal| (!seal.poll_random(now)).then(|| seal.seal(id, payload)))?;
@@ -353,13 +361,13 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         self.table(|table| table.connect(now.mono, to))
     }
 
-    /// Returns membership, for the view and its counters.
+    /// Returns the membership state machine, to read its view and counters.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// Returns membership for its verbs, such as `join`, `leave` and `broadcast`. Its `handle_*`
-    /// and `poll_*` methods are the endpoint's to call.
+    /// Returns the membership state machine, for commands such as `join`, `leave` and `broadcast`.
+    /// Only the endpoint may call its `handle_*` and `poll_*` methods.
     pub fn membership_mut(&mut self) -> &mut Membership {
         &mut self.membership
     }

@@ -3,10 +3,11 @@
 use crate::membership::{Event, Member};
 use crate::seal::{Cryptography, KEY_ID_KEY, Seal, TAG_LEN};
 
-/// A way to reach a part of an endpoint. Every value is one for itself. A driver with threads
-/// implements it for a lock of its own, so that calls and handshakes never wait for membership.
+/// Mutable access to a part of an endpoint (the seal or the table). Every type implements it for
+/// itself. A threaded driver implements it for its own lock, so that calls and handshakes never
+/// wait for membership.
 pub trait Access<T> {
-    /// Runs `work` on the part. The endpoint never nests two of these.
+    /// Runs `work` on the part and returns its result. The endpoint never nests these calls.
     fn with<R>(&mut self, work: impl FnOnce(&mut T) -> R) -> R;
 }
 
@@ -16,7 +17,7 @@ impl<T> Access<T> for T {
     }
 }
 
-/// The cipher of an endpoint that does not encrypt. There is no value of it.
+/// The cipher type of an endpoint that does not encrypt. It has no values.
 #[derive(Clone, Copy, Debug)]
 pub enum NoCipher {}
 
@@ -48,8 +49,8 @@ impl Cryptography for NoCipher {
 }
 
 impl Event {
-    /// Returns the run that membership holds after this event, if it names a live one. A claim that
-    /// has a node suspected, or that clears it, may be of another run than the one before.
+    /// Returns the member that this event is about, if the event leaves it alive or suspect. Even
+    /// `Suspected` and `Recovered` may name a different run (process lifetime) than earlier events.
     pub fn live_member(&self) -> Option<&Member> {
         use Event::{Joined, Recovered, Suspected, Updated};
         let (Joined(it) | Updated(it) | Suspected(it) | Recovered(it)) = self else { return None };
@@ -58,7 +59,7 @@ impl Event {
 }
 
 impl<C: Cryptography> Seal<C> {
-    /// Follows an event of membership: who is a member, and which key each one announces.
+    /// Updates the seal's record of members and their announced keys from a membership event.
     pub fn handle_event(&mut self, event: &Event) {
         if let Some(Member { id, epoch, metadata, .. }) = event.live_member() {
             let key = metadata.get(KEY_ID_KEY).and_then(|key| key.parse().ok());

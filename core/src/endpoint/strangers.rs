@@ -1,12 +1,13 @@
-//! [`admit`]: how many connections unknown peers may hold (`docs/protocol.md` §5.7.8).
+//! [`admit`]: limits the connections from strangers, which are peers that are not known members
+//! (`docs/protocol.md` §5.7.8).
 
 use core::net::IpAddr;
 
-/// Strangers that any limit allows.
+/// The minimum of both limits on connections from non-members: per host, and in total.
 const STRANGERS_MIN: usize = 8;
 
-/// The host that a connection comes from: its address, or of an IPv6 address the 64 bits that a
-/// network gives to one host.
+/// The host that a connection comes from: its IPv4 address, or the /64 prefix of its IPv6 address,
+/// because one host usually owns a whole /64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Host(IpAddr);
 
@@ -19,19 +20,21 @@ impl Host {
     }
 }
 
-/// Whether there is room for another stranger, and if not, which limit is reached.
+/// The decision on a new incoming connection: there is capacity, or a limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Free,
-    /// Its host has as many connections as one host may.
+    /// The peer's host has reached its limit of non-member connections.
     HostFull,
-    /// All strangers together have as many as they may, or the node has.
+    /// The limit of all non-member connections, or of all the node's connections, is reached.
     Full,
 }
 
-/// Whether a node that may have `connections_max` connections accepts another one from `host`.
-/// `connections` counts all it has; `strangers` are those that were accepted, and whose peer is no
-/// member that is known, with where each comes from.
+/// Decides whether a node accepts another connection from `host`. Non-members may hold half of
+/// `connections_max` in total, and an eighth per host.
+///
+/// `connections` is the node's current total. `strangers` yields the host of each accepted
+/// connection whose peer is not a known member.
 pub(super) fn admit(
     connections_max: usize,
     connections: usize,
@@ -39,7 +42,7 @@ pub(super) fn admit(
     strangers: impl Iterator<Item = Option<Host>>,
 ) -> Admission {
     let most_of_host = (connections_max / 8).max(STRANGERS_MIN);
-    // The usual case looks at nothing.
+    // Fast path: with so few connections, no limit can be reached.
     if connections < most_of_host.min(connections_max) {
         return Admission::Free;
     }
@@ -69,7 +72,8 @@ mod tests {
         Some(Host::of(Ipv4Addr::new(10, 0, 0, number).into()))
     }
 
-    /// Connections that come from everywhere at once, until nobody is let in any more.
+    /// Offers connections from `hosts` hosts in rotation until all are refused. Returns the hosts
+    /// of the admitted connections.
     fn let_in(connections_max: usize, hosts: u8, members: usize) -> Vec<Option<Host>> {
         let mut strangers = Vec::new();
         for _ in 0..connections_max {
@@ -98,7 +102,7 @@ mod tests {
             let of_host = strangers.iter().filter(|from| **from == host(number)).count();
             assert!(of_host == 1 || of_host == 2, "all hosts alike: {of_host}");
         }
-        // Who was refused is let in when another one goes.
+        // A refused host is admitted once another connection has closed.
         let fewer = strangers[1..].iter().copied();
         assert_eq!(admit(256, 127, host(200), fewer), Admission::Free);
     }

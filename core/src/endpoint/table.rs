@@ -1,4 +1,4 @@
-//! [`Table`]: every connection of a node, and which one to use for whom.
+//! [`Table`]: all connections of a node, and the choice of one for each peer.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
@@ -16,50 +16,53 @@ use crate::membership::{Destination, Event, Member};
 use crate::rpc::{Hello, PeerHello};
 use crate::time::Instant;
 
-/// The connections of a node, by handle. It is a part of an [`Endpoint`](super::Endpoint); a guest
-/// has one alone, and gives it the events of its [`View`](crate::guest::View).
+/// The connections of a node, by handle. The table is part of an [`Endpoint`](super::Endpoint). A
+/// guest (a caller that is not a member) uses a table alone, with the events of its
+/// [`View`](crate::guest::View).
 ///
-/// A connection is opened when somebody needs it, kept, and used by both ends for calls and gossip.
-/// When two nodes dial each other at once, both keep the connection that the lower id dialled.
-/// After each input, take [`poll_action`](Self::poll_action) until it is empty.
+/// A connection is opened on demand, kept open, and used by both ends for calls and gossip. When
+/// two nodes dial each other at once, both keep the connection that the lower id dialled. After
+/// each input, call [`poll_action`](Self::poll_action) until it returns `None`.
 #[derive(Debug)]
 pub struct Table {
     local: NodeId,
     connections_max: usize,
     next_id: u64,
     entries: BTreeMap<ConnectionId, Entry>,
-    /// The entries by [`Entry::member`].
+    /// An index of the connections by [`Entry::member`].
     by_member: BTreeSet<(NodeId, ConnectionId)>,
-    /// The last one that was dialled to an address, for those who know no id.
+    /// The connection last dialled to each address, for lookups without a node id.
     by_addr: BTreeMap<SocketAddr, ConnectionId>,
-    /// The one that carries a peer's calls. Only [`Table::choose_route`] changes it.
+    /// The connection that carries the calls to each peer. Only [`Table::choose_route`] changes it.
     routes: BTreeMap<NodeId, ConnectionId>,
-    /// The run of each member that membership holds, and where it is.
+    /// The epoch (start time) and address of each live member, according to membership.
     held: BTreeMap<NodeId, (Epoch, SocketAddr)>,
-    /// The addresses of members whose runs a guest has forgotten.
+    /// The addresses of the members whose epochs `forget_runs` has discarded.
     forgotten: BTreeMap<NodeId, SocketAddr>,
-    /// Connections to replaced runs, and runs that are gone, until the view is published.
+    /// Connections to outdated runs (process lifetimes) of members, which `handle_published`
+    /// closes.
     replaced: Vec<ConnectionId>,
     gone: Vec<Gone>,
-    /// The members to which a connection is kept (docs/protocol.md §4.15.1).
+    /// The members to which an idle connection is kept, to detect their crash (docs/protocol.md
+    /// §4.15.1).
     lifelines: BTreeSet<NodeId>,
     backoffs: Backoffs,
     actions: VecDeque<Action>,
     is_closed: bool,
 }
 
-/// A run that has died or left.
+/// A member that has died or left, and whose connections `handle_published` has yet to close.
 #[derive(Debug)]
 struct Gone {
     id: NodeId,
     epoch: Epoch,
     close: Close,
-    /// Whether a later event holds a run of the member again.
+    /// Whether a later event has reported the member as live again.
     is_back: bool,
 }
 
 impl Table {
-    /// An empty table of the node `local`. `seed` decides the jitter of backoffs.
+    /// Creates an empty table for node `local`. `seed` determines the jitter of backoffs.
     pub fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
         Self {
             local,
@@ -80,13 +83,14 @@ impl Table {
         }
     }
 
-    /// The next thing to do, if there is one.
+    /// Returns the next action for the driver, if there is one.
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    /// Returns the connection to `to`, which is dialled if there is none. An answer goes back the
-    /// way the question came (`docs/protocol.md` §4.9.5).
+    /// Returns the connection to `to`, and dials one if there is none. If `to` has an epoch,
+    /// prefers a connection with that epoch, so that a reply reaches the process that asked
+    /// (`docs/protocol.md` §4.9.5).
     ///
     /// # Errors
     /// [`NoConnection`].
@@ -97,9 +101,11 @@ impl Table {
         let is_asker = |it: &&Entry| it.is_usable && to.epoch.is_some() && it.epoch() == to.epoch;
         let asker = to.id.and_then(|id| self.of_member(id).rfind(is_asker)).map(|it| it.id);
         let to = Destination { epoch: None, ..to };
-        // Calls wait for a dial to where the member is, and for no other one.
+        // Calls queue on the new dial only if it goes to the member's known address, or none is
+        // known.
         let home = to.id.filter(|id| self.held.get(id).is_none_or(|held| held.1 == to.addr));
-        // A dial for one member may wait out its backoff, and fails if another one answers.
+        // Do not share a pending dial for a specific member: it may wait for its backoff, and it
+        // fails if another node answers.
         let fits = |it: &&Entry| it.target == Some(to) || to.id.is_none() && it.peer.is_some();
         let dialed = self.by_addr.get(&to.addr).map(|id| &self.entries[id]).filter(fits);
         let dialed = dialed.filter(|it| it.is_usable && home.is_none()).map(|it| it.id);
@@ -109,8 +115,9 @@ impl Table {
         self.add_dial(now, to, home)
     }
 
-    /// Returns a new connection to `to`, because the present one is silent. That one carries the
-    /// calls until the new one has its hello (`docs/protocol.md` §4.3.7).
+    /// Dials a new connection to `to`, because the current one is silent, and returns it. Reuses a
+    /// pending dial or a connection that has just been established. The old connection carries the
+    /// calls until the new one has received its hello (`docs/protocol.md` §4.3.7).
     pub(super) fn redial(
         &mut self,
         now: Instant,
@@ -125,7 +132,8 @@ impl Table {
         pending.map(|it| it.id).map_or_else(|| self.add_dial(now, to, None), Ok)
     }
 
-    /// Dials `to`. The calls to `home` wait for this dial.
+    /// Adds a connection to `to`, queues its `Action::Dial`, and returns its handle. Calls to the
+    /// member `home`, if given, may queue on it during the dial.
     fn add_dial(
         &mut self,
         now: Instant,
@@ -142,26 +150,26 @@ impl Table {
         Ok(id)
     }
 
-    /// Dials `to` unless it is connected, being dialled, or backing off. A dial that waits out its
-    /// backoff would stand in the way of a connection that the member makes.
+    /// Dials `to` unless it is connected, being dialled, or backing off. A dial that waits for its
+    /// backoff would get in the way of a connection that the member opens.
     pub fn dial_if_due(&mut self, now: Instant, to: Destination) {
         if !self.is_backing_off(now, to) {
-            // A call that needs the connection reports why there is none.
+            // Ignore the error. A call that needs the connection will report it.
             _ = self.connect(now, to);
         }
     }
 
-    /// Keeps a connection to each of `wanted`, and to nobody else, from now on. Dials those that
-    /// have none. Returns whether all are connected.
+    /// Sets the members to which a connection stays open even when idle, and dials those without
+    /// one. Returns whether all of `wanted` are connected.
     pub fn keep(&mut self, now: Instant, wanted: &[Destination]) -> bool {
         self.lifelines = wanted.iter().filter_map(|to| to.id).collect();
         wanted.iter().for_each(|&to| self.dial_if_due(now, to));
         wanted.iter().all(|&to| self.reach(now, to) == Reach::Connected)
     }
 
-    /// Takes in a stream that a peer has dialled. If there are too many, an idle stranger gives way
-    /// (`docs/protocol.md` §5.7.8). `idle_since` says when a connection last carried a call or
-    /// gossip, or `None` while it is busy.
+    /// Registers an accepted stream and returns its handle. At the limit, evicts an idle connection
+    /// from a non-member (`docs/protocol.md` §5.7.8). `idle_since` returns when a connection last
+    /// carried a call or gossip, or `None` while it is busy.
     ///
     /// # Errors
     /// [`NoConnection`]: close the stream.
@@ -185,7 +193,8 @@ impl Table {
         if has_room { self.add(None, from) } else { Err(NoConnection::TooMany) }
     }
 
-    /// Closes the stranger's connection that has been idle longest. Returns whether there was one.
+    /// Closes the non-member connection that has been idle longest, if it has been idle for
+    /// `STRANGER_IDLE_MIN`. Returns whether a connection was closed.
     pub fn close_idle_stranger(
         &mut self,
         now: Instant,
@@ -194,12 +203,16 @@ impl Table {
         self.displace(now, |it| idle_since(it.id))
     }
 
-    /// The peer has said who it is, to this node, whose hello is `local` by now. That decides
-    /// nothing about who holds its id: a connection to another run than the one that membership
-    /// holds carries gossip, and no calls of this node (`docs/protocol.md` §4.9.5).
+    /// Records the peer's hello on connection `id`, updates the routes, and closes a duplicate
+    /// connection. `local` is this node's current hello.
+    ///
+    /// A hello does not decide which run (process lifetime) owns a node id. A connection to a run
+    /// other than the one in membership carries gossip, but none of this node's calls
+    /// (`docs/protocol.md` §4.9.5).
     ///
     /// # Errors
-    /// [`WrongPeer`]: the dial has failed. Act on it before anything that waits is written.
+    /// [`WrongPeer`] if a dial reached an unexpected peer. Handle it before any queued data is
+    /// written.
     pub fn handle_hello(
         &mut self,
         now: Instant,
@@ -213,13 +226,15 @@ impl Table {
         (entry.peer, entry.has_worked_at) = (Some(peer.into()), now + WORKED_AFTER);
         entry.greeted_at = Some(now);
         if peer.is_guest && entry.target.is_none_or(|target| target.id.is_none()) {
-            // It calls, and nothing goes to it, whatever its id (docs/protocol.md §5.15.2).
+            // A guest only makes calls. Nothing is routed to it, whatever its id (docs/protocol.md
+            // §5.15.2).
             return Ok(());
         }
         let is_held = self.held.get(&peer.id).is_none_or(|held| entry.leads_to(held));
         let mut outcome = Ok(());
         if let Some(target) = entry.target {
-            // Another node that was given this id may have started in the same millisecond.
+            // Compare the address too: another node with this id may have started in the same
+            // millisecond.
             let is_self = (peer.id, peer.epoch, peer.addr) == (local.id, local.epoch, local.addr);
             let is_wanted = !peer.is_guest && target.id.is_none_or(|id| id == peer.id);
             let may_gossip = is_wanted && !is_self;
@@ -236,7 +251,7 @@ impl Table {
                 return outcome;
             }
         }
-        // Somebody else claims this node's id. Gossip may pass, so that both hear of it.
+        // Another node claims this node's id. Allow gossip, so that both learn of the conflict.
         let is_rival = peer.id == local.id && !local.is_guest;
         entry.is_usable &= !is_rival;
         let before = self.route(peer.id).filter(|&before| before != id);
@@ -250,12 +265,13 @@ impl Table {
         outcome
     }
 
-    /// A call over the connection has succeeded, so it has worked (`docs/protocol.md` §5.9.7).
+    /// Records a successful call on the connection, so that its end causes no dial backoff
+    /// (`docs/protocol.md` §5.9.7).
     pub fn handle_answered(&mut self, id: ConnectionId) {
         self.entries.entry(id).and_modify(|entry| entry.has_worked_at = Instant::ZERO);
     }
 
-    /// The connection takes no new calls, because either side goes away.
+    /// Stops routing new calls over the connection, because one side has sent a go-away.
     pub fn handle_retired(&mut self, id: ConnectionId) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.is_usable = false;
@@ -264,15 +280,17 @@ impl Table {
         }
     }
 
-    /// The connection's unsent calls are about to move. If it has not worked, the next dial backs
-    /// off as if it had ended (`docs/protocol.md` §5.9.7).
+    /// Records that the connection's unsent calls are about to move to another connection. If this
+    /// one does not count as working yet, that counts as an early end for the dial backoff
+    /// (`docs/protocol.md` §5.9.7).
     pub fn handle_moving(&mut self, now: Instant, id: ConnectionId) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.peer.is_some()) {
             judge(entry, now, &mut self.backoffs);
         }
     }
 
-    /// No further call is to wait for this dial: see [`Reach::Slow`].
+    /// Marks the destination of a pending dial as [`Reach::Slow`], because a call has given up
+    /// waiting for it.
     pub fn handle_slow_dial(&mut self, now: Instant, id: ConnectionId) {
         let dialing = self.entries.get(&id).filter(|entry| entry.peer.is_none());
         if let Some(target) = dialing.and_then(|entry| entry.target) {
@@ -280,8 +298,8 @@ impl Table {
         }
     }
 
-    /// The connection has ended, or was never made because of `trouble`. Returns whether it was a
-    /// dial that has failed.
+    /// Removes a connection that has ended, or that failed to open with the error `trouble`, and
+    /// updates the backoff. Returns whether it was a failed dial.
     pub fn handle_closed(
         &mut self,
         now: Instant,
@@ -303,9 +321,9 @@ impl Table {
         has_failed
     }
 
-    /// Follows an event of membership, before anybody can see the view: a call that follows the
-    /// view then goes to the run that it shows. Connections that the event ends stay open until
-    /// [`handle_published`](Self::handle_published).
+    /// Updates the routes for a membership event. Call this before publishing the new member view,
+    /// so that calls based on the view reach the run (process lifetime) that it shows. Connections
+    /// that the event ends stay open until [`handle_published`](Self::handle_published).
     pub fn handle_event(&mut self, event: &Event) {
         if let Event::Joined(member) = event {
             self.backoffs.forget(member.addr);
@@ -318,8 +336,9 @@ impl Table {
         }
     }
 
-    /// Callers can see the view that the events so far have led to. The connections that these
-    /// events end are closed now, so that a call that is made again finds the run that is there.
+    /// Closes the connections that the membership events so far have ended. Call this after
+    /// publishing the new member view, so that a retried call finds the member's current run
+    /// (process lifetime).
     pub fn handle_published(&mut self) {
         let replaced = take(&mut self.replaced).into_iter();
         let open = replaced.filter(|id| self.entries.contains_key(id));
@@ -329,34 +348,36 @@ impl Table {
             if !is_back && self.held.get(&id).is_some_and(|held| held.0 == epoch) {
                 self.held.remove(&id);
             }
-            // An earlier run than this one may have just begun, with a clock that is behind.
+            // Close only this epoch's connections. A new process whose clock is behind may have
+            // just started with an earlier epoch.
             let ended = self.retire_all(id, |it| it.epoch().is_none_or(|own| own == epoch));
             self.actions.extend(ended.into_iter().map(|id| Action::Close(id, close)));
         }
     }
 
-    /// Lets any run of a member answer: a guest that has lost its source knows none.
+    /// Forgets the members' epochs but keeps their addresses, so that calls may reach any run
+    /// (process lifetime) of a member. A guest does this when it loses the source of its view.
     pub fn forget_runs(&mut self) {
         self.forgotten.extend(take(&mut self.held).into_iter().map(|(id, (_, addr))| (id, addr)));
     }
 
-    /// Takes no more connections.
+    /// Refuses all new connections, dialled or accepted, from now on.
     pub fn close(&mut self) {
         self.is_closed = true;
     }
 
-    /// Returns the connection that carries the calls to `peer`. It may still be dialled.
+    /// Returns the connection that carries the calls to `peer`. Its dial may still be pending.
     pub fn route(&self, peer: NodeId) -> Option<ConnectionId> {
         self.routes.get(&peer).copied()
     }
 
-    /// Returns where to dial `peer`, while it is a member.
+    /// Returns the destination at which to dial `peer`, or `None` if it is not a member.
     pub fn destination(&self, peer: NodeId) -> Option<Destination> {
         let addr = self.held.get(&peer).map(|(_, addr)| addr).or(self.forgotten.get(&peer))?;
         Some(Destination::new(*addr, Some(peer)))
     }
 
-    /// Returns whether a call to `to` would have to wait for a dial, and what to expect of it.
+    /// Returns whether `to` is connected, and otherwise how recent dials to it went.
     pub fn reach(&self, now: Instant, to: Destination) -> Reach {
         match to.id.and_then(|id| self.entries[&self.route(id)?].peer) {
             Some(_) => Reach::Connected,
@@ -364,12 +385,13 @@ impl Table {
         }
     }
 
-    /// Whether a dial to `to` would have to wait, because others have failed.
+    /// Returns whether a dial to `to` would be delayed because of earlier failures.
     pub fn is_backing_off(&self, now: Instant, to: Destination) -> bool {
         self.backoffs.get(to).is_some_and(|backoff| backoff.until > now)
     }
 
-    /// Whether the connection has to stay although it is idle: one for each observed member.
+    /// Returns whether the connection must stay open even when idle, because this node uses it to
+    /// detect a member's crash.
     pub fn is_lifeline(&self, id: ConnectionId) -> bool {
         let member = self.entries.get(&id).and_then(|entry| entry.peer.and(entry.member));
         member.is_some_and(|it| self.route(it) == Some(id) && self.lifelines.contains(&it))
@@ -380,7 +402,7 @@ impl Table {
         self.entries.len()
     }
 
-    /// Whether there is no connection.
+    /// Returns whether the table has no connections.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -423,8 +445,8 @@ impl Table {
         self.by_member.range(range).map(|(_, id)| &self.entries[id])
     }
 
-    /// Makes the connection a candidate for the calls to `member`, or to nobody. It never changes
-    /// from one member to another.
+    /// Sets the member whose calls the connection may carry (`None` for no member), and updates
+    /// that member's route. A connection never changes from one member to another.
     fn assign(&mut self, id: ConnectionId, member: Option<NodeId>) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let before = core::mem::replace(&mut entry.member, member);
@@ -437,8 +459,9 @@ impl Table {
         }
     }
 
-    /// Chooses the connection for the calls to `member`: the best one that may lead to the run that
-    /// membership holds, or to any run while it holds none.
+    /// Chooses the best usable connection for calls to `member`, and queues an `Action::Route` if
+    /// the choice changed. If membership knows the member, the connection must match its epoch and
+    /// host.
     fn choose_route(&mut self, member: NodeId) {
         let held = self.held.get(&member);
         let best = self
@@ -455,21 +478,23 @@ impl Table {
         }
     }
 
-    /// Calls go to this run of the member alone from now on.
+    /// Records a live member's epoch and address, and routes calls only to that run (process
+    /// lifetime). Marks connections to replaced runs for closing.
     fn hold(&mut self, &Member { id, epoch, addr, .. }: &Member) {
         self.gone.iter_mut().for_each(|gone| gone.is_back |= gone.id == id);
         let before = self.held.insert(id, (epoch, addr)).map(|held| held.0);
         let replaced = self.retire_all(id, |entry| match entry.epoch() {
-            // The same run as before: connections to others carry gossip.
+            // The epoch is unchanged, so keep connections to other epochs for gossip.
             Some(_) if before == Some(epoch) => false,
             Some(own) => own < epoch || Some(own) == before,
-            // Still being dialled, where the run that has just begun is not.
+            // A pending dial is outdated if the member now has another address.
             None => entry.target.is_some_and(|target| target.addr != addr),
         });
         self.replaced.extend(replaced);
     }
 
-    /// Takes no new calls on those connections to `member` that are over, and returns them.
+    /// Stops routing calls over the connections to `member` for which `is_over` is true, and
+    /// returns their handles.
     fn retire_all(
         &mut self,
         member: NodeId,
@@ -484,7 +509,7 @@ impl Table {
         over
     }
 
-    /// The accepted connections whose peer is no known member (docs/protocol.md §5.7.8).
+    /// Returns the accepted connections whose peer is not a known member (docs/protocol.md §5.7.8).
     fn strangers(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values().filter(|entry| {
             let held = entry.member.and_then(|member| self.held.get(&member));
@@ -492,8 +517,9 @@ impl Table {
         })
     }
 
-    /// Closes and forgets the stranger that has been idle longest, if that is long enough. A peer
-    /// that has not said hello is left to `hello_timeout`.
+    /// Closes and removes the non-member connection that has been idle longest, if that is at least
+    /// `STRANGER_IDLE_MIN`. Returns whether one was closed. Connections without a hello are left to
+    /// `hello_timeout`.
     fn displace(&mut self, now: Instant, idle_since: impl Fn(&Entry) -> Option<Instant>) -> bool {
         let greeted = self.strangers().filter(|entry| entry.peer.is_some());
         let idlest = greeted.filter_map(|entry| Some((idle_since(entry)?, entry.id))).min();
@@ -506,7 +532,8 @@ impl Table {
     }
 }
 
-/// Counts a dialled connection, once, as one that has worked or has ended early.
+/// Records in `backoffs` whether a dialled connection has worked or has ended early. Does nothing
+/// for an accepted connection, or when called again.
 fn judge(entry: &mut Entry, now: Instant, backoffs: &mut Backoffs) {
     let is_first = !core::mem::replace(&mut entry.is_judged, true);
     match entry.target.filter(|_| is_first) {
