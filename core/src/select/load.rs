@@ -1,18 +1,18 @@
-//! How busy a member is, as this node sees it.
+//! Counts this node's outstanding calls to each member.
 
 use alloc::sync::Arc;
 use core::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// Calls to one member that have begun and not ended. Shared by whoever makes calls and
-/// [`PowerOfTwo`](super::PowerOfTwo), and carried from one [`Topology`](super::Topology) to the
-/// next.
+/// The number of this node's outstanding calls to one member. Callers update it, and
+/// [`PowerOfTwo`](super::PowerOfTwo) reads it. It carries over from one
+/// [`Topology`](super::Topology) to the next.
 #[derive(Debug, Default)]
 pub struct Load {
     outstanding: AtomicU32,
 }
 
 impl Load {
-    /// Counts a call until the result is dropped.
+    /// Counts one more outstanding call, until the returned guard is dropped.
     pub fn begin(self: &Arc<Self>) -> Outstanding {
         self.outstanding.fetch_add(1, Relaxed);
         Outstanding(Arc::clone(self))
@@ -24,7 +24,7 @@ impl Load {
     }
 }
 
-/// One outstanding call; ends when dropped, so that it ends once however it ends.
+/// A guard that counts one outstanding call until it is dropped, however the call ends.
 #[derive(Debug)]
 pub struct Outstanding(Arc<Load>);
 

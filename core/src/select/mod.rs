@@ -14,9 +14,9 @@
 //! # Ok::<(), chinwag_core::select::SelectError>(())
 //! ```
 //!
-//! A selector takes `&self` and a borrowed topology, no lock, and no memory for up to
-//! [`PICKS_INLINE`] picks (more need memory only as long as the caller's [`Picks`] is smaller).
-//! Every selector keeps the contract of [`NodeSelector`]; they differ in whom they prefer:
+//! A selector takes `&self` and a borrowed topology, and no lock. It does not allocate for up to
+//! [`PICKS_INLINE`] picks, and beyond that only to grow the caller's [`Picks`]. Every selector
+//! keeps the contract of [`NodeSelector`]. They differ in which members they prefer:
 //!
 //! | selector | prefers |
 //! |---|---|
@@ -26,8 +26,8 @@
 //! | [`PowerOfTwo`] | of two at random, the one with fewer calls outstanding |
 //! | [`Rendezvous`] | for one key always the same members, on every node |
 //!
-//! What is not here: nesting of selectors (their effects on each other are hard to predict),
-//! exclusion of slow members, and caching of answers (which would stop the rotation).
+//! This module deliberately omits nested selectors (their interactions are hard to predict),
+//! exclusion of slow members, and caching of results (which would stop the rotation).
 
 mod load;
 mod nearest;
@@ -50,17 +50,18 @@ pub use topology::{Candidate, Topology};
 use core::fmt;
 use core::ops::Range;
 
-/// How many picks fit without memory of their own: `Three` with room to spare, and a majority of
-/// 16.
+/// The number of picks that fit without a heap allocation. It covers `Three`, and a majority of 16
+/// nodes.
 pub const PICKS_INLINE: usize = 8;
 
-/// How many members, and where. The local node is never selected and counts towards its own
-/// majority.
+/// The number of members to select, and from which data centres. The local node is never selected,
+/// but counts towards majorities.
 ///
-/// With `total` nodes in the cluster and `len` in a data centre, the local node included in both:
+/// Below, `total` is the number of nodes in the cluster and `len` the number in a data centre. Both
+/// include the local node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Consistency {
-    /// Nobody. Never an error.
+    /// No members. This level never fails.
     None,
     /// One other member.
     One,
@@ -92,7 +93,7 @@ impl Consistency {
         Self::All,
     ];
 
-    /// How many members a selection of this level has on `on`: exactly, or it is an error.
+    /// Returns the exact number of members that this level selects from the topology `on`.
     #[inline]
     pub fn required(self, on: &Topology) -> usize {
         match self {
@@ -112,22 +113,22 @@ impl Consistency {
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SelectError {
-    /// There are fewer other members than the level needs. Only `One`, `Two` and `Three` can fail
-    /// so: a majority of what is there is always there. Nothing is selected and nothing
-    /// rotates.
+    /// There are fewer other members than the level needs. Only `One`, `Two` and `Three` can fail,
+    /// because a majority of the live members always exists. Nothing is selected, and the rotation
+    /// does not advance.
     #[error(
         "not enough live members: {required} needed besides this node, {live} there; \
          wait for them with `Node::wait_for`, or ask for fewer"
     )]
     NotEnoughNodes {
-        /// How many other members there are.
+        /// The number of other live members.
         live: usize,
         /// The number of members that the level needs.
         required: usize,
     },
 }
 
-/// As for people: it is what a `main` that returns an error prints.
+/// Writes the `Display` text, because a `main` that returns an error prints it with `Debug`.
 impl fmt::Debug for SelectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -149,7 +150,7 @@ pub trait NodeSelector: Send + Sync {
     -> Result<(), SelectError>;
 }
 
-/// `required` members can be had, or the error that says they cannot.
+/// Returns `required` if the topology has at least that many other members, and an error otherwise.
 #[inline]
 fn feasible(on: &Topology, required: usize) -> Result<usize, SelectError> {
     let live = on.len();
@@ -160,7 +161,8 @@ fn feasible(on: &Topology, required: usize) -> Result<usize, SelectError> {
     }
 }
 
-/// Calls `take` with each range of members that `level` picks from, and how many it picks there.
+/// Calls `take` with each range of member indices that `level` selects from, and the number of
+/// members to select from that range.
 #[inline]
 fn for_each_range(
     on: &Topology,

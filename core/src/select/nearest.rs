@@ -1,9 +1,10 @@
-//! [`Nearest`]: the data centres by their distance.
+//! [`Nearest`]: prefers the data centres with the shortest round trips.
 
 use super::spread::majority;
 use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
 
-/// The members that answer soonest: who should answer, where data centres are far apart.
+/// A selector that prefers the nearest data centres. Use it for fast answers when data centres are
+/// far apart.
 ///
 /// `One`, `Two`, `Three` and `Quorum` take members of the local data centre in turn, then those of
 /// the data centre with the shortest round trip, and so on. The round trip to a data centre is the
@@ -11,8 +12,8 @@ use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
 /// ([`Member::rtt`](crate::membership::Member::rtt)); data centres that have not been measured come
 /// last, by name. The other levels are those of [`Spread`](super::Spread).
 ///
-/// Members of one data centre are not told apart by distance: all of them take turns. Where data
-/// centres are about as far as each other, [`LocalFirst`](super::LocalFirst) spreads calls better.
+/// Members of one data centre are selected in rotation, whatever their round trips. If the other
+/// data centres are about equally far, [`LocalFirst`](super::LocalFirst) spreads calls better.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nearest;
 

@@ -9,9 +9,9 @@ use smallvec::SmallVec;
 use super::PICKS_INLINE;
 use crate::id::NodeId;
 
-/// The selected members, in the selector's order, as a slice of their ids. The caller owns it: a
-/// [`NodeSelector`](super::NodeSelector) clears and fills it, so that it can be used again. Up to
-/// [`PICKS_INLINE`] members need no memory of their own.
+/// The ids of the selected members, in the selector's order. The caller owns the list and can reuse
+/// it: a [`NodeSelector`](super::NodeSelector) clears and fills it. Up to [`PICKS_INLINE`] members
+/// need no heap allocation.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Picks {
     members: SmallVec<[NodeId; PICKS_INLINE]>,
@@ -23,17 +23,17 @@ impl Picks {
         Self::default()
     }
 
-    /// No members, and room for `count` of them.
+    /// Returns an empty list with capacity for `count` members.
     pub fn with_capacity(count: usize) -> Self {
         Self { members: SmallVec::with_capacity(count) }
     }
 
-    /// Makes room for `additional` more members.
+    /// Reserves capacity for `additional` more members.
     pub fn reserve(&mut self, additional: usize) {
         self.members.reserve(additional);
     }
 
-    /// Whether there are so many members that they need memory of their own.
+    /// Returns whether the list has outgrown its inline storage and uses the heap.
     pub fn has_spilled(&self) -> bool {
         self.members.spilled()
     }
@@ -55,7 +55,7 @@ impl Picks {
         self.members.truncate(count);
     }
 
-    /// The members, to be put into another order.
+    /// Returns the members as a mutable slice, for example to reorder them.
     pub fn as_mut_slice(&mut self) -> &mut [NodeId] {
         &mut self.members
     }
@@ -130,7 +130,7 @@ impl<'a> IntoIterator for &'a Picks {
     }
 }
 
-/// The members of [`Picks`], one after the other.
+/// An owning iterator over the members of [`Picks`].
 #[derive(Clone, Debug)]
 pub struct IntoIter {
     members: smallvec::IntoIter<[NodeId; PICKS_INLINE]>,

@@ -1,4 +1,4 @@
-//! [`PowerOfTwo`]: the less busy of two.
+//! [`PowerOfTwo`]: selects the less busy of two random members.
 
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,30 +6,31 @@ use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::{Consistency, NodeSelector, Picks, SelectError, Topology, for_each_range};
 use crate::rng::mix;
 
-/// Of two members drawn at random, the one with fewer calls outstanding ([`Load`](super::Load)):
-/// who should answer.
+/// A selector for load balancing. It draws two members at random, and selects the one with fewer
+/// outstanding calls ([`Load`](super::Load)).
 ///
 /// Two choices bring the longest queue from log n / log log n down to log log n (Mitzenmacher,
 /// 1996), where taking the least busy of all would send every caller to the same member.
 ///
-/// For k members, the members stand in a ring by data centre, which is cut at a random place into k
-/// parts as equal as can be; each part gives the less busy of two. So picks are distinct without a
-/// search, and spread over data centres by their sizes. `LocalQuorum` and `EachQuorum` do the same
-/// within each data centre.
+/// To select k members, it orders all members in a ring by data centre. It cuts the ring into k
+/// nearly equal parts from a random offset, and selects the less busy of two in each part. So picks
+/// are distinct without a search, and spread over the data centres in proportion to their sizes.
+/// `LocalQuorum` and `EachQuorum` do the same within each data centre.
 #[derive(Debug)]
 pub struct PowerOfTwo {
-    /// A SplitMix64 state: a draw is one atomic addition.
+    /// The state of a SplitMix64 generator. Each random draw is one atomic addition.
     state: AtomicU64,
 }
 
 impl PowerOfTwo {
-    /// A selector whose draws follow from `seed` and from the [topology's](Topology::seeded). So
-    /// all nodes may use the same number.
+    /// Creates a selector whose random draws depend on `seed` and on the [topology's
+    /// seed](Topology::seeded), so all nodes may pass the same `seed`.
     pub const fn new(seed: u64) -> Self {
         Self { state: AtomicU64::new(seed) }
     }
 
-    /// Adds `count` of `members`. `count` is at most their number.
+    /// Appends `count` distinct members from the index range `members` to `out`, each the less busy
+    /// of two. `count` must not exceed the length of the range.
     fn take(&self, on: &Topology, members: &Range<usize>, count: usize, out: &mut Picks) {
         if count == 0 {
             return;
@@ -38,8 +39,8 @@ impl PowerOfTwo {
         let cut = if count == 1 { 0 } else { below(self.draw(on), len).0 };
         let member =
             |at: usize| members.start + if at + cut >= len { at + cut - len } else { at + cut };
-        // Part sizes differ by one at most: the first `longer` parts have one more.
-        // Most calls want one, and a division costs as much as the rest of a draw.
+        // Part sizes differ by at most one: the first `longer` parts have one more member. Most
+        // calls select one member, and skip the division, which costs as much as a draw.
         let (size, longer) = if count == 1 { (len, 0) } else { (len / count, len % count) };
         let mut start = 0;
         for part in 0..count {
@@ -50,8 +51,9 @@ impl PowerOfTwo {
         }
     }
 
-    /// The less busy of two distinct places of `start..start + size`; of equals the first drawn.
-    /// `size` is at least 2.
+    /// Draws two distinct positions in `start..start + size`, and returns the one whose member has
+    /// fewer outstanding calls, or the first on a tie. `member` maps a position to a member index.
+    /// `size` must be at least 2.
     fn better(
         &self,
         on: &Topology,
@@ -60,7 +62,7 @@ impl PowerOfTwo {
         member: impl Fn(usize) -> usize,
     ) -> usize {
         let (first, rest) = below(self.draw(on), size);
-        // The second is drawn from the others, by its distance from the first.
+        // Draw the second as an offset from the first, so that the two differ.
         let second = first + 1 + below(rest, size - 1).0;
         let second = if second >= size { second - size } else { second };
         let (first, second) = (start + first, start + second);
@@ -89,8 +91,8 @@ impl NodeSelector for PowerOfTwo {
     }
 }
 
-/// A number in `0..bound` from the random `bits`, and the bits it left over for another (Lemire's
-/// multiply-shift). `bound` is at most 2^32.
+/// Maps the random `bits` to a number in `0..bound` (Lemire's multiply-shift). Also returns the
+/// leftover bits, for a second draw. `bound` must be at most 2^32.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the high half of the product is below `bound`, the low half is the rest"

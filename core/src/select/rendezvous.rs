@@ -1,4 +1,4 @@
-//! [`Rendezvous`]: for one key the same members, wherever it is asked.
+//! [`Rendezvous`]: selects the same members for a key on every node.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -11,38 +11,38 @@ use super::{
 use crate::id::{NodeId, fnv1a};
 use crate::rng::mix;
 
-/// Rendezvous hashing (Thaler and Ravishankar, 1998): a key ranks all nodes, and the first in rank
-/// are selected.
+/// A selector that uses rendezvous hashing (Thaler and Ravishankar, 1998): a key ranks all nodes,
+/// and the highest-ranked ones are selected.
 ///
-/// Every node with the same members ranks them alike, in every version. A node that leaves moves
-/// only the keys it was selected for; one that joins takes only the keys it is now selected for.
-/// Data centres count only for `LocalQuorum` and `EachQuorum`, which rank the members of each.
+/// All nodes with the same members compute the same ranking, in every version. When a node leaves
+/// or joins, only the keys for which it is selected move. Data centres matter only for
+/// `LocalQuorum` and `EachQuorum`, which rank the members of each separately.
 ///
-/// [`NodeSelector::select`] never selects the local node, so a node that is itself high in rank
-/// gets the next one instead. Who holds a key, the local node included and the same everywhere, is
-/// [`Rendezvous::owners`].
+/// [`NodeSelector::select`] never selects the local node, and takes the next in rank instead.
+/// [`Rendezvous::owners`] includes the local node, so its result is the same on every node.
 ///
-/// Costs a hash per member, about 2 ns each, whatever the level: the one selector whose price grows
-/// with the cluster.
+/// A selection costs one hash (about 2 ns) per member, whatever the level. This is the only
+/// selector whose cost grows with the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rendezvous {
-    /// The key's hash, finalised.
+    /// The key's hash, after `mix`.
     key: u64,
 }
 
 impl Rendezvous {
-    /// The selector for the key `key`.
+    /// Creates the selector for `key`.
     pub const fn new(key: &[u8]) -> Self {
         Self::from_hash(fnv1a(key))
     }
 
-    /// The selector for a key that is a number or is hashed already; all nodes must hash alike.
+    /// Creates the selector for a key that is a number or is already hashed. All nodes must use the
+    /// same hash function.
     pub const fn from_hash(hash: u64) -> Self {
         Self { key: mix(hash) }
     }
 
-    /// Clears `out` and fills it with the first `count` nodes in rank, the local one included: on
-    /// every node with the same members the same.
+    /// Clears `out` and fills it with the `count` highest-ranked nodes, which may include the local
+    /// one. The result is the same on every node with the same members.
     ///
     /// # Errors
     /// [`SelectError::NotEnoughNodes`] if there are fewer nodes; `live` then includes the local
@@ -55,9 +55,9 @@ impl Rendezvous {
         Ok(())
     }
 
-    /// [`Rendezvous::owners`] in as many data centres as possible. Each data centre gives its first
-    /// node in rank before any gives its second, and so on. The first owner is that of `owners`,
-    /// and a larger `count` only appends owners.
+    /// Selects owners as [`Rendezvous::owners`] does, but spreads them over as many data centres as
+    /// possible. Every data centre's highest-ranked node comes before any second-ranked one, and so
+    /// on. The first owner is that of `owners`, and a larger `count` only appends owners.
     ///
     /// # Errors
     /// As [`Rendezvous::owners`].
@@ -82,13 +82,13 @@ impl Rendezvous {
         Ok(())
     }
 
-    /// The rank of a node: greater comes first. For one key `mix` is a bijection, so no two ids
-    /// tie.
+    /// Returns the score of node `id` for this key. A greater score ranks first. No two ids tie,
+    /// because `mix` is a bijection.
     const fn score(&self, id: NodeId) -> u64 {
         mix(id.get() ^ self.key)
     }
 
-    /// Adds the first `count` of `nodes`, in rank.
+    /// Appends the `count` highest-scoring `nodes` to `out`, highest first.
     fn first(&self, nodes: impl Iterator<Item = NodeId>, count: usize, out: &mut Picks) {
         let scored = nodes.map(|id| (self.score(id), id));
         if count == 0 {
@@ -96,7 +96,7 @@ impl Rendezvous {
         }
         if count <= PICKS_INLINE {
             let mut best: SmallVec<[(u64, NodeId); PICKS_INLINE]> = SmallVec::new();
-            let mut floor = 0; // what a node must beat once `best` is full
+            let mut floor = 0; // the score to beat once `best` is full
             for node in scored {
                 if best.len() == count {
                     if node.0 <= floor {

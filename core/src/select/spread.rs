@@ -1,9 +1,9 @@
-//! [`Spread`], the default, and [`LocalFirst`]: all members in turn.
+//! [`Spread`], the default selector, and [`LocalFirst`]. Both rotate through the members.
 
 use super::topology::Pool;
 use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
 
-/// The data-centre aware default: who should hold it.
+/// The default selector, which spreads its picks over data centres. Use it to place copies of data.
 ///
 /// - `One`, `Two`, `Three`: other data centres first, one member of each; then more of them,
 ///   evenly; members of the local data centre only when the others have no more. Data centres take
@@ -11,13 +11,12 @@ use super::{Consistency, NodeSelector, Picks, SelectError, Topology, feasible};
 /// - `Quorum`: over all data centres, the local one included, one member of each per round.
 /// - `LocalQuorum`, `EachQuorum`: members of each data centre in turn.
 ///
-/// In sequence, members of one data centre are selected equally often to within one, whatever the
-/// mix of levels.
+/// Over a sequence of selections, the members of one data centre are selected equally often, to
+/// within one, whatever the mix of levels.
 ///
-/// The levels mean what they mean in datacake, and the answers of its tests are answers of this
-/// selector, but for one: for three of "2 others here, 2 in one other data centre", datacake's test
-/// expects two local members and one remote. Here the other data centre comes first strictly, so it
-/// is two remote and one local.
+/// The levels have the same meaning as in datacake, and this selector passes its tests except one.
+/// That test selects three from two local and two remote members, and expects two local ones. This
+/// selector strictly prefers other data centres, so it selects two remote members and one local.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Spread;
 
@@ -40,11 +39,11 @@ impl NodeSelector for Spread {
     }
 }
 
-/// The nearest members: who should answer.
+/// A selector that prefers the local data centre. Use it for fast answers.
 ///
-/// `One`, `Two`, `Three` and `Quorum` take members of the local data centre in turn, and only what
-/// that does not have from the other data centres, as [`Spread`] does. The other levels are those
-/// of `Spread`.
+/// `One`, `Two`, `Three` and `Quorum` rotate through the members of the local data centre. If those
+/// are too few, the rest come from the other data centres, as with [`Spread`]. The other levels
+/// behave as in `Spread`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalFirst;
 
@@ -70,11 +69,12 @@ impl NodeSelector for LocalFirst {
     }
 }
 
-/// `required` members, those of other data centres first. There are that many.
+/// Appends `required` members to `out`, preferring those outside the local data centre. The
+/// topology must have that many members.
 #[inline]
 fn others_first(on: &Topology, required: usize, out: &mut Picks) {
     if required < on.zones().len() {
-        // As many other data centres as members wanted: each has at least one.
+        // There are enough other data centres, none of them empty, to take one member from each.
         on.take_one_each(required, out);
     } else {
         let there = required.min(on.others_len());
@@ -83,7 +83,8 @@ fn others_first(on: &Topology, required: usize, out: &mut Picks) {
     }
 }
 
-/// The levels that are always feasible, being a share of what is there.
+/// Appends the members for a quorum level or `All` to `out`, in rotation. These levels cannot fail,
+/// because they need only a share of the live members. Appends nothing for other levels.
 pub(super) fn majority(on: &Topology, level: Consistency, out: &mut Picks) {
     out.reserve(level.required(on));
     let take_quorum = |zone, out: &mut Picks| on.take(zone, on.zone_quorum(zone), out);

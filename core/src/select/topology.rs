@@ -1,4 +1,4 @@
-//! [`Topology`]: the other members by data centre, and whose turn it is.
+//! [`Topology`]: the other members by data centre, and the cursors that rotate through them.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -15,29 +15,30 @@ use crate::rng::mix;
 /// The live members other than the local node, grouped by data centre: an immutable snapshot to
 /// select from.
 ///
-/// Immutable but for the cursors that say whose turn it is. They are here and not in the selectors,
-/// so all selections of a node rotate together, and [`Topology::next`] carries them on, so a change
-/// of membership does not send everybody back to the first member. Cursors are 32-bit counts; where
-/// one wraps, once in 2^32 picks, a turn may be skipped.
+/// Only the round-robin cursors change. They are stored here and not in the selectors, so all
+/// selections of a node rotate together. [`Topology::next`] carries them over, so a change of
+/// membership does not restart the rotation at the first member. When a 32-bit cursor wraps, once
+/// in 2^32 picks, a turn may be skipped.
 #[derive(Debug)]
 pub struct Topology {
     version: u64,
     local: NodeId,
-    /// Whether the local node is one of those that the topology is about.
+    /// Whether the local node counts towards majorities and can own keys.
     has_local: bool,
-    /// Sorted by data centre and then by id.
+    /// The other members, sorted by data centre and then by id.
     members: Box<[Entry]>,
-    /// Sorted by name. The local one is always there, maybe empty; the others never are.
+    /// The data centres, sorted by name. The local one is always present, and only it can be empty.
     zones: Box<[Zone]>,
     local_zone: usize,
-    /// The other data centres, the nearest first: indices of `zones`.
+    /// The indices in `zones` of the other data centres, nearest first.
     by_distance: Box<[u32]>,
-    /// `(id, index into members)`, sorted by id.
+    /// An index of the members: `(id, index into members)`, sorted by id.
     by_id: Box<[(NodeId, usize)]>,
-    /// Whose turn it is among the other data centres, and among all of them (for `Quorum`).
+    /// The round-robin cursor over the other data centres. `turn_all` is the cursor over all data
+    /// centres, for `Quorum`.
     turn_others: AtomicU32,
     turn_all: AtomicU32,
-    /// Decides where new cursors begin. Without one they begin at 0.
+    /// The seed for the start positions of new cursors. With `None` they start at 0.
     seed: Option<u64>,
 }
 
@@ -48,15 +49,15 @@ struct Entry {
     load: Arc<Load>,
 }
 
-/// What a topology has to know about a member. Made of a [`Member`], or of an id and the name of a
-/// data centre.
+/// The facts that a topology needs about a member. It is converted from a [`Member`], or from an id
+/// and the name of a data centre.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     /// The id of the member.
     pub id: NodeId,
-    /// Its data centre; empty if it names none.
+    /// The name of the member's data centre, or empty if it has none.
     pub data_center: &'a str,
-    /// The round trip to it, if it is known.
+    /// The round-trip time to the member, if known.
     pub rtt: Option<Duration>,
 }
 
@@ -72,31 +73,31 @@ impl<'a> From<&'a Member> for Candidate<'a> {
     }
 }
 
-/// One data centre: a range of `members`.
+/// One data centre: its range in `Topology::members`, and the round-robin cursor over that range.
 #[derive(Debug)]
 struct Zone {
     start: u32,
     len: u32,
     cursor: AtomicU32,
     name: Arc<str>,
-    /// The median round trip to its members, of those that are known.
+    /// The median of the known round-trip times to the data centre's members.
     rtt: Option<Duration>,
 }
 
-/// Which data centres a selection draws from.
+/// The data centres that a selection draws from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pool {
-    /// All but the local one.
+    /// All data centres except the local one.
     Others,
-    /// All.
+    /// All data centres.
     Everywhere,
 }
 
 impl Topology {
-    /// The topology of a node `local` in the data centre `local_dc` that knows `members`.
+    /// Builds the topology of node `local`, in the data centre `local_dc`, from `members`.
     ///
-    /// `members` may come in any order. The local node among them is passed over; of an id that
-    /// comes twice the first counts. `version` is the caller's; nothing here reads it.
+    /// `members` may come in any order. The local node is skipped, and only the first of duplicate
+    /// ids counts. `version` is only stored for the caller.
     pub fn new<'a>(
         version: u64,
         local: NodeId,
@@ -106,8 +107,8 @@ impl Topology {
         Self::build((None, None), version, (local, true), local_dc, members)
     }
 
-    /// The topology that follows `self`: cursors and loads of the data centres and members that
-    /// stay are carried on, what has left is forgotten.
+    /// Builds the successor of this topology for a new member list. The cursors and loads of
+    /// remaining data centres and members carry over.
     pub fn next<'a>(
         &self,
         version: u64,
@@ -118,16 +119,16 @@ impl Topology {
         Self::build((Some(self), self.seed), version, (local, self.has_local), local_dc, members)
     }
 
-    /// This topology without the local node, and so are those that follow it: for a guest, which
-    /// calls members and is none.
+    /// Excludes the local node from majorities and key ownership, here and in all successors. This
+    /// is for a guest, which calls members without being one.
     #[must_use]
     pub fn without_local(self) -> Self {
         Self { has_local: false, ..self }
     }
 
-    /// Moves the cursors to places that follow from `seed`, also in the topologies and parts that
-    /// follow this one. Nodes with different seeds then spread their first selections over all
-    /// members, instead of all choosing the same one.
+    /// Derives the cursors' start positions from `seed`, here and in all successors and parts.
+    /// Nodes with different seeds then spread their first selections over all members, instead of
+    /// all choosing the same one.
     #[must_use]
     pub fn seeded(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
@@ -139,9 +140,11 @@ impl Topology {
         self
     }
 
-    /// The part of this topology whose nodes satisfy `is_in`. It is asked about the local node too:
-    /// one that is not in has no share in a majority, and owns no key. Loads are those of this
-    /// topology; whose turn it is goes on from `before`, the part of an earlier topology.
+    /// Returns the topology of only the nodes for which `is_in` is true. If it is false for the
+    /// local node, that node does not count towards majorities and owns no key.
+    ///
+    /// Loads are shared with this topology. Cursors continue from `before`, the same part of an
+    /// earlier topology.
     #[must_use]
     pub fn part(&self, before: Option<&Self>, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let has_local = self.has_local && is_in(self.local);
@@ -188,7 +191,7 @@ impl Topology {
         let local_zone = match zones.binary_search_by(|zone| (*zone.name).cmp(local_dc)) {
             Ok(at) => at,
             Err(at) => {
-                // Where an empty range begins does not matter.
+                // The range is empty, so its start does not matter.
                 zones.insert(at, Zone::new(before, seed, local_dc, 0, &[]));
                 at
             }
@@ -198,7 +201,7 @@ impl Topology {
         by_id.sort_unstable();
         let mut by_distance: Vec<u32> = (0..u32_of(zones.len())).collect();
         by_distance.retain(|zone| *zone as usize != local_zone);
-        // Stable: by name where nothing is known, after all that is known.
+        // The sort is stable, so data centres without a round-trip time come last, by name.
         by_distance.sort_by_key(|zone| zones[*zone as usize].rtt.unwrap_or(Duration::MAX));
         let entry = |of: Candidate<'_>| Entry { id: of.id, rtt: of.rtt, load: load(of.id) };
         let turn = |name, of: fn(&Self) -> &AtomicU32| {
@@ -219,39 +222,39 @@ impl Topology {
         }
     }
 
-    /// The version it was made with.
+    /// Returns the version that the topology was built with.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// The local node, which is never selected.
+    /// Returns the id of the local node, which is never selected.
     pub fn local(&self) -> NodeId {
         self.local
     }
 
-    /// Whether the local node counts towards majorities and owns keys: always, but for a
-    /// guest, and in a [`part`](Self::part) that it is not in.
+    /// Returns whether the local node counts towards majorities and owns keys. That is false only
+    /// for a guest, and in a [`part`](Self::part) that excludes the node.
     pub fn has_local(&self) -> bool {
         self.has_local
     }
 
-    /// How many other members there are.
+    /// Returns the number of members other than the local node.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether the local node is alone.
+    /// Returns whether there are no members other than the local node.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// The other members, by data centre and then by id.
+    /// Returns the ids of the other members, ordered by data centre and then by id.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = NodeId> {
         self.members.iter().map(|member| member.id)
     }
 
-    /// The data centres in the order of their names, each with its members other than the local
-    /// node. The local data centre is among them even if it is empty.
+    /// Returns the data centres, ordered by name, each with its members other than the local node.
+    /// The local data centre is included even if it is empty.
     pub fn data_centers(
         &self,
     ) -> impl ExactSizeIterator<Item = (&str, impl ExactSizeIterator<Item = NodeId>)> {
@@ -260,23 +263,23 @@ impl Topology {
             .map(|zone| (&*zone.name, self.members[zone.range()].iter().map(|member| member.id)))
     }
 
-    /// The local node's data centre.
+    /// Returns the name of the local node's data centre.
     pub fn local_data_center(&self) -> &str {
         &self.zones[self.local_zone].name
     }
 
-    /// The data centre of another member, or `None` if there is no such member.
+    /// Returns the data centre of another member, or `None` if there is no such member.
     pub fn data_center(&self, id: NodeId) -> Option<&str> {
         let at = self.index(id)?;
         self.zones.iter().find(|zone| zone.range().contains(&at)).map(|zone| &*zone.name)
     }
 
-    /// The round trip to another member, if probes have measured it.
+    /// Returns the round-trip time to another member, if probes have measured it.
     pub fn rtt(&self, id: NodeId) -> Option<Duration> {
         self.members[self.index(id)?].rtt
     }
 
-    /// The median round trip to the members of a data centre, of those that are measured.
+    /// Returns the median of the measured round-trip times to the members of data centre `name`.
     pub fn data_center_rtt(&self, name: &str) -> Option<Duration> {
         self.zone_named(name)?.rtt
     }
@@ -285,7 +288,8 @@ impl Topology {
         self.zones.get(self.zones.binary_search_by(|zone| (*zone.name).cmp(name)).ok()?)
     }
 
-    /// Where calls to another member are counted, or `None` if there is no such member.
+    /// Returns the counter of outstanding calls to member `id`, or `None` if there is no such
+    /// member.
     pub fn load(&self, id: NodeId) -> Option<&Arc<Load>> {
         self.index(id).map(|at| &self.members[at].load)
     }
@@ -295,7 +299,7 @@ impl Topology {
         Some(self.by_id[found].1)
     }
 
-    // What selectors are made of. Zones and members go by index.
+    // Building blocks for selectors. Zones (data centres) and members are identified by index.
 
     pub(super) fn seed(&self) -> u64 {
         self.seed.unwrap_or(0)
@@ -317,23 +321,24 @@ impl Topology {
         self.local_zone
     }
 
-    /// The members of a zone.
+    /// Returns the range of member indices of the data centre `zone`.
     pub(super) fn zone(&self, zone: usize) -> Range<usize> {
         self.zones[zone].range()
     }
 
-    /// The other data centres, the nearest first.
+    /// Returns the indices of the other data centres, nearest first.
     pub(super) fn by_distance(&self) -> impl Iterator<Item = usize> {
         self.by_distance.iter().map(|zone| *zone as usize)
     }
 
-    /// How many others make a majority of the cluster: half of `others + 1`, rounded down, as the
-    /// local node counts.
+    /// Returns the number of other members needed for a majority of the cluster. The local node
+    /// counts towards the majority if `has_local` is set.
     pub(super) fn quorum(&self) -> usize {
         self.majority(self.members.len())
     }
 
-    /// How many of `others` make a majority with the local node, or without it where it is not in.
+    /// Returns how many of `others` members are needed for a majority. The local node counts as one
+    /// more member and one vote if `has_local` is set.
     fn majority(&self, others: usize) -> usize {
         match others {
             0 => 0,
@@ -342,19 +347,21 @@ impl Topology {
         }
     }
 
-    /// How many others make a majority of one data centre. The local node counts in its own.
+    /// Returns the number of other members needed for a majority of the data centre `zone`. The
+    /// local node counts towards the majority of its own data centre.
     pub(super) fn zone_quorum(&self, zone: usize) -> usize {
         let others = self.zones[zone].range().len();
         if zone == self.local_zone { self.majority(others) } else { others / 2 + 1 }
     }
 
-    /// How many members are outside the local data centre.
+    /// Returns the number of members outside the local data centre.
     #[inline]
     pub(super) fn others_len(&self) -> usize {
         self.members.len() - self.zones[self.local_zone].len as usize
     }
 
-    /// Adds the `count` members of `zone` whose turn it is. `count` is at most its length.
+    /// Appends the next `count` members of the data centre `zone` to `out`, in round-robin order.
+    /// `count` must not exceed the size of the data centre.
     #[inline]
     pub(super) fn take(&self, zone: usize, count: usize, out: &mut Picks) {
         let zone = &self.zones[zone];
@@ -371,8 +378,8 @@ impl Topology {
         out.extend(from.iter().chain(before).take(count).map(|member| member.id));
     }
 
-    /// Adds one member of each of `count` other data centres, whose turn it is. `count` is at least
-    /// 1 and at most their number.
+    /// Appends one member from each of the next `count` other data centres to `out`, in round-robin
+    /// order. `count` must be between 1 and the number of other data centres.
     #[inline]
     pub(super) fn take_one_each(&self, count: usize, out: &mut Picks) {
         let others = u32_of(self.zones.len() - 1);
@@ -384,23 +391,23 @@ impl Topology {
         }
     }
 
-    /// Adds `count` members of `pool`, spread over its data centres as evenly as their sizes allow:
-    /// as if each gave one in turn until it has no more. `count` is at most the size of the
-    /// pool.
+    /// Appends `count` members of `pool` to `out`, spread over its data centres as evenly as their
+    /// sizes allow. `count` must not exceed the number of members in the pool.
     pub(super) fn take_evenly(&self, pool: Pool, count: usize, out: &mut Picks) {
         if count == 0 {
             return;
         }
         let count = u32_of(count);
         let lens = || self.pool(pool).map(|zone| self.zones[zone].len);
-        // The most rounds in which every data centre that still has a member gives one, by halving.
+        // In one round, every data centre with members left gives one. Find the number of full
+        // rounds that fit in `count` by binary search.
         let given = |rounds: u32| lens().map(|len| u64::from(len.min(rounds))).sum::<u64>();
         let (mut rounds, mut over) = (0, count.saturating_add(1));
         while over - rounds > 1 {
             let middle = rounds + (over - rounds) / 2;
             if given(middle) <= u64::from(count) { rounds = middle } else { over = middle }
         }
-        // What is left is less than a round: one more from some of those that have more.
+        // Less than a round remains. Take it in rotation from data centres with members left.
         let left = count - u32::try_from(given(rounds)).unwrap_or(count);
         let eligible = u32_of(lens().filter(|len| *len > rounds).count());
         let turn = if pool == Pool::Others { &self.turn_others } else { &self.turn_all };
@@ -453,19 +460,21 @@ impl Zone {
     }
 }
 
-/// Names of the cursors that choose among data centres. They are no UTF-8, unlike a zone's name.
+/// The names that seed the two cursors over data centres. They are invalid UTF-8, so they cannot
+/// equal the name of a data centre.
 const TURN_OTHERS: &[u8] = b"\xfe";
 const TURN_ALL: &[u8] = b"\xff";
 
-/// Returns where the cursor `name` begins. Each cursor has its own draw: with one for all, the
-/// choice of a data centre would decide the choice of its member. The result has 24 bits, so a
-/// cursor is far from wrapping.
+/// Returns the start position of the cursor `name`, or 0 without a seed. Each cursor gets its own
+/// random value, or the choice of a data centre would determine the choice of its member. The
+/// result has 24 bits, so the cursor is far from wrapping.
 fn first_turn(seed: Option<u64>, name: &[u8]) -> u32 {
     let draw = |seed| name.iter().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(*byte)));
     seed.map_or(0, |seed| (draw(seed) >> 40) as u32)
 }
 
-/// Counts of members and data centres fit: `build` takes at most `u32::MAX` members.
+/// Converts a count of members or data centres to `u32`. It always fits, because `build` takes at
+/// most `u32::MAX` members.
 #[inline]
 fn u32_of(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
