@@ -1,4 +1,4 @@
-//! Membership's messages: a header that says who speaks, then messages one after another
+//! The payloads of membership: a header that identifies the sender, followed by messages
 //! (`docs/protocol.md` §2.3, §2.4).
 //!
 //! The same payload travels as a UDP datagram and as the body of a gossip frame on a stream.
@@ -13,24 +13,25 @@ use crate::rng::mix;
 use crate::wire::update::{Update, decode_epoch};
 use crate::wire::{Reader, VERSION_MAX, VERSION_MIN, put};
 
-/// Bytes of the header.
+/// The length of a payload's header, in bytes.
 pub const HEADER_LEN: usize = 31;
-/// Where the stamp of a header stands.
+/// The byte range of the sender's timestamp within the header.
 pub const STAMP_AT: Range<usize> = HEADER_LEN - 8..HEADER_LEN;
-/// Buckets of the table digest (§4.7).
+/// The number of buckets in the digest (hash summary) of a member table (§4.7).
 pub(crate) const BUCKETS: usize = 64;
-/// Bytes before a message's body, at most: its kind, and a length below 2 MiB.
+/// The maximum number of bytes before a message's body: its kind, and a length below 2 MiB.
 pub(crate) const MESSAGE_HEADER_LEN_MAX: usize = 4;
-/// Bytes of a ping with nothing beside it.
+/// The length in bytes of a payload that contains only a ping.
 pub(crate) const PING_LEN: usize = HEADER_LEN + 2 + 4 + MARK_LEN;
-/// Bytes of an ack with nothing beside it, at most.
+/// The maximum length in bytes of a payload that contains only an ack.
 pub(crate) const ACK_LEN_MAX: usize = HEADER_LEN + 2 + 4 + 5;
-/// Bytes of a nack, or of an ack about another run, with nothing beside it.
+/// The length in bytes of a payload that contains only a nack or a relayed ack (`AckFor`).
 pub(crate) const NACK_LEN: usize = HEADER_LEN + 2 + 4 + RUN_LEN;
 
 const _: () = assert!(ACK_LEN_MAX <= PING_LEN, "an answer is no longer than its question (§4.6)");
 
-/// Who speaks, in which cluster, at what time.
+/// The header of a payload: the protocol version, the cluster's hash, and the sender's identity and
+/// timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) version: u8,
@@ -40,7 +41,7 @@ pub(crate) struct Header {
     pub(crate) stamp: Timestamp,
 }
 
-/// Why a header was not read.
+/// The reason why a header could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeaderError {
     Malformed,
@@ -75,32 +76,33 @@ impl Header {
     }
 }
 
-/// Whether release f4f2c7d wrote this payload for the cluster of `fence`. That release also calls
-/// its format version 1, and has a zero byte before the fence.
+/// Returns whether `payload` has the incompatible format of release f4f2c7d, for the cluster of
+/// `fence`. That release also calls its format version 1, but has a zero byte before the fence.
 pub(crate) fn is_too_old(payload: &[u8], fence: Fence) -> bool {
     let mut reader = Reader::new(payload);
     reader.array() == Some([1, 0]) && reader.u64() == Some(fence.get())
 }
 
-/// Bytes of a [`Run`] in a message.
+/// The encoded length of a [`Run`], in bytes.
 pub(crate) const RUN_LEN: usize = 14;
 
-/// One run of one node, as a message names it.
+/// The identity of one run (process lifetime) of a node: its id and its start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) id: NodeId,
     pub(crate) epoch: Epoch,
 }
 
-/// Bytes of a [`Mark`] in a message.
+/// The encoded length of a [`Mark`], in bytes.
 const MARK_LEN: usize = 6;
 
-/// What a ping says of the run that it is for: enough for that run to know itself (§2.4).
+/// A six-byte abbreviation of a node's id and epoch. A ping carries it so that the receiver can
+/// check that it is the intended target (§2.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// The first bytes of the mixed id.
+    /// The low four bytes of the node id after `mix`.
     pub(crate) id: [u8; 4],
-    /// The first bytes of the epoch.
+    /// The low two bytes of the epoch.
     pub(crate) epoch: [u8; 2],
 }
 
@@ -112,7 +114,7 @@ impl From<Run> for Mark {
     }
 }
 
-/// A message, with its payloads borrowed from the datagram.
+/// A decoded membership message. Its byte slices borrow from the datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Message<'a> {
     Ping { seq: u32, target: Mark },
@@ -133,19 +135,19 @@ pub(crate) enum Message<'a> {
     Finer(&'a [u8]),
 }
 
-/// What a member knows of another one whose host is said to refuse connections (§4.15.3).
+/// One member's verdict on another member whose host reportedly refuses connections (§4.15.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Vote {
-    /// Its process has ended.
+    /// The subject's process has ended.
     Dead,
-    /// It has been heard from since, or something listens at its address.
+    /// The voter has since heard from the subject, or something listens at the subject's address.
     Alive,
-    /// Nothing has been heard from it, and that is all.
+    /// The voter has not heard from the subject, and has no other evidence.
     Unknown,
 }
 
 impl Vote {
-    /// What a later version may say besides is nothing that this one knows.
+    /// Decodes a vote. Codes from later versions become `Unknown`.
     pub(crate) const fn from_code(code: u8) -> Self {
         match code {
             0 => Self::Dead,
@@ -155,27 +157,28 @@ impl Vote {
     }
 }
 
-/// A table digest as it stands in a message.
+/// A hash summary of a member table, which two nodes compare to find differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Digest<'a> {
-    /// One integer for each bucket.
+    /// One little-endian hash for each bucket of the table.
     Buckets(&'a [[u8; 8]; BUCKETS]),
-    /// The XOR of those integers (§4.7.3).
+    /// The XOR of all bucket hashes (§4.7.3).
     Short(u64),
 }
 
 impl<'a> Digest<'a> {
-    /// The digest in these bytes, if they are [`BUCKETS`] integers.
+    /// Borrows `bytes` as a digest. Returns `None` unless they hold [`BUCKETS`] 8-byte hashes.
     pub(crate) fn of_bytes(bytes: &'a [u8]) -> Option<Self> {
         bytes.as_chunks().0.try_into().ok().map(Self::Buckets)
     }
 
-    /// Returns the short digest of a table with these buckets.
+    /// Returns the short digest of a table: the XOR of its bucket hashes.
     pub(crate) fn short(buckets: &[u64; BUCKETS]) -> Self {
         Self::Short(buckets.iter().fold(0, |all, bucket| all ^ bucket))
     }
 
-    /// The buckets in which this digest and `own` may differ, one bit each.
+    /// Returns a bit mask of the buckets in which this digest and `own` may differ. A short digest
+    /// that differs sets all bits.
     pub(crate) fn differing(self, own: &[u64; BUCKETS]) -> u64 {
         match self {
             Self::Short(_) if self == Self::short(own) => 0,
@@ -212,22 +215,23 @@ mod kind {
 
 const IS_REPLY: u8 = 1;
 const IS_LAST: u8 = 2;
-/// Of a Conflict: the rival is silent, and its end is waited for.
+/// The flag of a `Conflict` message that says that the rival (another process with the same id) is
+/// silent, so the receiver should wait for it to be declared dead.
 const IS_AWAITED: u8 = 1;
 const IS_JOINING: u8 = 1;
 
-/// What the next message of a payload is.
+/// The result of reading the next message of a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next<'a> {
     Message(Message<'a>),
-    /// A kind of a later version; it has been skipped.
+    /// A message of a kind from a later version, which has been skipped.
     UnknownKind,
     /// The rest of the payload cannot be read.
     Malformed,
     End,
 }
 
-/// Takes the next message off `reader`.
+/// Decodes the next message and advances `reader` past it.
 #[inline]
 pub(crate) fn next<'a>(reader: &mut Reader<'a>) -> Next<'a> {
     if reader.is_empty() {
@@ -240,7 +244,8 @@ pub(crate) fn next<'a>(reader: &mut Reader<'a>) -> Next<'a> {
     decode(kind, &mut Reader::new(body)).map_or(Next::Malformed, Next::Message)
 }
 
-/// Whom the updates at the front are about. Nothing else of them is read, and nothing is checked.
+/// Returns the member ids of the consecutive updates at the front of `reader`, without decoding or
+/// validating the rest of each update.
 pub(crate) fn update_ids(mut reader: Reader<'_>) -> impl Iterator<Item = NodeId> {
     core::iter::from_fn(move || match split(&mut reader)? {
         (kind::UPDATE, [_flags, rest @ ..]) => Reader::new(rest).u64().map(NodeId::new),
@@ -248,8 +253,9 @@ pub(crate) fn update_ids(mut reader: Reader<'_>) -> impl Iterator<Item = NodeId>
     })
 }
 
-/// Takes the next message if it is a sound update; otherwise takes nothing. Updates are nearly all
-/// that is received, and on their way through [`Message`] and [`Next`] they would be copied twice.
+/// Decodes the next message if it is a valid update, and otherwise leaves `reader` unchanged. This
+/// is a fast path: nearly all messages are updates, and [`Message`] and [`Next`] would copy each
+/// one twice.
 #[inline]
 pub(crate) fn next_update<'a>(reader: &mut Reader<'a>) -> Option<Update<'a>> {
     if reader.rest().first() != Some(&kind::UPDATE) {
@@ -267,13 +273,15 @@ fn split<'a>(reader: &mut Reader<'a>) -> Option<(u8, &'a [u8])> {
     Some((reader.u8()?, reader.slice()?))
 }
 
-/// Reads a claim outside of [`next_update`]. Inlined, it would make every other message slower.
+/// Decodes an update outside the fast path [`next_update`]. It is not inlined, because that would
+/// slow down the decoding of every other message.
 #[inline(never)]
 fn rare_update<'a>(body: &mut Reader<'a>) -> Option<Update<'a>> {
     Update::decode(body)
 }
 
-/// Reads the body of a known kind; bytes after its fields belong to later versions.
+/// Decodes the body of a message of a known `kind`, or returns `None` if it is malformed. Ignores
+/// trailing bytes, which later versions may add.
 #[inline]
 fn decode<'a>(kind: u8, body: &mut Reader<'a>) -> Option<Message<'a>> {
     Some(match kind {
@@ -339,7 +347,8 @@ fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
     out.extend_from_slice(&[kind, 0]);
     let at = out.len();
     fill(out);
-    // The length is known last and stands first. Nearly always it has one byte.
+    // The length precedes the body but is known only now. It nearly always fits the one byte
+    // reserved for it.
     if let Ok(len @ 0..0x80) = u8::try_from(out.len() - at) {
         out[at - 1] = len;
         return;
@@ -352,7 +361,7 @@ fn put_message(out: &mut Vec<u8>, kind: u8, fill: impl FnOnce(&mut Vec<u8>)) {
     out.remove(at - 1);
 }
 
-/// Encoders, one a message kind.
+/// One encoder for each kind of message. Each appends its message to `out`.
 pub(crate) mod encode {
     use super::{
         Digest, IS_AWAITED, IS_JOINING, IS_LAST, IS_REPLY, Mark, Run, Timestamp, Update, Vote,
@@ -407,8 +416,8 @@ pub(crate) mod encode {
         put_message(out, kind::UPDATE, |out| update.encode(out));
     }
 
-    /// That a run of the receiver's own id is over, which the receiver moves past
-    /// (`docs/protocol.md` §4.9.2): a claim that it is dead, without a cause.
+    /// Appends an update that declares `run` dead, without a cause. `run` has the receiver's own
+    /// id, so the update makes the receiver move to a later epoch (`docs/protocol.md` §4.9.2).
     pub(crate) fn over(out: &mut Vec<u8>, run: Run, incarnation: Incarnation) {
         let (Run { id, epoch }, state, accusers) = (run, State::Dead, Accusers::new());
         let (cause, age, details) = (None, None, None);

@@ -1,8 +1,8 @@
-//! The bytes on the wire (`docs/protocol.md` §2): total decoding, hand-specified encoding, room to
-//! grow.
+//! The wire format (`docs/protocol.md` §2). It is specified by hand and extensible, and decoding
+//! accepts any bytes.
 //!
-//! A [`Reader`] takes fields off a borrowed slice and answers `None` when the bytes do not hold
-//! one; it never panics and never allocates. [`put`] has the matching writers. Everything is
+//! A [`Reader`] reads fields from a borrowed slice, and returns `None` for a truncated or invalid
+//! field. It never panics or allocates. [`put`] has the matching writers. Integers are
 //! little-endian.
 
 pub mod datagram;
@@ -14,39 +14,39 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::rng::mix;
 
-/// The protocol versions this build speaks, lowest and highest. Peers use the highest both speak
-/// (§2.2).
+/// The lowest protocol version that this build supports. Two peers use the highest version that
+/// both support (§2.2).
 pub const VERSION_MIN: u8 = 1;
 /// The highest protocol version supported; see [`VERSION_MIN`].
 pub const VERSION_MAX: u8 = 1;
-/// Beside the versions that a member speaks: what its host refuses says that its process has ended
-/// (§4.15.7).
+/// A flag in a member's versions byte. If set, a connection refused by the member's host is
+/// evidence that the member's process has ended (§4.15.7).
 pub(crate) const REFUSAL_COUNTS: u8 = 1 << 7;
 
-/// Takes fields off a byte slice. Every method answers `None` if the bytes do not hold such a
-/// field.
+/// A cursor that reads fields from a byte slice. Every read returns `None` if the field is
+/// truncated or invalid.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// A reader over all of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// What has not been taken yet.
+    /// Returns the bytes that have not been read yet.
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// Whether all has been taken.
+    /// Returns whether all bytes have been read.
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     #[inline]
     pub fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len)?;
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    /// The next `N` bytes.
+    /// Reads the next `N` bytes as an array.
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (taken, rest) = self.rest.split_first_chunk::<N>()?;
@@ -80,7 +80,7 @@ impl<'a> Reader<'a> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Six bytes: a 48-bit integer.
+    /// Reads six bytes as a 48-bit integer.
     #[inline]
     pub fn u48(&mut self) -> Option<u64> {
         self.array().map(|[a, b, c, d, e, f]| u64::from_le_bytes([a, b, c, d, e, f, 0, 0]))
@@ -92,8 +92,8 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// A LEB128 integer of at most 32 bits, in its shortest form: longer forms are refused, so that
-    /// a value has one encoding (§2.1).
+    /// Reads a LEB128 integer of at most 32 bits. Accepts only the shortest form, so that each
+    /// value has one encoding (§2.1).
     #[inline]
     pub fn varint(&mut self) -> Option<u32> {
         let mut value = 0u64;
@@ -108,21 +108,21 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// A length (varint) and that many bytes.
+    /// Reads a varint length, and returns that many following bytes.
     #[inline]
     pub fn slice(&mut self) -> Option<&'a [u8]> {
         let len = self.varint()? as usize;
         self.take(len)
     }
 
-    /// A tag byte (4 or 6), the address, and the port.
+    /// Reads a socket address: a tag byte (4 or 6), the IP address, and the port.
     #[inline(always)]
     pub fn addr(&mut self) -> Option<SocketAddr> {
         let ip = match self.u8()? {
             4 => IpAddr::V4(Ipv4Addr::from(self.array::<4>()?)),
             6 => {
                 let ip = Ipv6Addr::from(self.array::<16>()?);
-                // That is an IPv4 address, which has an encoding of its own.
+                // An IPv4-mapped address is malformed: it must be sent as IPv4.
                 if ip.to_ipv4_mapped().is_some() {
                     return None;
                 }
@@ -149,7 +149,7 @@ pub mod put {
         out.extend_from_slice(&value.to_le_bytes());
     }
 
-    /// The low six bytes of `value`.
+    /// Appends the low six bytes of `value`.
     pub fn u48(out: &mut Vec<u8>, value: u64) {
         debug_assert!(value < 1 << 48, "48-bit fields hold 48-bit values");
         out.extend_from_slice(&value.to_le_bytes()[..6]);
@@ -160,7 +160,7 @@ pub mod put {
         out.extend_from_slice(&value.to_le_bytes());
     }
 
-    /// A LEB128 integer in its shortest form.
+    /// Appends `value` as a LEB128 integer in its shortest form.
     pub fn varint(out: &mut Vec<u8>, mut value: u32) {
         while value >= 0x80 {
             out.push(value.to_le_bytes()[0] | 0x80);
@@ -169,14 +169,15 @@ pub mod put {
         out.push(value.to_le_bytes()[0]);
     }
 
-    /// A length and the bytes. The caller keeps lengths within 32 bits; limits see to that.
+    /// Appends the length of `bytes` as a varint, and then the bytes. The length must fit in 32
+    /// bits, which every field's limit ensures.
     pub fn slice(out: &mut Vec<u8>, bytes: &[u8]) {
         varint(out, u32::try_from(bytes.len()).expect("every field's limit is far below 4 GiB"));
         out.extend_from_slice(bytes);
     }
 
-    /// A tag byte, the address, and the port. IPv6 flow and scope do not travel, and an IPv4-mapped
-    /// address travels as the IPv4 address.
+    /// Appends a tag byte, the IP address, and the port. IPv6 flow and scope are omitted, and an
+    /// IPv4-mapped address is written as IPv4.
     pub fn addr(out: &mut Vec<u8>, addr: SocketAddr) {
         match addr.ip().to_canonical() {
             IpAddr::V4(ip) => {
@@ -192,7 +193,8 @@ pub mod put {
     }
 }
 
-/// What a damaged claim is known by (§2.5.1).
+/// Returns the checksum of an encoded claim (an update about a member), which detects corruption
+/// (§2.5.1).
 #[inline]
 pub fn check(claim: &[u8]) -> u32 {
     let (words, rest) = claim.as_chunks::<8>();
@@ -202,7 +204,7 @@ pub fn check(claim: &[u8]) -> u32 {
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// Bytes that [`put::varint`] needs for `value`.
+/// Returns the number of bytes that [`put::varint`] writes for `value`.
 pub const fn varint_len(value: u32) -> usize {
     match value {
         0..=0x7f => 1,

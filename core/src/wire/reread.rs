@@ -1,4 +1,4 @@
-//! Any bytes, read as a payload and written again: what `fuzz/` holds the codec to
+//! Decodes arbitrary bytes as a payload and encodes them again, so that `fuzz/` can check the codec
 //! (`docs/protocol.md` §2.1, §2.3).
 
 use alloc::vec::Vec;
@@ -6,20 +6,20 @@ use alloc::vec::Vec;
 use super::Reader;
 use super::datagram::{Header, Message, Next, encode, next};
 
-/// What a payload was read as.
+/// The result of decoding a payload and encoding it again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reread {
-    /// Header and messages, as this build writes them.
+    /// The header and the decoded messages, encoded again by this build.
     pub bytes: Vec<u8>,
-    /// Messages that were read.
+    /// The number of messages decoded.
     pub messages: usize,
-    /// Messages of unknown kinds, skipped.
+    /// The number of messages skipped because their kind is unknown.
     pub unknown: usize,
-    /// Whether a message that cannot be read ended the payload.
+    /// Whether decoding stopped at a malformed message.
     pub is_cut: bool,
 }
 
-/// Reads `payload` and writes what was read; `None` if its header cannot be read.
+/// Decodes `payload` and encodes it again. Returns `None` if its header cannot be decoded.
 pub fn reread(payload: &[u8]) -> Option<Reread> {
     let mut reader = Reader::new(payload);
     let mut all = Reread::default();

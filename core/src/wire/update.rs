@@ -1,4 +1,5 @@
-//! One claim about one member on the wire (`docs/protocol.md` §2.5).
+//! The wire format of an update, which is a claim about one member's state (`docs/protocol.md`
+//! §2.5).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,36 +17,36 @@ const DETAILS_ARE_OLDER: u8 = 1 << 3;
 const HAS_AGE: u8 = 1 << 4;
 const HAS_CAUSE: u8 = 1 << 5;
 
-/// Distinct accusers that one suspicion carries at most, and observers that a death names.
+/// The maximum number of distinct accusers in a suspicion, and of observers of a death.
 pub const ACCUSERS_MAX: usize = 8;
-/// Bytes of one encoded [`Metadata`](crate::membership::Metadata), at most: an update that carries
-/// it, its header and its address must still fit one datagram beside a ping, with room for others.
+/// The maximum length of an encoded [`Metadata`](crate::membership::Metadata), in bytes. An update
+/// with that much metadata must still fit in one datagram beside a ping and other updates.
 pub const METADATA_LEN_MAX: usize = 512;
 
-/// What is believed about a member, in rising precedence within one incarnation (`docs/protocol.md`
-/// §4.2).
+/// The believed state of a member. Within one incarnation, a later variant overrides an earlier one
+/// (`docs/protocol.md` §4.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum State {
     /// The member answers.
     Alive,
-    /// Somebody's probe of it failed; it has until the end of the suspicion to refute.
+    /// A probe of the member has failed. The member can refute that until the suspicion times out.
     Suspect,
-    /// Its suspicion ran out, or its host refuses. It is remembered, so that old news does not
-    /// bring it back.
+    /// The member's suspicion timed out, or its host refuses connections. The member is remembered,
+    /// so that stale gossip does not bring it back.
     Dead,
     /// The member announced that it leaves.
     Left,
 }
 
 impl State {
-    /// Whether a member in this state is in the view: [`Alive`](Self::Alive) or
+    /// Returns whether a member in this state is in the view: [`Alive`](Self::Alive) or
     /// [`Suspect`](Self::Suspect).
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }
 
-    /// The state in lower case, as the `agent` example prints it.
+    /// Returns the state's name in lower case, as the `agent` example prints it.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Alive => "alive",
@@ -62,37 +63,37 @@ impl fmt::Display for State {
     }
 }
 
-/// Who accuses a suspect.
+/// The ids of the members that suspect a member, or that observed its death.
 pub(crate) type Accusers = SmallVec<[NodeId; 4]>;
 
-/// A claim: that `id` was, at this point of its life, in this state.
+/// A gossiped claim that member `id` was in `state` at the given epoch and incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Update<'a> {
     pub(crate) id: NodeId,
     pub(crate) epoch: Epoch,
     pub(crate) incarnation: Incarnation,
     pub(crate) state: State,
-    /// The distinct members whose probes failed; of one that is dead for a cause, those who saw it.
+    /// For a suspect, the distinct members whose probes failed. For a dead member with a cause, the
+    /// members that observed the death.
     pub(crate) accusers: Accusers,
-    /// Why it is dead, where the sender knows; only of the dead.
+    /// The cause of death, if the member is dead and the sender knows why.
     pub(crate) cause: Option<Cause>,
-    /// Seconds since the death or departure, where the sender knows; only of the dead and the
-    /// left.
+    /// The seconds since the member died or left, if it has and the sender knows when.
     pub(crate) age: Option<u32>,
-    /// Where the member is and what it says of itself; always there when it is alive.
+    /// The member's address, versions and metadata. Always present if the state is alive.
     pub(crate) details: Option<Details<'a>>,
 }
 
-/// The part of a claim that only the member itself makes up.
+/// The part of an update that only the member itself can set: address, versions and metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Details<'a> {
-    /// The incarnation in which the member said this: the claim's own, or an earlier one.
+    /// The incarnation in which the member published these details. It is at most the update's.
     pub(crate) incarnation: Incarnation,
-    /// Protocol versions the member speaks: lowest in bits 4 to 6, highest in the low four; and
-    /// [`REFUSAL_COUNTS`](crate::wire::REFUSAL_COUNTS).
+    /// The protocol versions that the member supports: the lowest in bits 4 to 6, and the highest
+    /// in bits 0 to 3. Bit 7 is [`REFUSAL_COUNTS`](crate::wire::REFUSAL_COUNTS).
     pub(crate) versions: u8,
     pub(crate) addr: SocketAddr,
-    /// [`Metadata`](crate::membership::Metadata) in its wire form, not yet looked into.
+    /// The encoded [`Metadata`](crate::membership::Metadata), not yet validated.
     pub(crate) metadata: &'a [u8],
 }
 
@@ -140,12 +141,13 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// What the claim says of the member's death.
+    /// Returns the cause and observers of the member's death, or `None` if the update has no cause.
     pub(crate) fn death(&self) -> Option<Death> {
         self.cause.map(|cause| Death::new(cause, self.accusers.iter().copied()))
     }
 
-    /// Reads a claim; what follows it in its message belongs to later versions and is left alone.
+    /// Decodes an update, or returns `None` if it is malformed or its checksum is wrong. Leaves
+    /// trailing bytes unread, because later versions may add fields.
     #[inline(always)]
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Option<Self> {
         let begin = reader.rest();
@@ -177,7 +179,7 @@ impl<'a> Update<'a> {
         if flags & HAS_CAUSE != 0 && state == State::Dead {
             cause = Cause::from_code(reader.u8()?);
             let observers = decode_accusers(reader)?;
-            // A cause of a later version is none, and who saw it says nothing without it.
+            // A cause from a later version decodes as `None`. Its observers are then dropped too.
             accusers = if cause.is_some() { observers } else { accusers };
         }
         let claim = &begin[..begin.len() - reader.rest().len()];
@@ -213,7 +215,8 @@ impl<'a> Details<'a> {
     }
 }
 
-/// An epoch, refused outside its 47 bits: nobody is in a run that nobody can follow (§1).
+/// Decodes an epoch. Returns `None` above 47 bits, because no later epoch could supersede such a
+/// value (§1).
 pub(crate) fn decode_epoch(reader: &mut Reader<'_>) -> Option<Epoch> {
     let raw = reader.u48()?;
     (raw <= Epoch::MAX.get()).then(|| Epoch::new(raw))
