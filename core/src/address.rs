@@ -1,18 +1,19 @@
-//! [`Address`]: where a node is, in the one form in which addresses are compared.
+//! [`Address`]: a node's socket address, in the canonical form used for comparisons.
 
 use core::fmt;
 use core::net::SocketAddr;
 
-/// Where a node is. The same place has one value: an IPv4-mapped IPv6 address, which a socket for
-/// both versions gives, is the IPv4 address, and flow and scope of IPv6 are dropped. Whatever takes
-/// an address in from a socket, a resolver or a user takes it as this type (`docs/protocol.md`
-/// §2.1).
+/// A node's socket address in canonical form, so that equivalent addresses compare equal.
+///
+/// An IPv4-mapped IPv6 address, as a dual-stack socket reports, becomes the IPv4 address. IPv6 flow
+/// and scope are dropped. Every address from a socket, a resolver or a user is converted to this
+/// type (`docs/protocol.md` §2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address(SocketAddr);
 
 impl Address {
-    /// The form in which a socket that is bound to `bound` reaches it: one that is bound to an IPv6
-    /// address needs IPv4 addresses mapped.
+    /// Returns the form of this address that a socket bound to `bound` must send to. An IPv6 socket
+    /// needs IPv4 addresses in their mapped form.
     pub fn seen_from(self, bound: SocketAddr) -> SocketAddr {
         match self.0 {
             SocketAddr::V4(addr) if bound.is_ipv6() => {

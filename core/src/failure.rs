@@ -1,4 +1,4 @@
-//! Ordinary errors as a [`Status`], so that `?` works on them in a handler.
+//! Converts ordinary errors to a [`Status`], so that `?` works on them in a handler.
 
 #[cfg(feature = "std")]
 extern crate std;
@@ -10,7 +10,8 @@ use core::error::Error;
 use crate::rpc::{Code, Status};
 use crate::{clock, endpoint, guest, membership, rpc, seal, select};
 
-/// How many sources of an error a status names. A chain of sources can be a cycle.
+/// The maximum number of an error's sources included in a status. A chain of sources can be a
+/// cycle.
 const SOURCES_MAX: usize = 16;
 
 impl Status {

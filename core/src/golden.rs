@@ -1,4 +1,4 @@
-//! This build against the bytes that the releases wrote (`golden/README.md`).
+//! Tests that compare this build with bytes recorded from earlier releases (`golden/README.md`).
 
 extern crate std;
 
@@ -46,7 +46,8 @@ impl Golden {
         value.unwrap_or_else(|| panic!("golden/{} has no `{name}`", self.file)).trim()
     }
 
-    /// Returns a value that is bytes: words of hexadecimal digits, where `61*3` is `616161`.
+    /// Returns the value `name` as bytes. It is written as hexadecimal words, where `61*3` means
+    /// `616161`.
     fn bytes(&self, name: &str) -> Vec<u8> {
         let byte = |digits: &str| u8::from_str_radix(digits, 16).expect("two hexadecimal digits");
         let mut bytes = Vec::new();
@@ -61,13 +62,13 @@ impl Golden {
         bytes
     }
 
-    /// Asserts that this build has the value that the release had.
+    /// Asserts that `value`, as text, equals the recorded value `name`.
     #[track_caller]
     pub(crate) fn assert(&self, name: &str, value: impl Display) {
         assert_eq!(value.to_string(), self.value(name), "`{name}` of golden/{}", self.file);
     }
 
-    /// Asserts that this build writes the bytes that the release wrote.
+    /// Asserts that `bytes` equal the recorded bytes `name`.
     #[track_caller]
     fn assert_bytes(&self, name: &str, bytes: &[u8]) {
         assert_eq!(bytes, self.bytes(name), "`{name}` of golden/{}", self.file);

@@ -1,7 +1,8 @@
-//! What a guest knows of the members, and how one of them sends it (`docs/protocol.md` §5.15).
+//! A guest's view of the members, and the format in which a member sends it (`docs/protocol.md`
+//! §5.15).
 //!
-//! A guest is a program that calls members and is no member. One member sends it its view, as
-//! chunks that [`whole`] and [`changes`] make, and the guest folds them into a [`View`].
+//! A guest is a program that calls members without being one. One member sends the guest its view
+//! in chunks, which [`whole`] and [`changes`] encode. The guest applies them to a [`View`].
 //!
 //! ```
 //! use chinwag_core::guest::{View, changes, whole};
@@ -38,28 +39,30 @@ use crate::time::Now;
 use crate::wire::update::decode_epoch;
 use crate::wire::{Reader, put};
 
-/// Members that one chunk has at most: with the longest metadata they take 36 KB, and a chunk may
-/// have 64 KiB.
+/// The maximum number of members in one chunk. With the longest metadata they take 36 KB, within
+/// the 64 KiB that a chunk may have.
 pub const CHUNK_MEMBERS_MAX: usize = 64;
 
-/// Members that died or left of which a guest knows, the latest ones: four chunks at most.
+/// The maximum number of dead or left members that a guest remembers. They fill at most four
+/// chunks.
 pub const GONE_MAX: usize = 256;
 
-/// The view begins anew with this chunk.
+/// The flag of the first chunk of a whole view.
 const BEGINS: u8 = 1;
-/// The view is complete with this chunk.
+/// The flag of the last chunk of a whole view.
 const ENDS: u8 = 2;
 
-/// A member, and for how many seconds it has been gone, if that is said.
+/// A member, and optionally the number of seconds since it died or left.
 type Record<M> = (M, Option<u32>);
 
-/// The chunks that give a guest the whole view: the member whose view it is, then the other live
-/// ones (§5.15.3).
+/// Encodes a whole view as chunks for a guest: the local member first, then the other live members
+/// (§5.15.3).
 pub fn whole(view: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     chunks(view, core::iter::empty())
 }
 
-/// The chunks of [`whole`], with the latest members that died or left, and their ages at `now`.
+/// Encodes a view as [`whole`] does, and appends the members that most recently died or left, with
+/// their ages at `now`.
 pub fn whole_at(view: &Snapshot, now: Now) -> impl Iterator<Item = Vec<u8>> {
     let room = GONE_MAX.min(MEMBERS_MAX.saturating_sub(1 + view.members().len()));
     let latest = view.gone()[view.gone().len().saturating_sub(room)..].iter();
@@ -81,8 +84,8 @@ fn chunks<'a>(
     })
 }
 
-/// The chunk that gives a guest the state of members after changes, at most [`CHUNK_MEMBERS_MAX`]
-/// of them. The dead and those that left are sent once more (§5.15.4).
+/// Encodes the new states of at most [`CHUNK_MEMBERS_MAX`] changed members as one chunk for a
+/// guest. A member that has died or left is sent one last time (§5.15.4).
 pub fn changes(members: &[Member]) -> Vec<u8> {
     debug_assert!(members.len() <= CHUNK_MEMBERS_MAX, "a chunk is bounded");
     encode(0, members.iter().map(|member| (member, None)))
@@ -113,7 +116,8 @@ fn encode<'a>(flags: u8, records: impl Iterator<Item = Record<&'a Member>>) -> V
     chunk
 }
 
-/// One member of a chunk. What follows in its slice is of a later version.
+/// Decodes one member's record, or returns `None` if it is malformed. Ignores trailing bytes, which
+/// a later version may add.
 fn decode(record: &[u8]) -> Option<Record<Member>> {
     let mut reader = Reader::new(record);
     let state = match reader.u8()? {
@@ -135,44 +139,44 @@ fn decode(record: &[u8]) -> Option<Record<Member>> {
 fn decode_death(reader: &mut Reader<'_>) -> Option<Death> {
     let (cause, count) = (Cause::from_code(reader.u8()?), reader.u8()?);
     let observers: Option<Vec<_>> = (0..count).map(|_| reader.u64().map(NodeId::new)).collect();
-    // A cause of a later version is no reason to keep the member.
+    // An unknown cause, from a later version, still means that the member is dead.
     Some(Death::new(cause.unwrap_or(Cause::Silence), observers?))
 }
 
-/// The member is dead, by nobody's account but that of whoever reports this view.
+/// Returns a copy of `member` marked as dead with `cause`, and with no observers of the death.
 fn dead(member: &Member, cause: Cause) -> Member {
     let death = Some(Death::new(cause, []).into());
     Member { state: State::Dead, death, ..member.clone() }
 }
 
-/// A chunk is not as `docs/protocol.md` §5.15 says. The view has not changed.
+/// The error for a chunk that violates `docs/protocol.md` §5.15. The view has not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("what the member says of the members cannot be read")]
 pub struct Malformed;
 
-/// Who the members are, as a guest knows it from one of them, its *source*.
+/// A guest's copy of the member list, received from one member, its *source*.
 #[derive(Debug)]
 pub struct View {
     version: u64,
     local: Member,
     members: BTreeMap<NodeId, Member>,
-    /// The longest gone first.
+    /// The members that died or left, oldest first.
     gone: Vec<GoneMember>,
     source: Option<NodeId>,
-    /// The view that a member has begun to send, and not yet all of it: that member comes first.
+    /// The records of a whole view that is only partly received. The first record is the sender's.
     coming: Vec<Record<Member>>,
 }
 
 impl View {
-    /// An empty view of the guest `local`, which is no member and never among them.
+    /// Creates an empty view for the guest `local`, which is never listed among the members.
     pub fn new(local: Member) -> Self {
         let local = Member { state: State::Left, ..local };
         let (members, gone) = (BTreeMap::new(), Vec::new());
         Self { version: 0, local, members, gone, source: None, coming: Vec::new() }
     }
 
-    /// Takes in a chunk of the source, or of the member that is to be the source. Returns what has
-    /// changed, as a member's events would say it.
+    /// Applies a chunk from the source, or from the member that is becoming the source. Returns the
+    /// resulting changes as membership events.
     ///
     /// # Errors
     /// [`Malformed`]: ask another member.
@@ -180,8 +184,8 @@ impl View {
         self.read(None, chunk)
     }
 
-    /// [`View::handle_chunk`] that also keeps the latest [`GONE_MAX`] members that died or left,
-    /// for [`Snapshot::gone`]. No event says that one is forgotten.
+    /// Applies a chunk as [`View::handle_chunk`] does, and also keeps the latest [`GONE_MAX`] dead
+    /// or left members for [`Snapshot::gone`]. No event is emitted when one of them is forgotten.
     ///
     /// # Errors
     /// [`Malformed`]: ask another member.
@@ -199,7 +203,7 @@ impl View {
         if flags & BEGINS != 0 {
             self.coming.clear();
         } else if self.coming.is_empty() {
-            // What changes needs a view that it changes.
+            // A chunk of changes is valid only after a whole view.
             self.source.ok_or(Malformed)?;
             return Ok(self.fold(now, received));
         }
@@ -210,8 +214,8 @@ impl View {
         Ok(if flags & ENDS == 0 { Vec::new() } else { self.replace(now) })
     }
 
-    /// The view that was received takes the place of the one before. Who is not in it is dead
-    /// (§5.15.5).
+    /// Replaces the view with the one just received in full, and returns the resulting events.
+    /// Members missing from the new view count as dead (§5.15.5).
     fn replace(&mut self, now: Option<Now>) -> Vec<Event> {
         let received = take(&mut self.coming);
         self.source = received.first().map(|(source, _)| source.id);
@@ -223,7 +227,8 @@ impl View {
         self.fold(now, changed)
     }
 
-    /// Members as they are now.
+    /// Applies the `changed` member records to the view, and returns the resulting events. If `at`
+    /// is given, also remembers the members that died or left.
     fn fold(&mut self, at: Option<Now>, changed: Vec<Record<Member>>) -> Vec<Event> {
         let mut events = Vec::new();
         for (now, age) in changed {
@@ -233,7 +238,7 @@ impl View {
                 self.remember(GoneMember::new(now.clone(), at, age));
             }
             let before = self.members.get(&now.id);
-            // As at a member: the run before has died when another one joins.
+            // A new epoch means a restart. Report the old process as dead first, as members do.
             let over = before.filter(|before| now.state.is_live() && before.epoch != now.epoch);
             let over = over.map(|before| dead(before, Cause::Superseded));
             events.extend(over.and_then(|over| self.put(over)));
@@ -276,18 +281,19 @@ impl View {
         Some(event)
     }
 
-    /// The member whose view it is, once that has sent all of it.
+    /// Returns the member that supplies this view, or `None` until one has sent a whole view.
     pub fn source(&self) -> Option<NodeId> {
         self.source
     }
 
-    /// The source is one no more. Its view stays until another member has sent its own.
+    /// Forgets the source and any partly received view. The current members stay until another
+    /// member has sent a whole view.
     pub fn lose_source(&mut self) {
         self.source = None;
         self.coming.clear();
     }
 
-    /// The view as an immutable value. [`Snapshot::local`] is the guest, as [`State::Left`].
+    /// Returns an immutable copy of the view. [`Snapshot::local`] is the guest, in [`State::Left`].
     pub fn snapshot(&self) -> Snapshot {
         let members = self.members.values().cloned().collect();
         let gone = self.gone.clone();

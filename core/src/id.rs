@@ -1,14 +1,12 @@
-//! Who is speaking: [`NodeId`], [`Epoch`], [`Incarnation`], and the [`Fence`] that keeps clusters
-//! apart.
+//! Identifiers of nodes and clusters: [`NodeId`], [`Epoch`], [`Incarnation`] and [`Fence`].
 
 use core::fmt;
 
 use crate::time::WallTime;
 
-/// Who: the stable identity of a node, the same over restarts.
+/// The identity of a node, which stays the same across restarts (`docs/protocol.md` §1.1).
 ///
 /// Ids are compared as integers. Two live nodes must not share one; see the `Conflict` event.
-/// It is the same over restarts (`docs/protocol.md` §1.1).
 #[derive(
     Clone,
     Copy,
@@ -26,19 +24,21 @@ use crate::time::WallTime;
 pub struct NodeId(u64);
 
 impl NodeId {
-    /// The id `id`.
+    /// Wraps an integer as a node id.
     pub const fn new(id: u64) -> Self {
         Self(id)
     }
 
-    /// An id made from a name, such as a host name: 64-bit FNV-1a of its bytes, then a finaliser
-    /// ([`mix`](crate::rng::mix)) so that similar names differ in every bit. The same name gives
-    /// the same id on every node and in every version.
+    /// Derives an id from a name, such as a host name. The same name gives the same id on every
+    /// node and in every version.
+    ///
+    /// The hash is 64-bit FNV-1a followed by [`mix`](crate::rng::mix), so that similar names give
+    /// unrelated ids.
     pub const fn from_name(name: &str) -> Self {
         Self(crate::rng::mix(fnv1a(name.as_bytes())))
     }
 
-    /// The id as an integer.
+    /// Returns the id as an integer.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -68,8 +68,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Which run of a node: wall-clock milliseconds at its start, 47 bits (`docs/protocol.md` §1).
-/// Its range is in `docs/protocol.md` §1.2.
+/// The identifier of one run (process lifetime) of a node: the wall-clock milliseconds at its
+/// start, in 47 bits (`docs/protocol.md` §1, §1.2).
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, rkyv::Archive, rkyv::Serialize,
 )]
@@ -81,29 +81,29 @@ impl Epoch {
     /// The largest epoch that is valid on the wire.
     pub const MAX: Self = Self((1 << 47) - 1);
 
-    /// The epoch of a run that starts at `wall`.
+    /// Returns the epoch of a node that starts at `wall`.
     pub const fn at(wall: WallTime) -> Self {
         Self::new(wall.as_millis())
     }
 
-    /// The epoch `millis`, capped at [`Epoch::MAX`].
+    /// Creates an epoch from milliseconds since the UNIX epoch, capped at [`Epoch::MAX`].
     pub const fn new(millis: u64) -> Self {
         if millis > Self::MAX.0 { Self::MAX } else { Self(millis) }
     }
 
-    /// Milliseconds since the UNIX epoch.
+    /// Returns the milliseconds since the UNIX epoch.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The next epoch, or `None` at the end of the range.
+    /// Returns the epoch one millisecond later, or `None` at the end of the range.
     pub const fn next(self) -> Option<Self> {
         if self.0 >= Self::MAX.0 { None } else { Some(Self(self.0 + 1)) }
     }
 
-    /// The epoch to which the run `own` moves when it moves past this one (`docs/protocol.md`
-    /// §4.2); `None` past [`Epoch::MAX`]. Two runs that move past the same epoch get different
-    /// ones, but for one pair in 1,024.
+    /// Returns the new epoch for a node at epoch `own` that must supersede `self`
+    /// (`docs/protocol.md` §4.2), or `None` if `self` is [`Epoch::MAX`]. The result depends on
+    /// `own`, so two nodes that supersede the same epoch collide only once in 1,024 times.
     pub const fn passed_by(self, own: Self) -> Option<Self> {
         match self.next() {
             Some(next) => Some(Self::new(next.0 + own.0 % 1_024)),
@@ -124,9 +124,8 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// How often a node has spoken about itself within its epoch: raised by refutations and metadata
-/// changes, by the node itself and nobody else.
-/// When it rises is in `docs/protocol.md` §1.3.
+/// The version of a node's state within one epoch. Only the node itself raises it, to refute a
+/// suspicion or to change its metadata (`docs/protocol.md` §1.3).
 #[derive(
     Clone,
     Copy,
@@ -147,10 +146,10 @@ pub struct Incarnation(u32);
 impl Incarnation {
     /// The first incarnation of an epoch.
     pub const ZERO: Self = Self(0);
-    /// The last one; a node that is pushed past it begins a new epoch.
+    /// The greatest incarnation. A node that would have to exceed it starts a new epoch.
     pub const MAX: Self = Self(u32::MAX);
 
-    /// The incarnation `count`.
+    /// Wraps an integer as an incarnation.
     pub const fn new(count: u32) -> Self {
         Self(count)
     }
@@ -173,11 +172,12 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// Gives the archived form of a value `to_native`, and the value's own ways to print.
+/// Implements `to_native`, conversion, comparison and formatting for the rkyv-archived form of a
+/// type, in terms of the native type.
 macro_rules! read_in_place {
     ($archived:ty, $native:ty, |$it:ident| $value:expr) => {
         impl $archived {
-            /// Returns the value that was sent.
+            /// Converts the archived value to its native type.
             pub const fn to_native(self) -> $native {
                 let $it = self;
                 $value
@@ -190,8 +190,8 @@ macro_rules! read_in_place {
             }
         }
 
-        // Only in this direction: with a second `PartialEq` for the value, programs that write
-        // `id == 1.into()` or `ids == []` would no longer compile.
+        // Compare only in this direction. With a second `PartialEq` on the native type, programs
+        // that write `id == 1.into()` or `ids == []` would no longer compile.
         impl PartialEq<$native> for $archived {
             fn eq(&self, other: &$native) -> bool {
                 self.to_native() == *other
@@ -240,24 +240,23 @@ impl<'de> serde::Deserialize<'de> for Epoch {
     }
 }
 
-/// The hash of a cluster's name that stands in every datagram and hello: nodes of other clusters
-/// are not heard.
-/// It stands in every datagram and every hello (`docs/protocol.md` §1.4).
+/// The hash of a cluster's name. Every datagram and hello carries it, so that traffic from other
+/// clusters is rejected (`docs/protocol.md` §1.4).
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fence(u64);
 
 impl Fence {
-    /// The fence of the cluster called `name`.
+    /// Returns the fence of the cluster called `name`.
     pub const fn of(name: &str) -> Self {
         Self(crate::rng::mix(fnv1a(name.as_bytes())))
     }
 
-    /// The fence with the value `raw`, as read from the wire.
+    /// Wraps `raw`, as read from the wire.
     pub const fn from_raw(raw: u64) -> Self {
         Self(raw)
     }
 
-    /// The value on the wire.
+    /// Returns the raw value, as sent on the wire.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -269,12 +268,14 @@ impl fmt::Debug for Fence {
     }
 }
 
-/// 64-bit FNV-1a (Fowler, Noll, Vo; offset basis 0xcbf29ce484222325, prime 0x100000001b3).
+/// Returns the 64-bit FNV-1a hash of `bytes` (Fowler, Noll, Vo; offset basis 0xcbf29ce484222325,
+/// prime 0x100000001b3).
 pub const fn fnv1a(bytes: &[u8]) -> u64 {
     fnv1a_from(0xcbf2_9ce4_8422_2325, bytes)
 }
 
-/// [`fnv1a`] continued from an earlier hash, so that parts can be hashed without joining them.
+/// Continues an [`fnv1a`] `hash` with more `bytes`, so that parts can be hashed without joining
+/// them.
 pub const fn fnv1a_from(mut hash: u64, bytes: &[u8]) -> u64 {
     let mut at = 0;
     while at < bytes.len() {

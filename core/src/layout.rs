@@ -34,8 +34,8 @@ use crate::rng::mix;
 
 mod builtin;
 
-/// How many pointers a hash follows: more than validation accepts. Hashes depend on this number,
-/// so it never changes.
+/// The number of nested pointers that a layout hash follows, which is more than message validation
+/// accepts. Hashes depend on this number, so it must never change.
 const DEPTH: u8 = 65;
 
 /// An archived type that describes itself. `#[message]` implements it, and so does
@@ -47,7 +47,7 @@ const DEPTH: u8 = 65;
     note = "for a type of another crate, put `#[layout(opaque = \"name/1\")]` on the field"
 )]
 pub trait Layout: 'static {
-    /// Returns the outermost level of the type.
+    /// Returns a description of the type's outermost level: its kind and its direct children.
     fn describe() -> Description;
 }
 
@@ -76,8 +76,8 @@ impl TypeLayout {
         LayoutHash(NonZeroU32::new(upper).unwrap_or(NonZeroU32::MIN))
     }
 
-    /// Returns the layout as text: a path that begins with `root` and a description for every
-    /// field, variant and element. Two types have the same lines if they have the same hash.
+    /// Returns the layout as text, with one `(path, description)` pair for every field, variant and
+    /// element. Each path begins with `root`. Two types with the same hash have the same lines.
     pub fn lines(self, root: &str) -> Vec<(String, String)> {
         let mut text = Text::default();
         text.write(root.into(), String::new(), self);
@@ -96,12 +96,13 @@ impl fmt::Debug for TypeLayout {
 pub struct LayoutHash(NonZeroU32);
 
 impl LayoutHash {
-    /// Returns the hash as it travels.
+    /// Returns the hash as it is sent on the wire.
     pub const fn to_bytes(self) -> [u8; 4] {
         self.0.get().to_le_bytes()
     }
 
-    /// Reads what [`LayoutHash::to_bytes`] wrote.
+    /// Parses the output of [`LayoutHash::to_bytes`]. Returns `None` for a wrong length or a hash
+    /// of 0.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         NonZeroU32::new(u32::from_le_bytes(bytes.try_into().ok()?)).map(Self)
     }
@@ -113,7 +114,8 @@ impl fmt::Display for LayoutHash {
     }
 }
 
-/// One level of a type. Every string in it is part of the hash, and so of the wire format.
+/// One level of a type's layout: its kind and its direct children. Every string in it is part of
+/// the hash, and so of the wire format.
 #[derive(Debug)]
 #[must_use]
 pub struct Description {
@@ -123,7 +125,7 @@ pub struct Description {
 
 #[derive(Debug)]
 struct Child {
-    /// What it adds to the path of its parent, such as `.price` or `[]`.
+    /// The segment that this child appends to its parent's path, such as `.price` or `[]`.
     step: String,
     content: Content,
 }
@@ -146,13 +148,13 @@ impl Description {
         Self::new(format!("{kind} ({} bytes, aligned to {})", size_of::<T>(), align_of::<T>()))
     }
 
-    /// Adds a word for what the type means, such as its unit.
+    /// Adds a label for the type's meaning, such as its unit. The label changes the hash.
     pub fn tag(mut self, tag: &str) -> Self {
         self.kind = format!("{} tagged {tag:?}", self.kind);
         self
     }
 
-    /// Adds a field of the archived type `T`. One that is archived as `()` is left out.
+    /// Adds a field of the archived type `T`. A field that is archived as `()` is left out.
     pub fn field<T: Layout + ?Sized>(self, name: &str) -> Self {
         if TypeId::of::<T>() == TypeId::of::<()>() {
             return self;
@@ -160,17 +162,19 @@ impl Description {
         self.child(format!(".{name}"), Content::Inline(TypeLayout::of_archived::<T>()))
     }
 
-    /// Adds a field whose archived type `T` has no layout. `tag` stands for it.
+    /// Adds a field whose archived type `T` does not implement `Layout`. The field is described by
+    /// its size, its alignment and `tag`.
     pub fn opaque<T>(self, name: &str, tag: &str) -> Self {
         self.child(format!(".{name}"), Content::Leaf(Self::sized::<T>("opaque").tag(tag).kind))
     }
 
-    /// Adds a variant. Its fields follow, named `Variant.field`.
+    /// Adds an enum variant. Add its fields next, named `Variant.field`.
     pub fn variant(self, name: &str, discriminant: u8) -> Self {
         self.child(format!(".{name}"), Content::Leaf(format!("variant {discriminant}")))
     }
 
-    /// Adds what the type points to. `step` is its part of a path, such as `[]`.
+    /// Adds a child of type `T` that is stored behind a pointer. `step` is its path segment, such
+    /// as `[]`.
     pub fn pointee<T: Layout + ?Sized>(self, step: &str) -> Self {
         self.child(step.into(), Content::Pointee(TypeLayout::of_archived::<T>()))
     }
@@ -185,8 +189,8 @@ impl Description {
     }
 }
 
-/// Hashes by type and depth. A recursive type is unrolled to a fixed depth, so its hash does not
-/// depend on how many Rust types form the cycle.
+/// A cache of layout hashes by type and remaining depth. A recursive type is unrolled to a fixed
+/// depth, so its hash does not depend on how many Rust types form the cycle.
 #[derive(Default)]
 struct Hashes(BTreeMap<(TypeId, u8), u64>);
 
@@ -217,8 +221,8 @@ impl Hashes {
 struct Text {
     lines: Vec<(String, String)>,
     hashes: Hashes,
-    /// The path at which each nested layout is written out. Others refer to it, which ends
-    /// recursion and keeps the text linear in the number of types.
+    /// The path at which each nested layout was first written, by hash. Later occurrences refer to
+    /// that path, which ends recursion and keeps the text linear in the number of types.
     written: BTreeMap<u64, String>,
 }
 

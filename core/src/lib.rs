@@ -29,7 +29,7 @@
 //! assert!(a.poll_lookup());
 //! a.handle_seeds(now, &[b.local().addr]);
 //!
-//! // What a driver does: carry payloads until nobody has any.
+//! // Act as the driver: deliver payloads until neither node has any to send.
 //! let peer = |of: Member| StreamPeer { id: of.id, epoch: of.epoch, addr: of.addr };
 //! let mut buf = Vec::new();
 //! loop {
@@ -58,14 +58,14 @@
 //!   wire                     what it all looks like as bytes
 //! ```
 //!
-//! There is no socket, clock, thread, task, global or OS randomness in here: `now` and `seed` are
-//! arguments ([`time::Now`]), and a driver moves the bytes. Every machine has four families of
-//! methods and no others: `handle_*` takes the world in, `poll_*` gives out what the machine wants,
-//! verbs are the user's commands, the rest are getters. Nothing that a peer sends makes a machine
-//! fail, hang, or grow past its limits.
+//! This crate has no socket, clock, thread, task, global or OS randomness: `now` and `seed` are
+//! arguments ([`time::Now`]), and a driver moves the bytes. Every state machine has exactly four
+//! families of methods: `handle_*` takes input, `poll_*` returns output, verbs are the user's
+//! commands, and the rest are getters. No input from a peer makes a machine fail, hang, or grow
+//! past its limits.
 //!
-//! What it is not: it brings no cryptography of its own ([`seal::Cryptography`] asks for it), it
-//! keeps nothing on disk, and it decides nothing by majority.
+//! The crate has no cryptography of its own (the driver implements [`seal::Cryptography`]), keeps
+//! nothing on disk, and decides nothing by majority.
 //!
 //! Guides: [the protocol][protocol], rule by rule, which code and tests cite; [how it is
 //! built][architecture]; `custom_driver`, [a driver on std's sockets][driver]. Features: `std`, on

@@ -1,17 +1,17 @@
-//! The seeded generator of core, pinned in-tree so that a seed means the same run in every version.
+//! The seeded random number generator. It is implemented here so that a seed gives the same numbers
+//! in every version.
 //!
-//! xoshiro256++ (Blackman and Vigna, 2019), its state filled by SplitMix64 from one `u64`, as its
-//! authors advise. Not for secrets: what needs to be unpredictable to an attacker is not drawn
-//! here.
+//! The algorithm is xoshiro256++ (Blackman and Vigna, 2019). SplitMix64 fills its state from one
+//! `u64`, as the authors advise. Do not use it for values that an attacker must not predict.
 
-/// A seeded generator: the same seed gives the same numbers, for ever.
+/// A seeded random number generator. A seed gives the same numbers in every version.
 #[derive(Clone, Debug)]
 pub struct Rng {
     state: [u64; 4],
 }
 
 impl Rng {
-    /// The generator with this seed.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         let mut splitmix = seed;
         let mut next = || {
@@ -21,7 +21,7 @@ impl Rng {
         Self { state: [next(), next(), next(), next()] }
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         let [s0, s1, s2, s3] = &mut self.state;
         let result = s0.wrapping_add(*s3).rotate_left(23).wrapping_add(*s0);
@@ -35,24 +35,25 @@ impl Rng {
         result
     }
 
-    /// A number in `0..bound`, or 0 if `bound` is 0. Uniform to within 2^-32 (Lemire's
-    /// multiply-shift).
+    /// Returns a random number in `0..bound`, or 0 if `bound` is 0. It is uniform to within 2^-32
+    /// (Lemire's multiply-shift).
     pub fn below(&mut self, bound: u32) -> u32 {
         ((u64::from(bound) * (self.next_u64() >> 32)) >> 32) as u32
     }
 
-    /// [`Rng::below`] for lengths and indices. Lengths past `u32::MAX` are treated as `u32::MAX`.
+    /// Returns a random index in `0..len`, as [`Rng::below`] does. `len` is capped at `u32::MAX`.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(u32::try_from(len).unwrap_or(u32::MAX)) as usize
     }
 
-    /// A number in `0..bound`, or 0 if `bound` is 0, for spans wider than 32 bits.
+    /// Returns a random 64-bit number in `0..bound`, or 0 if `bound` is 0.
     pub fn below_u64(&mut self, bound: u64) -> u64 {
         ((u128::from(bound) * u128::from(self.next_u64())) >> 64) as u64
     }
 }
 
-/// SplitMix64's finaliser: a bijection of `u64` in which every input bit moves every output bit.
+/// Scrambles `z` with SplitMix64's finaliser, a bijection in which every input bit affects every
+/// output bit.
 pub const fn mix(mut z: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

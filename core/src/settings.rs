@@ -1,4 +1,4 @@
-//! Configurations as files have them, with the feature `serde`.
+//! Reads and writes configurations with serde (feature `serde`).
 //!
 //! ```toml
 //! preset = "wan"              # membership alone: what is not said here is as the preset has it
@@ -6,8 +6,8 @@
 //! probe_interval = "2s 500ms" # durations as people write them
 //! ```
 //!
-//! Each field is named once more in here. A field that is missing does not compile, so that none
-//! can be forgotten.
+//! This file lists every configuration field again. A missing field is a compile error, so none can
+//! be forgotten.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::membership::{self, Planes};
 use crate::rpc;
 
-/// A duration as people write it: `"1s 500ms"`.
+/// A duration that is serialised as readable text, such as `"1s 500ms"`.
 #[derive(Clone, Copy)]
 pub(crate) struct Human(Duration);
 
@@ -62,12 +62,13 @@ impl<'de> Deserialize<'de> for Human {
     }
 }
 
-/// For a field that is a duration, or none.
+/// Serialises an optional duration as readable text, such as `"1s 500ms"`.
 pub(crate) fn human<S: Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
     duration.map(Human).serialize(to)
 }
 
-/// What a configuration begins with: the fields that are given change this one.
+/// The constructor of a named base configuration, such as `lan`. Fields given in the file override
+/// the base.
 #[derive(Clone, Copy)]
 struct Preset(fn() -> membership::Config);
 
@@ -90,7 +91,7 @@ impl<'de> Deserialize<'de> for Preset {
     }
 }
 
-/// [`Planes`] as people write them.
+/// [`Planes`], deserialised from a name: `both` or `stream_only`.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
 struct NamedPlanes(Planes);
@@ -114,7 +115,8 @@ impl<'de> Deserialize<'de> for NamedPlanes {
     }
 }
 
-/// Reads one of the `known` names, of which only the letters count, in either case.
+/// Deserialises a name and returns its value in `known`, ignoring case, `_`, `-` and spaces. `what`
+/// names the setting in the error message.
 fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     from: D,
     what: &str,
@@ -130,7 +132,8 @@ fn one_of<'de, D: Deserializer<'de>, T: Copy>(
     })
 }
 
-/// Reads and writes a configuration, each field as the type beside it.
+/// Implements `Serialize` and `Deserialize` for a configuration. Each field is converted through
+/// the type listed beside it.
 macro_rules! fields {
     (
         $config:ty, (deprecated: $($old:ident),*), $([preset: $preset:ty],)?

@@ -1,18 +1,19 @@
-//! [`Slots`]: a table by small dense numbers, which its user picks or has picked.
+//! [`Slots`]: a table indexed by small integers, which either the caller or the table chooses.
 
 use alloc::vec::Vec;
 
-/// Slots whose memory is kept however few are in use.
+/// The number of slots below which the table never shrinks.
 const KEPT: usize = 1_024;
 
-/// Values by slot. It grows to the highest slot in use, and shrinks only if it gives the slots out.
+/// A slab of values, indexed by slot number. It grows to the highest slot in use, and shrinks only
+/// through `remove_if`.
 #[derive(Debug)]
 pub(crate) struct Slots<T> {
     slots: Vec<Option<T>>,
-    /// Slots in use.
+    /// The number of occupied slots.
     count: u32,
-    /// Slots that [`Slots::insert`] gave out and that are free again, the last freed last. Those
-    /// beyond the end of `slots` no longer count.
+    /// A stack of freed slots for [`Slots::insert`] to reuse. Entries beyond the end of `slots` are
+    /// stale and are skipped.
     free: Vec<u32>,
 }
 
@@ -23,7 +24,7 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// Slots in use.
+    /// Returns the number of occupied slots.
     pub(crate) fn count(&self) -> u32 {
         self.count
     }
@@ -36,7 +37,7 @@ impl<T> Slots<T> {
         self.slots.get_mut(slot)?.as_mut()
     }
 
-    /// Puts a value into a slot, in place of what was there.
+    /// Stores `value` in `slot`, replacing any previous value. Grows the table if needed.
     #[inline(always)]
     pub(crate) fn put(&mut self, slot: usize, value: T) {
         if self.slots.len() <= slot {
@@ -45,7 +46,8 @@ impl<T> Slots<T> {
         self.count += u32::from(self.slots[slot].replace(value).is_none());
     }
 
-    /// Puts a value into a slot that is free. A table whose slots are given out so has no others.
+    /// Stores `value` in a free slot, and returns the slot's number. Do not mix this with `put` on
+    /// one table.
     #[inline(always)]
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         let len = self.slots.len();
@@ -62,7 +64,8 @@ impl<T> Slots<T> {
         slot
     }
 
-    /// Takes a value out of its slot, if it is the one that is meant.
+    /// Removes and returns the value in `slot` if `is_meant` returns true for it. The slot is not
+    /// offered to `insert` again.
     pub(crate) fn take_if(
         &mut self,
         slot: usize,
@@ -73,7 +76,8 @@ impl<T> Slots<T> {
         taken
     }
 
-    /// Takes a value out of a slot that [`Slots::insert`] gave out, if it is the one that is meant.
+    /// Removes and returns the value in `slot` if `is_meant` returns true for it, and frees the
+    /// slot for reuse by [`Slots::insert`].
     #[inline(always)]
     pub(crate) fn remove_if(
         &mut self,
@@ -88,7 +92,8 @@ impl<T> Slots<T> {
         Some(taken)
     }
 
-    /// Gives back the memory of the free slots at the end.
+    /// Drops the free slots at the end, down to `KEPT` slots. Releases memory once at most a
+    /// quarter of the capacity remains in use.
     #[inline(never)]
     fn trim(&mut self) {
         while self.slots.len() > KEPT && self.slots.pop_if(|slot| slot.is_none()).is_some() {}
@@ -100,17 +105,17 @@ impl<T> Slots<T> {
         }
     }
 
-    /// The first slot in use, from `from` on.
+    /// Returns the first occupied slot at or after `from`.
     pub(crate) fn next_used(&self, from: usize) -> Option<usize> {
         Some(from + self.slots.get(from..)?.iter().position(Option::is_some)?)
     }
 
-    /// All values, in the order of their slots.
+    /// Returns all values, in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().flatten()
     }
 
-    /// All values, taken out.
+    /// Empties the table and returns all its values.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> {
         core::mem::take(self).slots.into_iter().flatten()
     }

@@ -1,8 +1,8 @@
 //! Time as an argument: monotonic [`Instant`], wall-clock [`WallTime`], and [`Now`] that carries
 //! both.
 //!
-//! Both are plain `u64` counts of nanoseconds, so a simulator can make them up and a test can write
-//! them down. Core never reads a clock; whoever drives a machine says what time it is.
+//! Both are plain `u64` counts of nanoseconds, so simulators and tests can construct them. This
+//! crate never reads a clock: the caller passes the current time in.
 
 use core::fmt;
 use core::ops::{Add, Sub};
@@ -20,17 +20,17 @@ impl Instant {
     /// A deadline that never comes.
     pub const FAR_FUTURE: Self = Self(u64::MAX);
 
-    /// The instant `nanos` nanoseconds after the origin.
+    /// Returns the instant `nanos` nanoseconds after the origin.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// Nanoseconds since the origin.
+    /// Returns the nanoseconds since the origin.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Time from `earlier` to `self`; zero if `earlier` is later.
+    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
     #[inline]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -68,22 +68,22 @@ impl WallTime {
     /// 1970-01-01T00:00:00Z.
     pub const UNIX_EPOCH: Self = Self(0);
 
-    /// The time `nanos` nanoseconds after the UNIX epoch.
+    /// Returns the time `nanos` nanoseconds after the UNIX epoch.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// Nanoseconds since the UNIX epoch.
+    /// Returns the nanoseconds since the UNIX epoch.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Whole microseconds since the UNIX epoch.
+    /// Returns the whole microseconds since the UNIX epoch.
     pub const fn as_micros(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// Whole milliseconds since the UNIX epoch.
+    /// Returns the whole milliseconds since the UNIX epoch.
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000_000
     }
@@ -111,16 +111,16 @@ impl fmt::Debug for WallTime {
     }
 }
 
-/// What time it is, as the caller sees it: the argument of every machine.
+/// The current time on both clocks, which the caller passes to every state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// The monotonic clock; deadlines are measured on it.
+    /// The monotonic time, used for deadlines.
     pub mono: Instant,
-    /// The wall clock; stamps, epochs and the turns of probes come from it.
+    /// The wall-clock time, used for timestamps, epochs and the schedule of probes.
     pub wall: WallTime,
 }
 
-/// `Duration` as nanoseconds, saturating after 584 years.
+/// Converts a duration to nanoseconds, saturating at 584 years.
 #[inline]
 pub fn nanos(of: Duration) -> u64 {
     u64::try_from(of.as_nanos()).unwrap_or(u64::MAX)

@@ -1,4 +1,5 @@
-//! Values that nodes compute alike or that users keep: ids, timestamps, owners, codes, settings.
+//! Values that all nodes must compute alike, or that users store: ids, timestamps, key owners,
+//! status codes and settings.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -55,7 +56,8 @@ fn numbers_of_status_codes() {
     }
 }
 
-/// Asserts that the recorded settings are read, and are written again with each key and value.
+/// Parses the recorded settings `name` and returns them. Asserts that serialising them again keeps
+/// every recorded key and value.
 fn assert_settings<C: Serialize + DeserializeOwned>(golden: &Golden, name: &str) -> C {
     let recorded: Value = serde_json::from_str(golden.value(name)).expect("JSON");
     let config: C = serde_json::from_value(recorded.clone()).expect("read");

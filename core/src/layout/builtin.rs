@@ -1,4 +1,5 @@
-//! The layouts of rkyv's and chinwag's archived types. Their words are part of the wire format.
+//! The layouts of rkyv's and chinwag's archived types. The strings in this file are hashed, so they
+//! are part of the wire format.
 
 use alloc::format;
 use core::ffi::CStr;
@@ -78,7 +79,8 @@ leaves! {
 #[cfg(feature = "uuid")]
 leaves! { uuid::Uuid => "UUID" }
 
-/// `[generics] type => kind, how<Child>(step), ...;`
+/// Implements `Layout` for container types. Each entry is `[generics] type => kind,
+/// how<Child>(step), ...;`, where `how` is `inline` or `pointee`.
 macro_rules! containers {
     ($([$($generics:tt)*] $type:ty => $kind:expr $(, $how:ident<$of:ty>($step:literal))*;)*) => {$(
         impl<$($generics)*> Layout for $type {
