@@ -1,4 +1,4 @@
-//! [`Certificates`]: who a node is, in a form that others can check (`docs/protocol.md` §5.14).
+//! [`Certificates`]: X.509 certificates that prove a node's identity (`docs/protocol.md` §5.14).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -24,11 +24,11 @@ use super::secret::mode_of;
 use super::verifier::{Verified, Verify};
 use super::words::{self, Flaw};
 
-/// Certificates between a member's own and a root, at most.
+/// The maximum number of intermediate certificates between a node's certificate and a root.
 const INTERMEDIATES_MAX: usize = 4;
 
-/// A node's certificate with its key, and the roots that it trusts, each in a PEM file. They are
-/// read when they are used: at the start, and at every
+/// The paths of the PEM files with a node's certificate, its private key and its trusted roots. The
+/// files are read at the start, and at every
 /// [`reload_certificates`](crate::Security::reload_certificates).
 ///
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
@@ -46,8 +46,9 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// The node's certificate, with those that lead to a root after it; its private key; and the
-    /// roots. `domain` is the trust domain of the URIs.
+    /// Creates the settings from the paths of three PEM files. `chain` has the node's certificate
+    /// followed by its intermediates, `key` its private key, and `roots` the trusted roots.
+    /// `domain` is the trust domain in the certificates' URIs.
     pub fn new(
         domain: impl Into<String>,
         chain: impl Into<PathBuf>,
@@ -59,26 +60,26 @@ impl Certificates {
         Self { chain, key, roots, revoked: None, domain, is_transitional: false }
     }
 
-    /// For the time in which some nodes of a running cluster have certificates and others have the
-    /// secret alone: connections with those rest on the secret, until
-    /// [`require_certificates`](crate::Security::require_certificates) is called.
+    /// Also allows connections with nodes that have only the secret, until
+    /// [`require_certificates`](crate::Security::require_certificates) is called. Use this while a
+    /// running cluster adopts certificates.
     #[must_use]
     pub fn transitional(mut self) -> Self {
         self.is_transitional = true;
         self
     }
 
-    /// A PEM file of revocation lists. With one, every issuer must have a list. An issuer may have
-    /// several, and a certificate that any of them names is refused. A list that has expired goes
-    /// on refusing what it lists, and the log warns of one that has no successor.
+    /// Sets the PEM file of revocation lists. Every issuer must then have a list. An issuer may
+    /// have several, and a certificate on any of them is refused. An expired list stays in force,
+    /// and the log warns if it has no successor.
     #[must_use]
     pub fn revocation_lists(mut self, revoked: impl Into<PathBuf>) -> Self {
         self.revoked = Some(revoked.into());
         self
     }
 
-    /// Warns if everybody can read or write the private key. It is not refused, because issuers
-    /// that mount such files often choose their mode.
+    /// Logs a warning if all users can read or write the private key's file. That is not an error,
+    /// because the tools that mount such files often choose their mode.
     pub(super) fn warn_of_open_key(&self) {
         if let Some(mode) = mode_of(&self.key).ok().filter(|mode| mode & 0o006 != 0) {
             tracing::warn!(
@@ -89,7 +90,8 @@ impl Certificates {
         }
     }
 
-    /// The node that the certificate names in `cluster`, if it can be read.
+    /// Reads the certificate file, and returns the node id that it names in `cluster`. Returns
+    /// `None` if the file is unusable or names no such node.
     pub(super) fn id(&self, cluster: &str) -> Option<NodeId> {
         let chain: Vec<CertificateDer<'_>> =
             PemFile::read(&self.chain).ok()?.all("certificate").ok()?;
@@ -100,7 +102,7 @@ impl Certificates {
         format!("spiffe://{}/{cluster}/", self.domain)
     }
 
-    /// Reads all files. The result is fit for use after [`Certificates::check_own`].
+    /// Reads and parses all files. Call [`Certificates::check_own`] before using the result.
     pub(super) fn read(
         &self,
         cluster: &str,
@@ -128,7 +130,8 @@ impl Certificates {
         Ok(Credentials { certified, checks, files })
     }
 
-    /// Reads the private key, which has to be that of the first of `chain`.
+    /// Reads the private key and pairs it with `chain`. Fails unless the key belongs to the first
+    /// certificate of `chain`.
     fn with_key(
         &self,
         chain: Vec<CertificateDer<'static>>,
@@ -158,7 +161,7 @@ impl Certificates {
         Err(malformed(&self.chain, why))
     }
 
-    /// Checks the certificate of node `id` as a peer would.
+    /// Checks this node's own certificate as a peer would, and that it names node `id`.
     pub(super) fn check_own(
         &self,
         Credentials { certified, checks, .. }: &Credentials,
@@ -185,8 +188,9 @@ impl Certificates {
     }
 }
 
-/// The time from the beginning of the node's own certificate to the first end in its chain. An
-/// issuer that has expired already is either not needed, or makes the check of the chain fail.
+/// Returns the validity period of `chain`: from the start of the node's certificate to the earliest
+/// expiry in the chain. Issuers that have expired before `now` are ignored, because they are either
+/// unneeded or make the chain's verification fail.
 fn validity(chain: &[CertificateDer<'_>], now: u64) -> Option<Validity> {
     let own = Validity::of(&chain[0])?;
     let ends = chain[1..].iter().filter_map(|issuer| Some(Validity::of(issuer)?.not_after));
@@ -196,19 +200,21 @@ fn validity(chain: &[CertificateDer<'_>], now: u64) -> Option<Validity> {
     })
 }
 
-/// Certificates as they were read.
+/// The parsed contents of a node's certificate files: its chain and key, and its checks of peers.
 pub(super) struct Credentials {
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) checks: Arc<Checks>,
-    /// What the files have, but for the private key, which belongs to the certificate.
+    /// The DER bytes of all certificates and revocation lists, to detect changes on reload. The
+    /// private key is left out, because it cannot change without the certificate.
     pub(super) files: Vec<Vec<u8>>,
 }
 
-/// What a peer's certificate is held against.
+/// The verifier of peers' certificates: trusted roots, revocation lists and the required URI
+/// prefix.
 pub(super) struct Checks {
     roots: Vec<CertificateDer<'static>>,
     pub(super) lists: RevocationLists,
-    /// The validity of the chain that this node shows in return.
+    /// The validity period of this node's own certificate chain.
     pub(super) own: Validity,
     prefix: String,
     provider: Arc<CryptoProvider>,
@@ -216,17 +222,17 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    /// Returns the time that certificates are held against.
+    /// Returns the current wall-clock time, for checking validity periods.
     pub(super) fn now(&self) -> UnixTime {
         now_of(&*self.time)
     }
 
-    /// The node that the certificate names.
+    /// Returns the node id in the certificate's URI, or `None` if it names no node of this cluster.
     pub(super) fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<NodeId> {
         node_of(certificate, &self.prefix)
     }
 
-    /// Whether the lists name a certificate of `chain`, which is not empty.
+    /// Returns whether a revocation list names a certificate of `chain`, which must not be empty.
     pub(super) fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
         let checked =
             self.verify_chain(&chain[0], &chain[1..], self.now(), KeyUsage::server_auth());
@@ -296,7 +302,8 @@ impl fmt::Debug for Checks {
     }
 }
 
-/// Why a certificate is not accepted, as the TLS alert for the peer, if one fits.
+/// Converts a webpki error to a rustls error, so that the peer gets a specific TLS alert where one
+/// exists.
 fn refused(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::CertRevoked => CertificateError::Revoked,
@@ -307,7 +314,7 @@ fn refused(error: webpki::Error) -> Error {
     })
 }
 
-/// The time that certificates are held against.
+/// Converts nanoseconds since 1970 to the time type that certificate checks use.
 pub(super) fn unix_time(wall_nanos: u64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_nanos(wall_nanos))
 }
@@ -316,7 +323,8 @@ fn now_of(time: &dyn TimeProvider) -> UnixTime {
     time.current_time().expect("a runtime always has a wall clock")
 }
 
-/// The id in the certificate's only URI, after `prefix`, in the one spelling that a number has.
+/// Parses the node id that follows `prefix` in the certificate's URI. Returns `None` unless there
+/// is exactly one URI, and the id is plain decimal without leading zeros.
 fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let mut uris = certificate.valid_uri_names();

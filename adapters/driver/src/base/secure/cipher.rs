@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ring;
 
-// These two keep the types of `ring` out of the public API.
+// `Root` and `Key` are wrappers that keep the types of `ring` out of the public API.
 pub struct Root(Prk);
 pub struct Key(LessSafeKey);
 

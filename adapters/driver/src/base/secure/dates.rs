@@ -1,5 +1,5 @@
-//! The dates in certificates and revocation lists, which webpki checks and does not give out. Only
-//! messages and metrics rest on them. Times are seconds since 1970.
+//! Parses the dates in certificates and revocation lists, which webpki checks but does not expose.
+//! Only messages and metrics use them. Times are seconds since 1970.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,7 +8,7 @@ const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// The time in which a certificate is valid, both ends included.
+/// A certificate's validity period, in seconds since 1970. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Validity {
     pub(super) not_before: u64,
@@ -16,9 +16,9 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// Reads it from a certificate (RFC 5280, §4.1).
+    /// Parses the validity period of a DER certificate (RFC 5280, §4.1).
     pub(super) fn of(certificate: &[u8]) -> Option<Self> {
-        // After the signature's algorithm and the issuer.
+        // The validity is the third sequence, after the signature algorithm and the issuer.
         let (_, validity) = signed(certificate)?.filter(|(tag, _)| *tag == SEQUENCE).nth(2)?;
         let mut times = fields(validity).map(time);
         Some(Self { not_before: times.next()??, not_after: times.next()?? })
@@ -29,29 +29,31 @@ impl Validity {
     }
 }
 
-/// When a revocation list is due to be replaced (RFC 5280, §5.1).
+/// Returns the `nextUpdate` time of a DER revocation list, in seconds since 1970 (RFC 5280, §5.1).
 pub(super) fn next_update(list: &[u8]) -> Option<u64> {
     signed(list)?.filter_map(time).nth(1)
 }
 
-/// Whether a revocation list begins with its algorithm, as those of version 1 do. webpki takes
-/// such a list for a damaged one.
+/// Returns whether a revocation list has version 1, in which the algorithm is the first field.
+/// webpki would report such a list as damaged.
 pub(super) fn is_version_1(list: &[u8]) -> bool {
     signed(list).and_then(|mut fields| fields.next()).is_some_and(|(tag, _)| tag == SEQUENCE)
 }
 
-/// A time as people read it.
+/// Formats seconds since 1970 as an RFC 3339 date and time.
 pub(super) fn date(time: u64) -> impl fmt::Display {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time))
 }
 
-/// The fields of the signed part of a certificate or a list.
+/// Returns the tag and contents of each field in the signed part of a DER certificate or revocation
+/// list.
 fn signed(der: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
     let (_, whole) = fields(der).next()?;
     Some(fields(fields(whole).next()?.1))
 }
 
-/// The tags and contents of DER values that follow each other, up to the first damaged one.
+/// Returns the tag and contents of each consecutive DER value in `der`. Stops at the first
+/// malformed one.
 fn fields(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (&[tag, first], rest) = der.split_first_chunk()?;

@@ -1,5 +1,5 @@
-//! What the connections of a node rest on, those that it dials and those that it accepts. Only
-//! while a cluster is in transition there is more than one possibility (`docs/protocol.md` §2.10,
+//! Chooses how dialled and accepted connections are protected: by certificate, by the secret, or
+//! not at all. There is a choice only while a cluster is in transition (`docs/protocol.md` §2.10,
 //! §5.14.5).
 
 use std::future::poll_fn;
@@ -24,7 +24,7 @@ use super::transition::{Basis, Opening};
 use crate::base::runtime::{BoxFuture, Stream};
 use crate::base::sync::lock;
 
-/// In the order in which they are tried.
+/// All ways to protect a connection, in the order in which a dial tries them.
 const ALL: [Basis; 3] = [Basis::Own, Basis::Secret, Basis::Plain];
 
 const OWN_OR_PLAIN: [Basis; 2] = [Basis::Own, Basis::Plain];
@@ -35,13 +35,13 @@ impl Security {
         self.trust_changes.load(Ordering::SeqCst)
     }
 
-    /// Returns a number that rises whenever the node begins to show another key or certificate.
+    /// Returns a number that rises whenever the node starts to present another key or certificate.
     pub(crate) fn renewals(&self) -> u64 {
         self.renewals.load(Ordering::SeqCst)
     }
 
-    /// Checks whether the peer of `stream` would be let in now (docs/protocol.md §5.13.6). The
-    /// handshake must be over.
+    /// Checks the credentials of the peer of `stream` against the current keys, roots and time
+    /// (docs/protocol.md §5.13.6). The handshake must be complete.
     pub(crate) fn check_again(&self, stream: &dyn Stream, is_dialed: bool) -> Result<(), Distrust> {
         let chain: Vec<_> = stream.peer_credentials().into_iter().map(Into::into).collect();
         let [shown, intermediates @ ..]: &[CertificateDer<'_>] = &chain[..] else {
@@ -64,19 +64,21 @@ impl Security {
         Err(why)
     }
 
-    /// Returns whether a new dial to `peer` would be better protected than `stream`, or `None` if
-    /// none can ever be (docs/protocol.md §2.10.4, §5.14.6). The handshake must be over.
+    /// Returns whether a new connection to `peer` would be better protected than `stream`, or
+    /// `None` if no upgrade will ever be possible (docs/protocol.md §2.10.4, §5.14.6). The
+    /// handshake must be complete.
     pub(crate) fn can_upgrade(&self, stream: &dyn Stream, peer: NodeId) -> Option<bool> {
         let Some(&shown) = stream.peer_credentials().first() else {
             return Some(!self.bases(Some(peer)).contains(&Basis::Plain));
         };
         let by_secret = self.set_up.load().of_secret.as_ref()?.verify.clone();
-        // A raw key has no lifetime.
+        // A raw key never expires, so any time will do.
         by_secret.check(&shown.into(), &[], unix_time(0), KeyUsage::server_auth()).ok()?;
         Some(self.bases(Some(peer)) == [Basis::Own])
     }
 
-    /// A stream to `addr`, where `id` is expected if it is known.
+    /// Connects to `addr` with the best protection that node `id`, if known, supports. During a
+    /// transition, redials with weaker protection if the handshake shows that the peer needs it.
     pub(crate) fn connect(
         self: &Arc<Self>,
         addr: SocketAddr,
@@ -107,8 +109,8 @@ impl Security {
         })
     }
 
-    /// What a connection to this node can rest on: one possibility, unless nothing is known of it
-    /// (docs/protocol.md §2.10.4, §5.14.6).
+    /// Returns the kinds of protection to try when dialling node `id`, best first. There are
+    /// several only if the peer's capabilities are unknown (docs/protocol.md §2.10.4, §5.14.6).
     fn bases(&self, id: Option<NodeId>) -> &'static [Basis] {
         let encrypts = match self.mode() {
             Mode::Transitional => id.and_then(|id| lock(&self.seal).encrypts(id)),
@@ -129,13 +131,13 @@ impl Security {
         }
     }
 
-    /// The stream that this node has dialled, encrypted.
+    /// Wraps a dialled stream in client-side TLS, with the credentials that `basis` selects.
     pub(super) fn dial(&self, stream: Box<dyn Stream>, basis: Basis) -> io::Result<TlsStream> {
         Ok(TlsStream::new(stream, self.set_up.load().of(basis).dial()?, self.refusals.clone()))
     }
 
-    /// The stream that a peer has dialled, encrypted, unless its first bytes say that it is not,
-    /// and this node accepts that.
+    /// Wraps an accepted stream in server-side TLS. During a transition, the peer's first bytes
+    /// decide which credentials are used, or whether the stream stays plaintext.
     pub(crate) fn accept(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         let (set_up, refusals) = (self.set_up.load_full(), self.refusals.clone());
         let (takes_plain, takes_secret) = (self.is_transitional(), set_up.of_secret.is_some());

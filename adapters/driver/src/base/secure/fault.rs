@@ -1,4 +1,4 @@
-//! [`CertificateFault`]: why a node's files cannot be used.
+//! [`CertificateFault`]: the errors in a node's certificate files.
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ pub enum CertificateFault {
     /// A file is empty, or has no PEM block.
     #[error("{0} has nothing of what it should have: it is empty, or not PEM")]
     Empty(PathBuf),
-    /// A file has something else, or what it has is damaged.
+    /// A file has the wrong kind of content, or its content is damaged.
     #[error("{path} cannot be used: {why}")]
     Malformed {
         /// The path of the file.
@@ -28,16 +28,16 @@ pub enum CertificateFault {
         /// A description of what is wrong with the file.
         why: String,
     },
-    /// The key belongs to another certificate: a half-written pair, perhaps.
+    /// The private key belongs to another certificate. Perhaps only one of the files was replaced.
     #[error("the private key belongs to another certificate")]
     OtherKey,
-    /// The certificate is for another node or cluster: this is what it should say.
+    /// The certificate is for another node or cluster. The value is the URI that it must have.
     #[error("the certificate's only URI has to be {0}")]
     OtherName(String),
-    /// The node itself would refuse its certificate, and so would others.
+    /// The certificate fails the checks that peers would apply. The value says why.
     #[error("others would refuse this node's certificate: {0}")]
     Refused(String),
-    /// The node has no secret, so its datagrams would be in clear.
+    /// The node has certificates but no secret, so its datagrams would be plaintext.
     #[error("certificates are for connections, and datagrams need a secret: give the node one too")]
     NoSecret,
 }

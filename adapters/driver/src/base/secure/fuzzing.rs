@@ -1,5 +1,5 @@
-//! For fuzzing and measuring alone: encrypted streams and sealed datagrams without nodes at their
-//! ends (`docs/protocol.md` §5.13, §2.6).
+//! Encrypted streams and sealed datagrams without a node, only for fuzzing and benchmarks
+//! (`docs/protocol.md` §5.13, §2.6).
 
 use std::io;
 use std::sync::Arc;
@@ -13,35 +13,35 @@ use super::transition::Basis;
 use super::{Secret, Security, Wanted};
 use crate::base::runtime::{Runtime, Stream};
 
-/// What seals and opens the datagrams of node `id` of the cluster `demo`.
+/// Returns the `Seal` that encrypts and decrypts the datagrams of node `id` in the cluster `demo`.
 pub fn seal(id: NodeId, secret: &Secret, started: Timestamp) -> Seal<impl Cryptography + use<>> {
     Seal::new(Ring, "demo", id, secret.bytes(), started)
 }
 
-/// What a node of the cluster `demo` makes of its streams.
+/// The stream encryption of a node in the cluster `demo`.
 #[derive(Debug)]
 pub struct Encryption(Security);
 
 impl Encryption {
-    /// With this secret, and the algorithms and the randomness of `runtime`.
+    /// Sets up encryption with `secret`, and with the algorithms and randomness of `runtime`.
     ///
     /// # Errors
-    /// The algorithms lack something.
+    /// The runtime's crypto provider lacks a required algorithm.
     pub fn new(runtime: Arc<dyn Runtime>, secret: Secret, mode: Mode) -> io::Result<Self> {
         let wanted = Wanted { secret: Some(secret), mode, ..Wanted::default() };
         let made = Security::new(wanted, runtime, "demo", NodeId::new(1), Timestamp::default());
         Ok(Self(made.map_err(io::Error::other)?.expect("it has a secret")))
     }
 
-    /// The stream that the node has dialled, encrypted.
+    /// Wraps a dialled stream in client-side TLS.
     ///
     /// # Errors
-    /// The algorithms fail.
+    /// The crypto provider cannot start a handshake.
     pub fn dial(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         Ok(Box::new(self.0.dial(stream, Basis::Own)?))
     }
 
-    /// The stream that a peer has dialled, encrypted.
+    /// Wraps an accepted stream in server-side TLS.
     pub fn accept(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         self.0.accept(stream)
     }

@@ -1,9 +1,9 @@
-//! [`Identities`]: the keys that streams are opened with (`docs/protocol.md` §5.13).
+//! [`Identities`]: the TLS key pairs derived from a node's secrets (`docs/protocol.md` §5.13).
 //!
-//! From each secret of the keyring follows one Ed25519 key pair, which all who have the secret
-//! share. Both ends prove by a raw public key (RFC 7250) that they have one. Each end lists the ids
-//! of the keys that it accepts, as names of certificate authorities, and the other end answers with
-//! one of them: so it does not matter in which order members change their keys.
+//! Each secret of the keyring yields one Ed25519 key pair, shared by all nodes with that secret.
+//! Both ends authenticate with a raw public key (RFC 7250). Each end lists the ids of the keys that
+//! it accepts, as names of certificate authorities, and the other end presents one of those keys.
+//! So members may change their keys in any order.
 
 use std::sync::Arc;
 
@@ -22,16 +22,16 @@ use super::cipher::Ring;
 use super::secret::Secret;
 use super::verifier::{Verified, Verify};
 
-/// What stands before the 32 bytes of an Ed25519 public key, as a SubjectPublicKeyInfo (RFC 8410).
+/// The DER bytes that precede a 32-byte Ed25519 public key in a SubjectPublicKeyInfo (RFC 8410).
 const PUBLIC_PREFIX: [u8; 12] =
     [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// What stands before the 32 bytes of an Ed25519 private key, as PKCS #8 (RFC 8410).
+/// The DER bytes that precede a 32-byte Ed25519 private key in PKCS #8 (RFC 8410).
 const PRIVATE_PREFIX: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
-/// The identity that follows from one secret.
+/// The Ed25519 key pair for TLS that is derived from one secret, with the secret and its key id.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) id: KeyId,
@@ -41,7 +41,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The identity of `secret` in `cluster`.
+    /// Derives the TLS key pair from `secret` and the name of the `cluster`.
     pub(crate) fn new(
         cluster: &str,
         secret: &Secret,
@@ -62,20 +62,21 @@ impl Identity {
         Ok(Self { id, secret: secret.clone(), public, certified: Arc::new(certified) })
     }
 
-    /// The id as the name of a certificate authority: an X.501 name with one common name, of eight
-    /// hexadecimal digits.
+    /// Encodes the key id as the name of a certificate authority: an X.501 name whose only common
+    /// name is the id's eight hexadecimal digits.
     fn name(&self) -> DistinguishedName {
         let common_name = [0x31, 17, 0x30, 15, 6, 3, 0x55, 4, 3, 0x0c, 8];
         DistinguishedName::in_sequence(&[&common_name[..], self.id.to_string().as_bytes()].concat())
     }
 }
 
-/// Whether a peer has shown a key that follows from a secret, and not a certificate.
+/// Returns whether a peer's credential is a raw Ed25519 public key, as derived from a secret, and
+/// not a certificate.
 pub(super) fn is_raw_key(shown: &[u8]) -> bool {
     shown.starts_with(&PUBLIC_PREFIX)
 }
 
-/// Every identity of a node; the first one is that of the key in use.
+/// The TLS key pairs for all secrets of a node's keyring. The key in use comes first.
 #[derive(Debug)]
 pub(super) struct Identities {
     all: Vec<Identity>,
@@ -88,7 +89,8 @@ impl Identities {
         Self { names: all.iter().map(Identity::name).collect(), all, provider }
     }
 
-    /// The one in use if the peer names it, else the first that it names.
+    /// Returns the first local key that is among `named`, the keys that the peer accepts. The key
+    /// in use comes first.
     fn choose<'a>(&self, named: impl Iterator<Item = &'a [u8]>) -> Option<Arc<CertifiedKey>> {
         let named: Vec<&[u8]> = named.collect();
         let mut known = self.all.iter().zip(&self.names);

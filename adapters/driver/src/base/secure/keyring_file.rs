@@ -1,4 +1,4 @@
-//! [`KeyringFile`]: the keys of a node, kept for its next start.
+//! [`KeyringFile`]: a file that preserves a node's keys across restarts.
 //!
 //! ```text
 //! # The keys of one chinwag node. The first is in use.
@@ -21,19 +21,22 @@ use crate::base::text;
 const HEADING: &str = "# The keys of one chinwag node. The first is in use.\n";
 const KNOWN: &str = "known ";
 
-/// Ids of earlier keys that are remembered, beside a full keyring.
+/// The maximum number of former key ids that the file remembers, in addition to a full keyring.
 const KNOWN_MAX: usize = 256;
 
 pub(super) struct KeyringFile {
     path: PathBuf,
-    /// The keys that the node has had, the oldest first. They tell a secret that is still, or
-    /// again, configured after its removal from a new one.
+    /// The ids of all keys that the node has had, oldest first. They distinguish a new secret from
+    /// a removed one that is still in the node's configuration.
     known: Mutex<Vec<KeyId>>,
 }
 
 impl KeyringFile {
-    /// Opens the file, or makes it of the `given` secrets. Returns the secrets that the node starts
-    /// with, the one to use first.
+    /// Loads or creates the file, and merges in the configured secrets `given`. Returns the file
+    /// and the secrets to start with, the one in use first.
+    ///
+    /// A first given secret that the node has never had replaces the saved keys. Other new secrets
+    /// are appended.
     pub(super) fn open(
         path: PathBuf,
         given: &[Secret],
@@ -57,7 +60,7 @@ impl KeyringFile {
         if given.first().is_some_and(|first| is_new(&first)) {
             secrets.clear();
         }
-        // A removed key does not come back beside a new one either.
+        // A removed key is never restored, even if it is given together with a new one.
         let is_taken =
             |it: &&Secret| is_new(it) || secrets.is_empty() && saved.contains(&id_of(it));
         let taken: Vec<Secret> = given.iter().filter(is_taken).cloned().collect();
@@ -85,12 +88,12 @@ impl KeyringFile {
         Ok((file, secrets))
     }
 
-    /// Replaces the file, whole or not at all. The first of `keys` is in use.
+    /// Replaces the file atomically with `keys`, of which the first is the key in use.
     pub(super) fn save<'a>(
         &self,
         keys: impl Iterator<Item = (KeyId, &'a Secret)>,
     ) -> Result<(), SecretError> {
-        // Room for a full file, so that growing leaves no copy behind.
+        // Allocate enough for a full file, so that no reallocation leaves a copy of the secrets.
         let mut text = Zeroizing::new(String::with_capacity(8 << 10));
         text.push_str(HEADING);
         let mut known = lock(&self.known).clone();
@@ -105,8 +108,9 @@ impl KeyringFile {
     }
 }
 
-/// Takes back the access that a pod's `fsGroup` gives the group at every mount of a volume. A file
-/// that is open to everybody, or that belongs to another user, stays as it is and is refused.
+/// Resets the file's mode from 660 to 600, because Kubernetes' `fsGroup` grants group access at
+/// every mount. A file with another mode, or of another user, is left unchanged for the later check
+/// to refuse.
 #[cfg(unix)]
 fn close_to_group(path: &Path) {
     use std::fs::{self, Permissions};
@@ -123,7 +127,7 @@ fn close_to_group(path: &Path) {
     }
 }
 
-/// Puts `ids` last, and forgets the oldest ones.
+/// Moves or appends `ids` to the end of `known`, and drops the oldest ids beyond the limit.
 fn remember(known: &mut Vec<KeyId>, ids: impl IntoIterator<Item = KeyId>) {
     for id in ids {
         known.retain(|other| *other != id);

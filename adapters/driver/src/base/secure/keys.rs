@@ -1,5 +1,5 @@
-//! Changes of the keyring, for datagrams, streams and the keyring file alike (`docs/protocol.md`
-//! §2.7, §5.13.5).
+//! Applies keyring changes to datagram sealing, TLS and the keyring file together
+//! (`docs/protocol.md` §2.7, §5.13.5).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,8 +45,10 @@ impl Security {
         Ok(())
     }
 
-    /// Makes one change. `of_identities` changes nothing where `of_seal` fails. The file is written
-    /// first, so that a restart brings back no key that was reported as removed.
+    /// Applies one keyring change to the TLS keys (`of_identities`), the keyring file and the
+    /// datagram seal (`of_seal`). `of_identities` must change nothing in cases where `of_seal`
+    /// fails. The file is written first, so that a restart never restores a key that was reported
+    /// as removed.
     fn change_keys<T>(
         &self,
         of_identities: impl FnOnce(&mut Vec<Identity>),
@@ -59,7 +61,7 @@ impl Security {
         if let Some(file) = self.keyring_file.as_ref().filter(|_| is_other)
             && let Err(error) = file.save(next.iter().map(|it| (it.id, &it.secret)))
         {
-            // A subscriber of the log is user code.
+            // Unlock before logging, because a log subscriber is user code.
             drop(identities);
             let local = self.id;
             tracing::error!(target: "chinwag::security", %local, "the keys stay as they are: {error}");
@@ -71,7 +73,8 @@ impl Security {
         Ok(changed)
     }
 
-    /// What is dialled or accepted from now on rests on these, unless it rests on certificates.
+    /// Rebuilds the secret-based TLS configuration from `identities`, for future connections. Does
+    /// nothing if the node requires certificates.
     fn set_up(&self, identities: &[Identity]) {
         let before = self.set_up.load();
         if before.trust.is_some() && before.of_secret.is_none() {

@@ -1,5 +1,5 @@
-//! Encryption: datagrams sealed by `core::seal`, streams by TLS 1.3, both with keys that follow
-//! from the cluster's secret.
+//! Encryption: `core::seal` protects datagrams, and TLS 1.3 protects streams. Both derive their
+//! keys from the cluster's secret.
 
 mod certificates;
 mod cipher;
@@ -58,59 +58,62 @@ use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
 
-/// The entry of a node's metadata that says that it has a certificate (docs/protocol.md §5.14.6).
+/// The name of the metadata entry by which a node announces that it has a certificate
+/// (docs/protocol.md §5.14.6).
 const CERTIFICATE_KEY: &str = "chinwag.certificate";
 
 /// The algorithms that seal datagrams.
 pub(crate) type Cipher = Ring;
 
-/// The encryption of one node.
+/// The encryption state of one node: its keys, certificates, datagram seal and TLS configuration.
 pub(crate) struct Security {
     cluster: String,
     runtime: Arc<dyn Runtime>,
     provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
     seal: Mutex<Seal<Ring>>,
-    /// One for each key of the keyring, that of the key in use first.
+    /// The TLS key pair for each key of the keyring. The key in use comes first.
     identities: Mutex<Vec<Identity>>,
     keyring_file: Option<KeyringFile>,
-    /// Where there are certificates, streams rest on them and not on the secret.
+    /// The paths of the certificate files. If set, streams authenticate by certificate instead of
+    /// by the secret.
     certificates: Option<Certificates>,
     id: NodeId,
     set_up: ArcSwap<SetUp>,
-    /// Rises after every change that can withdraw trust from a peer.
+    /// A counter that rises after every change that can withdraw trust from a peer.
     trust_changes: AtomicU64,
-    /// Rises whenever the node begins to show another key or certificate.
+    /// A counter that rises whenever the node starts to present another key or certificate.
     renewals: AtomicU64,
     refusals: Arc<Refusals>,
     warned: Mutex<Warned>,
-    /// Connections that were not encrypted, in [`Mode::Transitional`].
+    /// The number of plaintext connections made or accepted in [`Mode::Transitional`].
     plain: Arc<AtomicU64>,
-    /// Whether members have certificates, as they say themselves.
+    /// For each member, whether its metadata announces a certificate.
     has_certificate: Mutex<BTreeMap<NodeId, bool>>,
 }
 
-/// How streams are encrypted now.
+/// The TLS configuration for new connections. It is replaced as a whole when keys or certificates
+/// change.
 struct SetUp {
     tls: Tls,
-    /// By the secret, while the node has a certificate and others may not (docs/protocol.md
-    /// §5.14.5).
+    /// The fallback configuration that authenticates by the secret, while this node has a
+    /// certificate and some peers may not (docs/protocol.md §5.14.5).
     of_secret: Option<Tls>,
-    /// Where there are certificates.
+    /// The loaded certificates, or `None` if the node has only a secret.
     trust: Option<Arc<Trust>>,
 }
 
 impl SetUp {
-    /// What streams that rest on `basis` are set up with.
+    /// Returns the TLS configuration for connections that authenticate by `basis`.
     fn of(&self, basis: Basis) -> &Tls {
         self.of_secret.as_ref().filter(|_| basis == Basis::Secret).unwrap_or(&self.tls)
     }
 }
 
-/// Why encryption was not set up.
+/// The reason why a node's encryption could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// The algorithms lack something, or there are too many secrets.
+    /// The crypto provider lacks a required algorithm, or there are too many secrets.
     #[error("{0}")]
     Algorithms(String),
     #[error(transparent)]
@@ -133,19 +136,20 @@ pub(crate) struct Wanted {
     pub(crate) keyring_file: Option<PathBuf>,
     pub(crate) certificates: Option<Certificates>,
     pub(crate) mode: Mode,
-    /// The algorithms of connections, if not the runtime's.
+    /// The TLS algorithms to use, or `None` for those of the runtime.
     pub(crate) provider: Option<Arc<CryptoProvider>>,
 }
 
 impl Wanted {
-    /// The id that the certificate names in `cluster`, if there is one.
+    /// Returns the node id that the configured certificate names in `cluster`, if there is one.
     pub(crate) fn certified_id(&self, cluster: &str) -> Option<NodeId> {
         self.certificates.as_ref()?.id(cluster)
     }
 }
 
 impl Security {
-    /// The encryption of a node, if it has a secret.
+    /// Sets up a node's encryption from the builder's settings. Returns `None` if there is no
+    /// secret.
     pub(crate) fn new(
         wanted: Wanted,
         runtime: Arc<dyn Runtime>,
@@ -197,7 +201,7 @@ impl Security {
             set_up: ArcSwap::from_pointee(set_up),
             trust_changes: AtomicU64::new(0),
             renewals: AtomicU64::new(0),
-            // The file has these keys already.
+            // Attach the file only after `install` below, because it already has these keys.
             keyring_file: None,
             warned: Mutex::default(),
             plain: Arc::default(),
@@ -218,14 +222,14 @@ impl Security {
         self.mode() == Mode::Transitional
     }
 
-    /// Nobody who does not encrypt is heard from now on.
+    /// Refuses plaintext from now on, which ends the transitional mode.
     pub(crate) fn require(&self) {
         lock(&self.seal).set_mode(Mode::Required);
         self.trust_changes.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// What the node says about itself, with the key that it uses (docs/protocol.md §2.10.1), and
-    /// that it has a certificate (§5.14.6).
+    /// Returns `metadata` with this node's security entries added: the id of its key in use
+    /// (docs/protocol.md §2.10.1), and whether it has a certificate (§5.14.6).
     pub(crate) fn own(&self, metadata: &Metadata) -> Result<Metadata, MetadataError> {
         let metadata = metadata.with(KEY_ID_KEY, &self.key_in_use().to_string())?;
         match &self.certificates {
@@ -234,7 +238,8 @@ impl Security {
         }
     }
 
-    /// This run is a member now, or says something else about itself.
+    /// Records whether a new or updated member has a certificate, and warns if it announces a key
+    /// that this node lacks.
     pub(crate) fn handle_member(&self, member: &Member) {
         if let Some(key) = key_of(member).filter(|key| !self.keys().contains(key)) {
             self.warn_of_key(self.runtime.now(), key, format_args!("node {} uses", member.id));
@@ -244,7 +249,8 @@ impl Security {
         }
     }
 
-    /// Says that this node lacks `key`. `who` is the beginning of the sentence.
+    /// Logs a rate-limited warning that this node lacks `key`. `who` starts the sentence, as in
+    /// "node 7 uses".
     fn warn_of_key(&self, now: Now, key: KeyId, who: fmt::Arguments<'_>) {
         // Anybody can send datagrams with key ids, so all of them share one warning a minute.
         let Some(repeats) = lock(&self.warned).admit(now.mono, "key") else { return };
@@ -259,7 +265,7 @@ impl Security {
         lock(&self.has_certificate).remove(&id);
     }
 
-    /// Which members prove by certificates who they are.
+    /// Returns whether no connections, some or all of them must authenticate by certificate.
     pub(crate) fn certified(&self) -> Certified {
         let set_up = self.set_up.load();
         match (&set_up.trust, &set_up.of_secret) {
@@ -269,7 +275,8 @@ impl Security {
         }
     }
 
-    /// Connections rest on certificates alone from now on.
+    /// Accepts only certificates from now on, and no longer the secret, to authenticate
+    /// connections.
     pub(crate) fn require_certificates(&self) {
         let _no_other_change = lock(&self.identities);
         let SetUp { tls, trust, .. } = &**self.set_up.load();
@@ -290,7 +297,8 @@ impl Security {
         work(&mut lock(&self.seal))
     }
 
-    /// Returns random bytes for the seal, or logs why there are none.
+    /// Returns random bytes for the datagram seal. If the runtime has none, logs the error and
+    /// returns `None`.
     pub(crate) fn random(&self, now: Now) -> Option<[u8; 32]> {
         let mut random = [0; 32];
         let Err(error) = self.runtime.random(&mut random) else { return Some(random) };
@@ -301,7 +309,8 @@ impl Security {
         None
     }
 
-    /// Logs why a datagram was not opened, if an operator can do something about it.
+    /// Logs a warning if a datagram was refused for an unknown key, which an operator can fix.
+    /// Ignores other refusals.
     pub(crate) fn handle_refusal(&self, now: Now, from: SocketAddr, refusal: Refusal) {
         if let Refusal::UnknownKey(key) = refusal {
             self.warn_of_key(now, key, format_args!("a datagram from {from} is sealed with"));
@@ -327,17 +336,17 @@ impl fmt::Debug for Security {
     }
 }
 
-/// Whether a member says that it has a certificate.
+/// Returns whether the member's metadata announces a certificate.
 pub(crate) fn has_certificate(member: &Member) -> bool {
     member.metadata.get(CERTIFICATE_KEY).is_some()
 }
 
-/// The key that a member says it uses; `None` if it has no secret.
+/// Returns the id of the key that the member's metadata announces, or `None` if it has no secret.
 pub(crate) fn key_of(member: &Member) -> Option<KeyId> {
     member.metadata.get(KEY_ID_KEY)?.parse().ok()
 }
 
-/// The wall clock of a runtime, as rustls asks for it.
+/// An adapter that supplies a runtime's wall clock to rustls.
 struct WallTimeOf(Arc<dyn Runtime>);
 
 impl TimeProvider for WallTimeOf {

@@ -1,4 +1,4 @@
-//! [`PemFile`]: certificates, keys and revocation lists, as tools and people save them.
+//! [`PemFile`]: a tolerant reader of PEM files with certificates, keys or revocation lists.
 
 use std::fmt;
 use std::path::Path;
@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::fault::{CertificateFault, malformed};
 use crate::base::text;
 
-/// Bytes of a file at most: a revocation list of 300,000 entries fits.
+/// The maximum size of a PEM file, in bytes. A revocation list of 300,000 entries fits.
 const LEN_MAX: usize = 16 << 20;
 
 const BEGIN: &str = "-----BEGIN ";
@@ -19,7 +19,8 @@ const DASHES: &str = "-----";
 
 pub(super) struct PemFile<'a> {
     path: &'a Path,
-    /// With each marker on a line of its own: the parser skips any other block without a word.
+    /// The file's text, with each BEGIN and END marker on its own line. The parser would silently
+    /// skip any other block.
     text: Zeroizing<String>,
 }
 
@@ -37,7 +38,7 @@ impl<'a> PemFile<'a> {
         }
         let mut text = Zeroizing::new(String::with_capacity(2 * read.len()));
         for (number, mut rest) in (1..).zip(read.lines().map(str::trim)) {
-            // The second is five dashes of UTF-8, read as UTF-16.
+            // The second pattern is a marker's dashes in UTF-8, misread as UTF-16.
             if rest.contains(|it: char| it.is_control() && it != '\t')
                 || rest.contains("\u{2d2d}\u{2d2d}")
             {
@@ -57,7 +58,8 @@ impl<'a> PemFile<'a> {
         Ok(Self { path, text })
     }
 
-    /// Every item of one kind, which is called `wanted`: one at least.
+    /// Parses all items of type `T`, and fails if there is none. `wanted` names the type in the
+    /// error message.
     pub(super) fn all<T: PemObject>(&self, wanted: &str) -> Result<Vec<T>, CertificateFault> {
         let items: Result<Vec<T>, _> = T::pem_slice_iter(self.text.as_bytes()).collect();
         let items = items.map_err(|error| match error {
@@ -83,7 +85,8 @@ impl<'a> PemFile<'a> {
         self.all("certificate")
     }
 
-    /// The revocation lists. One that would be skipped is an error, since it would revoke nobody.
+    /// Parses all revocation lists. A list in an unsupported format is an error, because skipping
+    /// it would leave its certificates unrevoked.
     pub(super) fn lists(
         &self,
     ) -> Result<Vec<CertificateRevocationListDer<'static>>, CertificateFault> {
@@ -114,7 +117,8 @@ impl<'a> PemFile<'a> {
     }
 }
 
-/// The length of the END marker with which `line` begins, if it does.
+/// Returns the length in bytes of the END marker at the start of `line`, or `None` if there is
+/// none.
 fn end_marker_len(line: &str) -> Option<usize> {
     Some(END.len() + line.strip_prefix(END)?.find(DASHES)? + DASHES.len())
 }

@@ -5,14 +5,14 @@
 use std::io;
 use std::ops::Range;
 
-/// Bytes of the buffer: about four TLS records of the largest size.
+/// The size of the read buffer in bytes: about four TLS records of the largest size.
 const BUFFER_LEN: usize = 64 * 1024;
 
-/// A read below this length shows that the peer sends little. A keepalive is such a read, so an
-/// idle connection gives its buffer back.
+/// The read length in bytes below which the buffer is freed. A keepalive is shorter, so an idle
+/// connection holds no buffer.
 const LITTLE_LEN: usize = 128;
 
-/// A buffer that exists only while the peer sends much.
+/// A read buffer that is allocated only while the peer sends a lot of data.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     buffer: Vec<u8>,
@@ -24,7 +24,8 @@ impl ReadAhead {
         !self.unread.is_empty()
     }
 
-    /// Fills the front of `out` from the buffer or by `read`, and returns the number of bytes.
+    /// Fills the front of `out` with buffered bytes, or else by calling `read` on the socket.
+    /// Returns the number of bytes.
     pub(super) fn read(
         &mut self,
         out: &mut [u8],

@@ -1,4 +1,4 @@
-//! Why a connection was refused, and the count of such connections (`docs/protocol.md` §5.13.3).
+//! Classifies and counts refused TLS connections (`docs/protocol.md` §5.13.3).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,9 +14,10 @@ use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
 
-/// The first byte of a hello (§5.1), where a TLS record was expected.
+/// The first byte of a plaintext hello (§5.1). In place of a TLS record, it shows that the peer
+/// does not encrypt.
 pub(super) const MAGIC_FIRST: u8 = 0xc7;
-/// The first bytes of the TLS records that can begin a stream: an alert, and a handshake.
+/// The first bytes of the TLS records that can begin a stream: an alert and a handshake.
 const TLS_FIRST: [Option<u8>; 2] = [Some(0x15), Some(0x16)];
 
 /// The reason why an encrypted connection was refused, by either end. See
@@ -57,7 +58,8 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Classifies the error of a stream on which the peer's first byte was `first`.
+    /// Classifies a TLS error. `first` is the first byte that the peer sent, and `has_certificates`
+    /// says whether this end authenticates by certificate.
     pub(super) fn of(error: &Error, first: Option<u8>, has_certificates: bool) -> Self {
         if let Some(reason) = Self::of_certificate(error) {
             return reason;
@@ -91,7 +93,8 @@ impl RefusalReason {
         }
     }
 
-    /// Returns what is wrong with a certificate that was checked here, if `error` says it.
+    /// Classifies an error from this node's check of a certificate. Returns `None` for other
+    /// errors.
     pub(super) fn of_certificate(error: &Error) -> Option<Self> {
         let Error::InvalidCertificate(error) = error else { return None };
         Some(match error {
@@ -105,7 +108,7 @@ impl RefusalReason {
         })
     }
 
-    /// Returns the reason in words, with the details of `error` where the reason is vague.
+    /// Returns the reason as text, with the details of `error` if the reason alone is vague.
     pub(super) fn explain(self, error: &Error) -> String {
         match error {
             Error::InvalidCertificate(CertificateError::Other(OtherError(why))) => {
@@ -148,17 +151,18 @@ impl fmt::Display for RefusalReason {
     }
 }
 
-/// The connections that were refused.
+/// The counters of refused TLS connections by reason, and the rate limiter for their warnings.
 pub(crate) struct Refusals {
     local: NodeId,
     runtime: Arc<dyn Runtime>,
     by_reason: Mutex<BTreeMap<RefusalReason, u64>>,
     warned: Mutex<Warned>,
-    /// When a peer last refused this node's certificate as revoked.
+    /// The time at which a peer last refused this node's certificate as revoked.
     revoked_at: Mutex<Option<Instant>>,
 }
 
-/// For how long such a refusal counts. A node without connections dials more often than that.
+/// The time for which a node considers itself revoked after a peer has refused its certificate as
+/// revoked. A node without connections dials more often than this.
 const REVOKED_FOR: Duration = Duration::from_secs(300);
 
 impl Refusals {
@@ -167,7 +171,7 @@ impl Refusals {
         Self { local, runtime, by_reason, warned, revoked_at }
     }
 
-    /// Whether a peer has lately refused this node's certificate as revoked.
+    /// Returns whether a peer has refused this node's certificate as revoked within `REVOKED_FOR`.
     pub(super) fn is_revoked(&self) -> bool {
         let revoked_at = *lock(&self.revoked_at);
         revoked_at.is_some_and(|at| self.runtime.now().mono.since(at) < REVOKED_FOR)
@@ -177,7 +181,8 @@ impl Refusals {
         lock(&self.by_reason).clone()
     }
 
-    /// Counts a refusal and logs `why`: as a warning, unless there has just been one.
+    /// Counts a refused connection and logs `why`: as a warning at most once a minute per text, and
+    /// otherwise at debug level.
     pub(super) fn note(&self, from: Option<SocketAddr>, reason: RefusalReason, why: &str) {
         *lock(&self.by_reason).entry(reason).or_default() += 1;
         let now = self.runtime.now().mono;

@@ -1,4 +1,5 @@
-//! [`RevocationLists`]: every list of an issuer counts (`docs/protocol.md` §5.14.2).
+//! [`RevocationLists`]: checks certificates against all revocation lists of their issuers
+//! (`docs/protocol.md` §5.14.2).
 
 use std::collections::BTreeMap;
 
@@ -10,15 +11,15 @@ use webpki::{
 
 use super::dates::{is_version_1, next_update};
 
-/// The revocation lists of a node, in any order and of any age.
+/// The certificate revocation lists that a node has loaded, in any order, expired or not.
 #[derive(Default)]
 pub(super) struct RevocationLists {
     lists: Vec<CertRevocationList<'static>>,
-    /// When the last list of each issuer expires, in seconds since 1970.
+    /// For each issuer name, the latest expiry of its lists, in seconds since 1970.
     expiries: BTreeMap<Vec<u8>, u64>,
 }
 
-/// The terms under which a chain of certificates is verified.
+/// The parameters for verifying a certificate chain: algorithms, current time and required usage.
 #[derive(Clone, Copy)]
 pub(super) struct Terms {
     pub(super) algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
@@ -38,13 +39,14 @@ impl RevocationLists {
         Ok(())
     }
 
-    /// When the first issuer has none but expired lists, in seconds since 1970.
+    /// Returns the earliest time at which all lists of some issuer have expired, in seconds
+    /// since 1970. Returns `None` without lists.
     pub(super) fn expire_at(&self) -> Option<u64> {
         self.expiries.values().copied().min()
     }
 
-    /// Refuses a path if a list of any issuer on it names the certificate below, or if an issuer
-    /// has no list. Without any list, every path passes.
+    /// Fails if a certificate on `path` is on a list of its issuer, or if an issuer has no list. If
+    /// no lists are loaded, every path passes.
     ///
     /// webpki consults only the first list with the issuer's name, so it is given one at a time.
     pub(super) fn check(&self, path: &VerifiedPath<'_>, terms: Terms) -> Result<(), Error> {
@@ -59,7 +61,7 @@ impl RevocationLists {
         for list in self.lists.iter().filter(is_on_path) {
             match verify(path, &[list], UnknownStatusPolicy::Allow, terms) {
                 Ok(()) => usable.push(list),
-                // The list is of another issuer with the same name.
+                // The list belongs to another issuer with the same name.
                 Err(
                     Error::InvalidCrlSignatureForPublicKey
                     | Error::UnsupportedCrlSignatureAlgorithmForPublicKeyContext(_),
@@ -71,7 +73,8 @@ impl RevocationLists {
     }
 }
 
-/// Verifies this path, and no other that its certificates might have, against `lists`.
+/// Verifies exactly this certificate path against the revocation `lists`. `unlisted` decides
+/// whether a certificate passes if its issuer has no list.
 fn verify(
     path: &VerifiedPath<'_>,
     lists: &[&CertRevocationList<'_>],
@@ -80,7 +83,7 @@ fn verify(
 ) -> Result<(), Error> {
     let Terms { algorithms, now, usage } = terms;
     let options = RevocationOptionsBuilder::new(lists).or(Err(Error::UnknownRevocationStatus))?;
-    // A list that nobody renews must not stop the cluster.
+    // Ignore expiry, so that a missed renewal of a list does not stop the cluster.
     let options =
         options.with_status_policy(unlisted).with_expiration_policy(ExpirationPolicy::Ignore);
     let between: Vec<CertificateDer<'_>> =

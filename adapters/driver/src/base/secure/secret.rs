@@ -1,4 +1,4 @@
-//! [`Secret`]: what the members of a cluster have in common and nobody else has.
+//! [`Secret`]: the random bytes that only the members of a cluster know.
 
 use std::fmt;
 use std::io;
@@ -14,10 +14,10 @@ use zeroize::{Zeroize, Zeroizing};
 use super::cipher::Ring;
 use crate::base::{debug_as_display, text};
 
-/// Bytes of a secret.
+/// The length of a secret, in bytes.
 const LEN: usize = 32;
 
-/// Bytes of a file with secrets at most.
+/// The maximum size of a file with secrets, in bytes.
 const FILE_LEN_MAX: usize = 64 << 10;
 
 /// A cluster's secret: 32 random bytes. Whoever has it is a member, and can speak for any member.
@@ -40,7 +40,7 @@ pub enum SecretError {
         #[source]
         error: io::Error,
     },
-    /// Others than its owner can read the file, or its group can write it.
+    /// Users outside the file's owner and group have access to it, or its group can write it.
     #[error(
         "the secret in {path} is open to others (mode {mode:03o}): chmod 600 it, and make a new \
          secret if somebody may have read it"
@@ -51,7 +51,7 @@ pub enum SecretError {
         /// The Unix permission bits of the file.
         mode: u32,
     },
-    /// The text is not 64 hexadecimal digits. A passphrase is no secret.
+    /// The text is not 64 hexadecimal digits. Passphrases are not accepted.
     #[error("a secret is one line of 64 hexadecimal digits, as `Secret::write_new` writes it")]
     Format,
     /// The operating system gave no random bytes.
@@ -60,7 +60,7 @@ pub enum SecretError {
 }
 
 impl Secret {
-    /// A new secret, from the operating system's randomness.
+    /// Generates a new secret with the operating system's random number generator.
     ///
     /// # Errors
     /// [`SecretError::NoRandomness`].
@@ -70,16 +70,17 @@ impl Secret {
         Ok(Self(bytes))
     }
 
-    /// The secret with these bytes, which have to be random: they are used as they are.
+    /// Creates a secret from `bytes`. They must be uniformly random, because they are used
+    /// unchanged.
     pub fn from_bytes(mut bytes: [u8; LEN]) -> Self {
         let secret = Self(Zeroizing::new(bytes));
         bytes.zeroize();
         secret
     }
 
-    /// Reads what [`Secret::write_new`] has written. On Unix, a file that everybody can read, or
-    /// that its group can write, is refused; of one that its group can read, the log warns.
-    /// It is read by [`text::read`], and has at most 64 KiB.
+    /// Reads a secret from a file, as [`Secret::write_new`] writes it. On Unix, a file that
+    /// everybody can read, or that its group can write, is refused. A file that its group can read
+    /// causes a warning. The file is read by [`text::read`], and may have at most 64 KiB.
     ///
     /// # Errors
     /// [`SecretError`].
@@ -101,7 +102,7 @@ impl Secret {
         text::write_new(path, &self.line(), 0o600).map_err(|error| of_file(path, error))
     }
 
-    /// The secret as a line of a file.
+    /// Returns the secret as 64 hexadecimal digits and a newline.
     pub(super) fn line(&self) -> Zeroizing<String> {
         let mut line = Zeroizing::new(String::with_capacity(2 * LEN + 1));
         for byte in &*self.0 {
@@ -113,12 +114,13 @@ impl Secret {
         line
     }
 
-    /// Returns the secret itself, for [`Seal`]. A copy of it is not overwritten when it is dropped.
+    /// Returns the secret's bytes, for [`Seal`]. Copies of them are not overwritten when dropped.
     pub fn bytes(&self) -> &[u8; LEN] {
         &self.0
     }
 
-    /// The id of its key in `cluster`, which is the same at every node and time.
+    /// Returns the id of the key derived from this secret for `cluster`. The id is the same on
+    /// every node, at any time.
     pub(super) fn key_id(&self, cluster: &str) -> KeyId {
         Seal::new(Ring, cluster, NodeId::new(0), self.bytes(), Timestamp::default()).key_in_use()
     }
@@ -150,7 +152,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Reads a file with secrets, which must be closed to others and not be empty.
+/// Reads a file with secrets. Fails if it is empty, or if its permissions are too open.
 pub(super) fn read_private(path: &Path) -> Result<Zeroizing<String>, SecretError> {
     let text =
         Zeroizing::new(text::read(path, FILE_LEN_MAX).map_err(|error| of_file(path, error))?);
@@ -169,14 +171,15 @@ pub(super) fn of_file(path: &Path, error: io::Error) -> SecretError {
     SecretError::File { path: path.to_owned(), error }
 }
 
-/// Returns the permissions of the file behind symbolic links, as a mounted secret is one.
+/// Returns a file's Unix permission bits. Follows symbolic links, because mounted secrets are
+/// links.
 #[cfg(unix)]
 pub(super) fn mode_of(path: &Path) -> io::Result<u32> {
     use std::os::unix::fs::PermissionsExt as _;
     Ok(std::fs::metadata(path)?.permissions().mode() & 0o777)
 }
 
-/// Other systems have no such permissions, so every file counts as private.
+/// Returns mode 600: other systems have no Unix permissions, so every file counts as private.
 #[cfg(not(unix))]
 pub(super) fn mode_of(_: &Path) -> io::Result<u32> {
     Ok(0o600)

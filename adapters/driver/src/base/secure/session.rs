@@ -26,24 +26,27 @@ use super::transition::Basis;
 pub struct Session {
     tls: Connection,
     ahead: ReadAhead,
-    /// The verifier that finds which node a certificate names, where there are certificates.
+    /// The certificate verifier, used to find the node id in the peer's certificate. `None` if the
+    /// session authenticates by the secret.
     checks: Option<Arc<Checks>>,
-    /// The first byte that came.
+    /// The first byte received from the peer, which shows whether it speaks TLS.
     first: Option<u8>,
-    /// Why TLS has failed.
+    /// The error message, once TLS has failed.
     failure: Option<String>,
     refusal: Option<RefusalReason>,
-    /// The peer shows and accepts another kind of certificate.
+    /// Whether the peer has sent an alert that suggests that it has only the secret and no
+    /// certificate.
     is_other_kind: bool,
     is_closing: bool,
-    /// The peer has said something inside. Until then it may still refuse this end's certificate:
-    /// in TLS 1.3 it looks at it after the dialler's handshake is done.
+    /// Whether decrypted data has arrived from the peer. Until then the peer may still refuse this
+    /// end's certificate, because in TLS 1.3 it checks that after the dialler's handshake is done.
     has_heard: bool,
 }
 
 impl Session {
     pub(super) fn new(mut tls: Connection, checks: Option<Arc<Checks>>) -> Self {
-        // What a connection transmits at once then takes one system call, as without encryption.
+        // With this limit, one batch from a connection takes one system call, as without
+        // encryption.
         tls.set_buffer_limit(Some(rpc::Config::default().transmit_len_max));
         Self {
             tls,
@@ -58,15 +61,15 @@ impl Session {
         }
     }
 
-    /// Reads encrypted bytes from `input`, once, and returns their number. An `input` that gives 0
-    /// has ended. Call it only after [`read`](Self::read) has returned `WouldBlock`.
+    /// Reads encrypted bytes from `input`, once, and returns their number. A read of 0 bytes means
+    /// that `input` has ended. Call this only after [`read`](Self::read) has returned `WouldBlock`.
     ///
     /// # Errors
-    /// Those of `input`. `InvalidData` if TLS has failed for good; then
-    /// [`write_tls`](Self::write_tls) gives the alert that tells the peer why.
+    /// The errors of `input`, or `InvalidData` if TLS has failed permanently. After that,
+    /// [`write_tls`](Self::write_tls) writes the alert that gives the peer the reason.
     pub fn read_tls(&mut self, input: &mut dyn Read) -> io::Result<usize> {
         self.check()?;
-        // A peer gets no buffer before it has proved who it is.
+        // Allocate no read-ahead buffer for a peer that has not authenticated yet.
         let ahead = self.has_heard.then_some(&mut self.ahead);
         let mut input = Input { input, first: &mut self.first, ahead, taken: 0 };
         self.tls.read_tls(&mut input)?;
@@ -101,7 +104,8 @@ impl Session {
             }
             _ => reason.explain(error),
         });
-        // So a node with a secret alone answers who shows no key that follows from it.
+        // A node with only the secret sends these alerts to a peer that presents no key derived
+        // from it.
         self.is_other_kind = matches!(
             error,
             Error::AlertReceived(
@@ -110,8 +114,8 @@ impl Session {
         );
     }
 
-    /// Decrypts into `buf` all records that have come and fit, and returns the number of bytes. It
-    /// returns 0 once the peer has closed the session.
+    /// Decrypts as much received data as fits into `buf`, and returns the number of bytes. Returns
+    /// 0 once the peer has closed the session.
     ///
     /// # Errors
     /// `WouldBlock` if [`read_tls`](Self::read_tls) has to take in more. `UnexpectedEof` if the
@@ -134,7 +138,7 @@ impl Session {
         loop {
             match self.tls.reader().read(buf) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && self.ahead.has_unread() => {
-                    // What was read ahead comes first, so the input is not asked.
+                    // Buffered bytes are consumed first, so the empty input is never read.
                     self.read_tls(&mut io::empty())?;
                 }
                 // docs/protocol.md §5.13.4
@@ -150,9 +154,9 @@ impl Session {
         }
     }
 
-    /// Takes bytes to encrypt, and returns their number. The session holds as many as the default
-    /// of [`rpc::Config::transmit_len_max`], and then takes none until
-    /// [`write_tls`](Self::write_tls) has made room. They wait for the end of the handshake.
+    /// Buffers plaintext for encryption, and returns the number of bytes taken. The buffer holds
+    /// the default of [`rpc::Config::transmit_len_max`]. When it is full, no bytes are taken until
+    /// [`write_tls`](Self::write_tls) has drained it. Nothing is sent before the handshake ends.
     ///
     /// # Errors
     /// `InvalidData` if TLS has failed.
@@ -166,7 +170,7 @@ impl Session {
     /// all on the end that has dialled.
     ///
     /// # Errors
-    /// Those of `output`. After `WouldBlock`, the next call writes the rest.
+    /// The errors of `output`. After `WouldBlock`, the next call writes the rest.
     pub fn write_tls(&mut self, output: &mut dyn Write) -> io::Result<()> {
         while self.tls.wants_write() {
             if self.tls.write_tls(output)? == 0 {
@@ -176,8 +180,8 @@ impl Session {
         Ok(())
     }
 
-    /// Ends this direction in good order, so that the peer knows that nothing was cut off. Like
-    /// what was written before it, the end waits for the handshake.
+    /// Closes the sending direction with `close_notify`, so that the peer knows that nothing was
+    /// cut off. Like written data, the close waits for the handshake.
     pub fn close(&mut self) {
         self.is_closing = true;
         if !self.tls.is_handshaking() {
@@ -185,26 +189,27 @@ impl Session {
         }
     }
 
-    /// Returns the plain stream that a session, owned or borrowed, makes of `socket`. The socket
-    /// may block or not. One write is held until the socket takes it, so call `flush` until it
-    /// succeeds.
+    /// Combines a session, owned or borrowed, with `socket` into a stream that reads and writes
+    /// plaintext. The socket may be blocking or not. One write stays buffered until the socket
+    /// takes it, so call `flush` until it succeeds.
     pub fn over(session: impl BorrowMut<Self>, socket: impl Read + Write) -> impl Read + Write {
         Over { session, socket }
     }
 
-    /// Returns whether the handshake still goes on.
+    /// Returns whether the handshake is still in progress.
     pub fn is_handshaking(&self) -> bool {
         self.tls.is_handshaking()
     }
 
-    /// Returns whether the peer may call itself `id`. With certificates it may use only the id
-    /// that its certificate names, so check the id of its hello. With a secret it may use any.
+    /// Returns whether the peer may claim to be node `id`. With certificates it may use only the id
+    /// that its certificate names, so check the id in its hello. With a secret it may use any.
     pub fn may_be(&self, id: NodeId) -> bool {
         let Some(checks) = &self.checks else { return true };
         self.peer_certificates().first().and_then(|shown| checks.node_of(shown)) == Some(id)
     }
 
-    /// Returns, once, why one end has refused the other. A later failure is no refusal.
+    /// Returns, once, the reason why one end has refused the other. Failures after the session was
+    /// established are not refusals.
     pub fn poll_refusal(&mut self) -> Option<RefusalReason> {
         self.refusal.take()
     }
@@ -213,7 +218,8 @@ impl Session {
         self.tls.peer_certificates().unwrap_or_default()
     }
 
-    /// What the peer wants the connection to rest on, where the handshake failed because of that.
+    /// Returns the protection (plaintext or the secret) that the peer appears to need after a
+    /// failed handshake, or `None` if the failure suggests neither.
     pub(super) fn wanted(&self) -> Option<Basis> {
         if self.first == Some(MAGIC_FIRST) {
             return Some(Basis::Plain);
@@ -228,12 +234,13 @@ impl fmt::Debug for Session {
     }
 }
 
-/// The input of one [`Session::read_tls`].
+/// The reader for one [`Session::read_tls`]. It records the first byte, counts bytes, and
+/// optionally reads ahead.
 struct Input<'a> {
     input: &'a mut dyn Read,
     first: &'a mut Option<u8>,
     ahead: Option<&'a mut ReadAhead>,
-    /// Bytes that `input` gave. With `ahead` they can be more than rustls has asked for.
+    /// The number of bytes read from `input`. With `ahead`, this can exceed what rustls asked for.
     taken: usize,
 }
 
@@ -251,7 +258,8 @@ impl Read for Input<'_> {
     }
 }
 
-/// A session on a socket. The handshake goes on in whichever method is called.
+/// A TLS session combined with a socket, as a plaintext stream. Both reads and writes drive the
+/// handshake.
 pub(super) struct Over<T, S> {
     pub(super) session: T,
     pub(super) socket: S,
@@ -268,7 +276,8 @@ impl<T: BorrowMut<Session>, S: Read + Write> Over<T, S> {
         Ok(())
     }
 
-    /// Sends what the peer may be waiting for, such as the answer to a change of keys, and reads.
+    /// Sends pending TLS output that the peer may be waiting for, such as the answer to a key
+    /// update. Then reads from the socket once, and returns the number of bytes read.
     fn exchange(&mut self) -> io::Result<usize> {
         self.send_some()?;
         self.session.borrow_mut().read_tls(&mut self.socket).inspect_err(|_| self.send_alert())
@@ -307,7 +316,7 @@ impl<T: BorrowMut<Session>, S: Read + Write> Write for Over<T, S> {
 
     fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
         self.handshake()?;
-        // So what one write has encrypted is all that is held.
+        // Send earlier output first, so that at most one write stays buffered.
         self.session.borrow_mut().write_tls(&mut self.socket)?;
         let len = self.session.borrow_mut().write(bufs)?;
         self.send_some().map(|()| len)

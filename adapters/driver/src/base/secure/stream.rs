@@ -12,14 +12,15 @@ use super::session::{Over, Session};
 use super::transition::Basis;
 use crate::base::runtime::Stream;
 
-/// A stream whose bytes are TLS records on another one. It counts and logs refusals.
+/// A stream that encrypts an inner stream with TLS. It counts and logs refused handshakes.
 pub(crate) struct TlsStream {
     inner: Box<dyn Stream>,
-    /// Where the other end is: a connection that was reset does not know it any more.
+    /// The peer's address, saved at creation because a connection that was reset no longer has it.
     peer: Option<SocketAddr>,
     pub(super) session: Session,
     refusals: Arc<Refusals>,
-    /// What is tried next if the peer wants it: then that is no reason for a warning.
+    /// The fallback kinds of protection that the dialler will try next. A handshake that fails
+    /// because the peer needs one of them is not counted or logged.
     others: &'static [Basis],
 }
 
@@ -28,7 +29,8 @@ impl TlsStream {
         Self { peer: inner.peer_addr().ok(), inner, session, refusals, others: &[] }
     }
 
-    /// As it is; but one of `others` is tried next if the peer wants it.
+    /// Sets the fallbacks that the dialler will try next, so that a handshake that fails because
+    /// the peer needs one of them is not logged.
     pub(super) fn before(self, others: &'static [Basis]) -> Self {
         Self { others, ..self }
     }
@@ -93,8 +95,8 @@ impl Stream for TlsStream {
     }
 }
 
-/// A stream as a socket that does not block, for as long as one poll takes: what is pending would
-/// block, and the waker is registered.
+/// An adapter that presents a polled stream as non-blocking `Read` and `Write` during one poll.
+/// `Pending` becomes `WouldBlock`, with the waker registered.
 struct Io<'a, 'b> {
     stream: &'a mut dyn Stream,
     cx: &'a mut Context<'b>,

@@ -25,23 +25,24 @@ use crate::base::runtime::provider;
 /// The application protocol that both ends agree on (ALPN).
 const PROTOCOL: &[u8] = b"chinwag/1";
 
-/// What a node shows to its peers and demands of them. It makes a [`Session`] for each stream.
+/// A node's TLS configuration: the credentials that it presents, and those that it accepts. It
+/// creates a [`Session`] for each stream.
 ///
-/// It uses the system's randomness, and its clock for the lifetimes of certificates. To change keys
-/// or certificates, make a new one; sessions keep what they began with.
+/// It uses the system's randomness, and the system's clock to check certificates. To change keys or
+/// certificates, create a new `Tls`. Existing sessions keep their configuration.
 #[derive(Clone)]
 pub struct Tls {
     dialer: Arc<ClientConfig>,
     acceptor: Arc<ServerConfig>,
-    /// The check of the peer that both of them make.
+    /// The verifier of peers' credentials, shared by `dialer` and `acceptor`.
     pub(super) verify: Arc<dyn Verify>,
-    /// The same check, where there are certificates.
+    /// The same verifier as its concrete type, if peers authenticate by certificate.
     pub(super) checks: Option<Arc<Checks>>,
 }
 
 impl Tls {
-    /// Lets in whoever has `secret` for `cluster`, or one of `also_accepted` while the secret is
-    /// being changed.
+    /// Creates a configuration that accepts peers with `secret` for `cluster`. `also_accepted`
+    /// lists further secrets to accept during a key rotation.
     pub fn new(cluster: &str, secret: &Secret, also_accepted: &[Secret]) -> Self {
         let (provider, time) = system();
         let identity = |secret| Identity::new(cluster, secret, &provider);
@@ -50,8 +51,9 @@ impl Tls {
         tls.expect("ring has Ed25519 and TLS 1.3")
     }
 
-    /// Reads the files of `certificates`, and lets in whoever has a certificate for `cluster` from
-    /// their roots. [`Certificates::transitional`] has no effect here.
+    /// Reads the files of `certificates`, and creates a configuration that accepts peers with a
+    /// certificate for `cluster` from those roots. [`Certificates::transitional`] has no effect
+    /// here.
     ///
     /// # Errors
     /// A file cannot be used, or peers would refuse the certificate as that of node `id`.
@@ -73,7 +75,7 @@ impl Tls {
     /// # Errors
     /// The system gave no random bytes.
     pub fn dial(&self) -> io::Result<Session> {
-        // A name is demanded; it is neither sent nor looked at.
+        // rustls requires a server name, but it is neither sent nor checked.
         let name = ServerName::IpAddress(IpAddr::from([0, 0, 0, 0]).into());
         let tls = ClientConnection::new(self.dialer.clone(), name).map_err(io::Error::other)?;
         Ok(Session::new(tls.into(), self.checks.clone()))
@@ -85,8 +87,9 @@ impl Tls {
         Session::new(tls.expect("it was tried when it was set up").into(), self.checks.clone())
     }
 
-    /// For these identities, of which the first one is in use (`docs/protocol.md` §5.13.1). Nothing
-    /// is taken from the process: algorithms and time are arguments.
+    /// Creates a configuration that authenticates with the key pairs `all`, of which the first is
+    /// in use (`docs/protocol.md` §5.13.1). It uses no process-wide defaults: algorithms and time
+    /// are arguments.
     pub(super) fn of_secrets(
         all: Vec<Identity>,
         provider: &Arc<CryptoProvider>,
@@ -96,7 +99,7 @@ impl Tls {
         Self::set_up(provider, time, identities.clone(), &identities)
     }
 
-    /// For certificates (`docs/protocol.md` §5.14.1).
+    /// Creates a configuration that authenticates with certificates (`docs/protocol.md` §5.14.1).
     pub(super) fn of_certificates(
         credentials: &Credentials,
         provider: &Arc<CryptoProvider>,
@@ -133,7 +136,7 @@ impl Tls {
         acceptor.send_tls13_tickets = 0;
         acceptor.session_storage = Arc::new(NoServerSessionStorage {});
         let acceptor = Arc::new(acceptor);
-        // What is wrong with it is reported here, and not when the first peer connects.
+        // Try the configuration now, so that errors show here and not when the first peer connects.
         ServerConnection::new(acceptor.clone())?;
         Ok(Self { dialer: Arc::new(dialer), acceptor, verify, checks: None })
     }

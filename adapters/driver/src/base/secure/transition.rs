@@ -1,5 +1,5 @@
-//! [`Opening`]: a stream that a peer dialled, whose first bytes say what it rests on
-//! (`docs/protocol.md` §2.10.3, §5.14.5).
+//! [`Opening`]: an accepted stream whose first bytes decide how it is protected (`docs/protocol.md`
+//! §2.10.3, §5.14.5).
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -13,37 +13,37 @@ use crate::base::runtime::Stream;
 /// The first byte of a TLS handshake (RFC 8446, §5.1).
 const HANDSHAKE: u8 = 0x16;
 
-/// Bytes in which a peer has to say what it wants; a few hundred are usual.
+/// The maximum number of bytes buffered while waiting for a complete TLS ClientHello. A few hundred
+/// are usual.
 const HELLO_LEN_MAX: usize = 16 << 10;
 
-/// What a connection rests on.
+/// The way in which a connection is authenticated and encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
-    /// What all connections of the node are to rest on in the end: its certificate, or the secret
-    /// if it has none.
+    /// TLS with the node's preferred credentials: its certificate, or the secret if it has none.
     Own,
-    /// The secret, although the node has a certificate.
+    /// TLS with the secret, although the node has a certificate.
     Secret,
-    /// Nothing: it is not encrypted.
+    /// Plaintext, without authentication.
     Plain,
 }
 
-/// Makes of a stream what is read from it.
+/// A function that wraps an accepted stream in the protection that its first bytes have selected.
 type Open = Box<dyn FnOnce(Basis, Box<dyn Stream>) -> Box<dyn Stream> + Send>;
 
-/// A stream whose first bytes say what it rests on. Whoever dials speaks first, so nothing is
-/// written before these bytes have come.
+/// An accepted stream that detects from the peer's first bytes whether to use plaintext, the secret
+/// or a certificate. Writes wait until those bytes have arrived.
 pub(super) struct Opening(State);
 
 enum State {
-    /// `None` while it is being decided.
+    /// The protection is not known yet. Holds `None` only during the change to `Decided`.
     Undecided(Option<Box<Undecided>>),
     Decided(Box<dyn Stream>),
 }
 
 struct Undecided {
     inner: Box<dyn Stream>,
-    /// What has come.
+    /// The bytes read so far, which are replayed to the wrapped stream.
     seen: Vec<u8>,
     hello: Acceptor,
     takes_plain: bool,
@@ -66,8 +66,8 @@ impl Undecided {
         }
     }
 
-    /// What the peer wants, once `new` says it. Of what is neither, the node's own TLS says what is
-    /// wrong with it.
+    /// Examines the `new` bytes, and returns the protection that the peer wants, or `None` if more
+    /// bytes are needed. Unacceptable input gives `Basis::Own`, so that TLS reports the error.
     fn look(&mut self, mut new: &[u8]) -> Option<Basis> {
         if self.seen[0] != HANDSHAKE {
             return Some(if self.takes_plain { Basis::Plain } else { Basis::Own });
@@ -86,7 +86,8 @@ impl Undecided {
     }
 }
 
-/// Who has the secret alone shows a raw public key, and nothing else.
+/// Returns `Basis::Secret` if the ClientHello offers only a raw public key, as a peer without a
+/// certificate does. Otherwise returns `Basis::Own`.
 fn wanted(hello: &ClientHello<'_>) -> Basis {
     match hello.client_cert_types() {
         Some([CertificateType::RawPublicKey]) => Basis::Secret,
@@ -95,7 +96,8 @@ fn wanted(hello: &ClientHello<'_>) -> Basis {
 }
 
 impl Opening {
-    /// `open` makes the stream that is read from, once it is known what that rests on.
+    /// Wraps the accepted stream `inner`. `takes_plain` and `takes_secret` allow plaintext and the
+    /// secret as fallbacks. `open` builds the final stream once the protection is known.
     pub(super) fn new(
         inner: Box<dyn Stream>,
         takes_plain: bool,
@@ -169,7 +171,7 @@ impl Stream for Opening {
     }
 }
 
-/// A stream of which something was read, which is given out again.
+/// A stream that first replays the bytes already read from `inner`, and then reads from `inner`.
 struct Again {
     seen: Vec<u8>,
     given: usize,

@@ -1,4 +1,4 @@
-//! [`Trust`]: the certificates that a node works with, from one reading of their files to the next
+//! [`Trust`]: a node's loaded certificates, their reloading, and warnings of their expiry
 //! (`docs/protocol.md` §5.14.4).
 
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use super::fault::CertificateFault;
 use super::{Security, SetUp, Tls};
 use crate::base::sync::lock;
 
-/// How often the lifetimes are looked at.
+/// The interval between checks for an expiring certificate or revocation list.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
 
 const DAY: u64 = 86_400;
 
-/// The log warns in the last fifth of a certificate's life, since issuers renew at a half or two
-/// thirds of it, but no sooner than this many seconds before its end.
+/// The maximum time, in seconds, by which warnings precede a certificate's expiry. Within that
+/// limit they start in the last fifth of its life, because issuers renew at a half or two thirds.
 const NOTICE_MAX: u64 = 14 * DAY;
 
-/// The credentials in use, and what the log has said of them.
+/// The certificates in use, and the state of the warnings about them.
 pub(super) struct Trust {
     pub(super) credentials: Credentials,
-    /// When the log next warns of the certificate's end, in seconds since 1970.
+    /// The time of the next warning about the certificate's expiry, in seconds since 1970.
     warn_at: AtomicU64,
     has_warned_of_lists: AtomicBool,
-    /// The last lists that were read name this node's certificate.
+    /// Whether the most recently read revocation lists name this node's certificate.
     is_revoked: AtomicBool,
 }
 
@@ -47,8 +47,8 @@ impl Trust {
 }
 
 impl Security {
-    /// Reads the certificates again, and returns whether anything in the files has changed. Where
-    /// something is not good, what was there stays.
+    /// Reads the certificate files again, and returns whether their contents have changed. On an
+    /// error, the previous certificates stay in use.
     pub(crate) fn reload_certificates(&self) -> Result<bool, CertificateFault> {
         let (Some(certificates), Some(before)) = (&self.certificates, self.trust()) else {
             return Ok(false);
@@ -73,8 +73,9 @@ impl Security {
         Ok(has_changed)
     }
 
-    /// Warns of a certificate that is near its end or past it, and of revocation lists that have
-    /// expired. Returns when to be called again; `None` without certificates.
+    /// Logs a warning if the node's certificate is about to expire or has expired, or if a
+    /// revocation list has expired. Returns the time for the next call, or `None` without
+    /// certificates.
     pub(crate) fn review(&self, now: Now) -> Option<Instant> {
         let (trust, local) = (self.trust()?, self.id);
         let (checks, wall) = (&trust.credentials.checks, unix_time(now.wall.as_nanos()).as_secs());
@@ -106,14 +107,15 @@ impl Security {
         Some(now.mono + REVIEW_INTERVAL)
     }
 
-    /// When the node's chain of certificates became valid and when it expires, in seconds since
-    /// 1970.
+    /// Returns the start and end of the validity of the node's certificate chain, in seconds since
+    /// 1970, or `None` without certificates.
     pub(crate) fn certificate_validity(&self) -> Option<(u64, u64)> {
         let own = self.trust()?.credentials.checks.own;
         Some((own.not_before, own.not_after))
     }
 
-    /// Why others refuse this node's certificate, as far as it can know by itself.
+    /// Returns `Revoked` or `Expired` if the local revocation lists or clock show that peers will
+    /// refuse this node's certificate.
     pub(crate) fn certificate_trouble(&self) -> Option<Distrust> {
         let trust = self.trust()?;
         let checks = &trust.credentials.checks;
@@ -123,7 +125,7 @@ impl Security {
         (checks.now().as_secs() > checks.own.not_after).then_some(Distrust::Expired)
     }
 
-    /// Whether a peer has lately refused this node's certificate as revoked.
+    /// Returns whether a peer has recently refused this node's certificate as revoked.
     pub(crate) fn is_refused_as_revoked(&self) -> bool {
         self.refusals.is_revoked()
     }

@@ -1,4 +1,4 @@
-//! [`Verifier`]: one check of a peer, in the two forms that rustls wants for the two ends.
+//! [`Verifier`]: adapts one check of peers to rustls's client and server verifier traits.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use webpki::KeyUsage;
 /// The result of checking a signature.
 pub(super) type Verified = Result<HandshakeSignatureValid, Error>;
 
-/// A way to authenticate peers: by the keys that follow from secrets, or by certificates.
+/// A way to authenticate peers: by keys derived from secrets, or by certificates.
 pub(super) trait Verify: Debug + Send + Sync {
-    /// Checks the key or the certificate that a peer shows.
+    /// Checks that the raw public key or certificate that a peer presents is trusted.
     fn check(
         &self,
         shown: &CertificateDer<'_>,
@@ -23,7 +23,8 @@ pub(super) trait Verify: Debug + Send + Sync {
         usage: KeyUsage,
     ) -> Result<(), Error>;
 
-    /// Checks that the peer has the private key of `signer`.
+    /// Verifies the handshake `signature` over `message`, which proves that the peer has the
+    /// private key of `signer`.
     fn verify(
         &self,
         message: &[u8],

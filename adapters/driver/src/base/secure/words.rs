@@ -1,4 +1,4 @@
-//! What is wrong with a certificate, a revocation list or a key, in words.
+//! Readable error messages for faulty certificates, revocation lists and keys.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use webpki::{Error, KeyUsage};
 
 const SUPPORTED: &str = "use Ed25519, ECDSA on P-256 or P-384, or RSA of 2,048 to 4,096 bits";
 
-/// An error of webpki, which prints only the names of its variants.
+/// A webpki error with a readable message. webpki itself prints only the names of its variants.
 #[derive(Debug, thiserror::Error)]
 pub(super) struct Flaw(#[source] pub(super) Error);
 
@@ -60,7 +60,8 @@ impl fmt::Display for Flaw {
     }
 }
 
-/// Says why the algorithms do not take a private key, as far as its bytes show it.
+/// Returns an error message for a private key that could not be loaded. It names the unsupported
+/// curve if one appears in the `der` bytes.
 pub(super) fn of_key(der: &[u8]) -> String {
     // The object identifiers of curves, with their tag and length.
     let curves: [(&[u8], &str); 5] = [
