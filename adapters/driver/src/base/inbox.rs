@@ -1,4 +1,4 @@
-//! [`Inbox`]: what connections have for the node task.
+//! [`Inbox`]: the queues through which other tasks report to the node task.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,18 +9,18 @@ use chinwag_core::endpoint::Report;
 use crate::base::limits::{INBOX_FAILURES_MAX, INBOX_FRAMES_MAX};
 use crate::base::sync::{Bell, lock};
 
-/// What connections have for the node task, and the bell that wakes it.
+/// The reports and results queued for the node task (the task that runs membership), and its waker.
 #[derive(Default)]
 pub(crate) struct Inbox {
-    /// Rung whenever the node task has something to look at.
+    /// Wakes the node task whenever it has new work.
     pub(crate) bell: Bell,
     arrivals: Mutex<Arrivals>,
 }
 
-/// A dial that came to nothing.
+/// A failed attempt to connect to an address.
 pub(crate) struct DialFailure {
     pub(crate) addr: SocketAddr,
-    /// In the system's words.
+    /// The text of the operating system's error.
     pub(crate) why: String,
     /// Whether the host refused the connection, which is evidence that nothing listens there.
     pub(crate) is_refused: bool,
@@ -29,11 +29,12 @@ pub(crate) struct DialFailure {
 /// The contents of an [`Inbox`].
 #[derive(Default)]
 pub(crate) struct Arrivals {
-    /// Reports by kind, so that a flood of one kind sheds no other.
+    /// Reports for the endpoint, in one bounded queue per kind, so that a flood of one kind cannot
+    /// displace another.
     pub(crate) reports: [Vec<Report>; 5],
-    /// Addresses that were dialled and not connected.
+    /// The failed attempts to connect.
     pub(crate) dial_failures: Vec<DialFailure>,
-    /// Look-ups of seeds that have ended, by their numbers.
+    /// The results of finished seed lookups, each with the number of its lookup.
     pub(crate) lookups: Vec<(u64, io::Result<Vec<SocketAddr>>)>,
     /// Whether the user has changed the list of seeds.
     pub(crate) has_new_seeds: bool,
@@ -49,7 +50,8 @@ impl Arrivals {
 }
 
 impl Inbox {
-    /// Adds a report for the endpoint. Returns `false` if the node task is behind and it is shed.
+    /// Queues a report for the endpoint and wakes the node task. Drops the report and returns
+    /// `false` if the queue for its kind is full.
     pub(crate) fn report(&self, report: Report) -> bool {
         let (kind, len_max) = match report {
             Report::Lost(_) => (0, INBOX_FAILURES_MAX),
@@ -61,14 +63,14 @@ impl Inbox {
         self.post(|arrivals| push(&mut arrivals.reports[kind], report, len_max))
     }
 
-    /// Adds an address, perhaps a seed's, that was dialled and not connected. Shed when the node
-    /// task is behind.
+    /// Queues a failed dial, possibly to a seed, and wakes the node task. Drops the failure if the
+    /// queue is full.
     pub(crate) fn post_dial_failure(&self, failure: DialFailure) {
         self.post(|arrivals| push(&mut arrivals.dial_failures, failure, INBOX_FAILURES_MAX));
     }
 
-    /// Adds what a look-up of a seed gave. There are never more than
-    /// [`LOOKUPS_MAX`](crate::limits::LOOKUPS_MAX) on their way, so none is shed.
+    /// Queues the result of seed lookup `number` and wakes the node task. The queue needs no limit,
+    /// because at most [`LOOKUPS_MAX`](crate::limits::LOOKUPS_MAX) lookups run at once.
     pub(crate) fn post_lookup(&self, number: u64, answer: io::Result<Vec<SocketAddr>>) {
         self.post(|arrivals| {
             arrivals.lookups.push((number, answer));
@@ -76,7 +78,7 @@ impl Inbox {
         });
     }
 
-    /// Says that the list of seeds is another one.
+    /// Notifies the node task that the list of seeds has changed.
     pub(crate) fn post_new_seeds(&self) {
         self.post(|arrivals| {
             arrivals.has_new_seeds = true;
@@ -84,7 +86,7 @@ impl Inbox {
         });
     }
 
-    /// Takes everything that has arrived.
+    /// Empties the inbox and returns its contents.
     pub(crate) fn take(&self) -> Arrivals {
         std::mem::take(&mut lock(&self.arrivals))
     }

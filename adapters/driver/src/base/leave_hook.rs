@@ -12,15 +12,16 @@ use std::task::{Context, Poll};
 use crate::base::debug_as_display;
 use crate::base::sync::{Registration, WaitList, lock};
 
-/// Whether a leave has begun, and the guards that delay its announcement.
+/// The first phase of a graceful leave: a signal that the leave has begun, and the guards that
+/// delay its announcement to the cluster.
 #[derive(Default)]
 pub(crate) struct LeaveHook {
     /// Whether a leave has begun or the node has ended. It is set while `guards` is locked.
     is_signalled: AtomicBool,
     guards: Mutex<Guards>,
-    /// The [`Leaving`] futures.
+    /// The wakers of the [`Leaving`] futures, which wait for the leave to begin.
     listeners: WaitList,
-    /// The task that waits until no guard is left.
+    /// The waker of the task that waits until all guards are dropped.
     pub(crate) waiters: WaitList,
 }
 
@@ -59,7 +60,8 @@ impl LeaveHook {
         !lock(&self.guards).names.is_empty()
     }
 
-    /// Ready once no guard is left. `registration` belongs to [`Self::waiters`].
+    /// Returns `Ready` once all leave guards are dropped. `registration` must belong to
+    /// [`Self::waiters`].
     pub(crate) fn poll_unguarded(
         &self,
         cx: &mut Context<'_>,
@@ -69,7 +71,7 @@ impl LeaveHook {
         if self.is_guarded() { Poll::Pending } else { Poll::Ready(()) }
     }
 
-    /// Returns the names of the guards that are held, each with the number of its guards.
+    /// Returns the number of leave guards currently held under each name.
     pub(crate) fn held(&self) -> BTreeMap<String, usize> {
         let mut held = BTreeMap::new();
         for name in lock(&self.guards).names.values() {
@@ -120,7 +122,7 @@ impl fmt::Debug for LeaveGuard {
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Leaving {
     hook: Arc<LeaveHook>,
-    /// The place among the hook's listeners.
+    /// The key of this future's waker in the hook's `listeners`, or `None` before the first poll.
     key: Option<u64>,
 }
 
@@ -148,7 +150,7 @@ impl fmt::Debug for Leaving {
     }
 }
 
-/// The node gives out no [`LeaveGuard`], because its leave has begun or it has ended.
+/// The error for a [`LeaveGuard`] requested after the node has begun to leave or has ended.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[error("it is too late for a leave guard: the node is leaving, or has ended")]

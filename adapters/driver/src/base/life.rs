@@ -1,4 +1,4 @@
-//! [`Life`]: how far a node is on its way from its start to its end, and who waits for that.
+//! [`Life`]: a node's lifecycle state, and the futures that wait for it to change.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -9,42 +9,44 @@ use chinwag_core::time::Instant;
 use crate::base::leave_hook::LeaveHook;
 use crate::base::sync::{Registration, WaitList, lock};
 
-/// Whether a node leaves, whether it has ended, and how many of its tasks have not.
+/// A node's lifecycle state (leaving, draining, closed), and the count of its running tasks.
 #[derive(Default)]
 pub(crate) struct Life {
-    /// The node has begun to leave.
+    /// Whether the node has begun a graceful leave.
     is_leaving: AtomicBool,
-    /// The node has announced its leave, and takes no new calls.
+    /// Whether the node has announced its leave and takes no new calls.
     is_draining: AtomicBool,
     pub(crate) hook: Arc<LeaveHook>,
     is_closed: AtomicBool,
-    /// Set before `is_closed`, unless the node is shut down or dropped.
+    /// The reason for an abrupt end, set before `is_closed`. It stays unset if the node is shut
+    /// down or dropped.
     ending: OnceLock<Ending>,
     leave: Mutex<Leave>,
-    /// Tasks of the node that have not ended.
+    /// The number of the node's tasks that are still running.
     tasks: AtomicUsize,
-    /// The futures that wait for a leave.
+    /// The wakers of futures that wait for a leave to be announced or completed.
     pub(crate) leavers: WaitList,
-    /// The futures that wait for the end of all tasks.
+    /// The wakers of futures that wait until all the node's tasks have ended.
     pub(crate) enders: WaitList,
-    /// Tasks that end with the node ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
+    /// The wakers of the tasks to cancel when the node ends
+    /// ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
     pub(crate) owned: WaitList,
 }
 
-/// A way in which a node ends without a goodbye to its peers.
+/// The reason why a node ends abruptly, without notifying its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// By [`Node::abort`](crate::Node::abort).
+    /// The user called [`Node::abort`](crate::Node::abort).
     Aborted,
-    /// Its runtime has dropped its tasks.
+    /// The async runtime has dropped the node's tasks.
     RuntimeEnded,
 }
 
 #[derive(Default)]
 struct Leave {
-    /// When calls in flight are waited for no longer.
+    /// The deadline after which the leave stops waiting for calls in flight.
     drain_until: Option<Instant>,
-    /// Enough members know, and no call is open.
+    /// Whether the leave is complete: its announcement has finished, and no call is open.
     is_complete: bool,
     report: Option<LeaveReport>,
 }
@@ -55,7 +57,7 @@ struct Leave {
 pub struct LeaveReport {
     /// The number of members that acknowledged the leave.
     pub acked: u32,
-    /// Acknowledgements that were wanted. Fewer came if time ran out.
+    /// The number of acknowledgements wanted. `acked` is lower if the leave timed out.
     pub needed: u32,
 }
 
@@ -78,25 +80,25 @@ impl Life {
         self.is_draining.load(Ordering::SeqCst)
     }
 
-    /// Ends the node. Returns whether this call did, and not an earlier one.
+    /// Marks the node as ended. Returns `false` if it already was.
     #[must_use]
     pub(crate) fn close(&self) -> bool {
         !self.is_closed.swap(true, Ordering::SeqCst)
     }
 
-    /// Records how the node is about to end, unless it has ended.
+    /// Records the reason for an abrupt end, unless the node has already ended or has a reason.
     pub(crate) fn set_ending(&self, ending: Ending) {
         if !self.is_closed() {
             self.ending.get_or_init(|| ending);
         }
     }
 
-    /// Whether the node ends without a goodbye to its peers.
+    /// Returns whether the node was aborted or lost its runtime, and so does not notify its peers.
     pub(crate) fn ends_abruptly(&self) -> bool {
         self.ending.get().is_some()
     }
 
-    /// The text for an operation that fails because the node has ended.
+    /// Returns the error message for an operation that fails because the node has ended.
     pub(crate) fn why_closed(&self) -> &'static str {
         match self.ending.get() {
             None => "this node has shut down",
@@ -105,8 +107,9 @@ impl Life {
         }
     }
 
-    /// Begins a leave that waits for calls in flight until `drain_until`. Returns until when the
-    /// leave waits, which an earlier call may have set, and whether this call began it.
+    /// Begins a graceful leave that waits for calls in flight until `drain_until`. Returns the
+    /// deadline in effect, which an earlier call may have set, and whether this call began the
+    /// leave.
     #[must_use]
     pub(crate) fn begin_leave(&self, drain_until: Instant) -> (Instant, bool) {
         let until = *lock(&self.leave).drain_until.get_or_insert(drain_until);
@@ -115,13 +118,14 @@ impl Life {
         (until, has_begun)
     }
 
-    /// Stops taking new calls. Returns whether this call did that, and not an earlier one.
+    /// Marks the node as taking no new calls. Returns `false` if it was already draining or has
+    /// ended.
     #[must_use]
     pub(crate) fn begin_drain(&self) -> bool {
         !self.is_closed() && !self.is_draining.swap(true, Ordering::SeqCst)
     }
 
-    /// Ready once the leave is announced, or the node has ended.
+    /// Returns `Ready` once the node has announced its leave, or has ended.
     pub(crate) fn poll_draining(
         &self,
         cx: &mut Context<'_>,
@@ -131,38 +135,39 @@ impl Life {
         if self.is_draining() || self.is_closed() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Whether the leave is complete.
+    /// Returns whether the graceful leave is complete.
     pub(crate) fn has_left(&self) -> bool {
         lock(&self.leave).is_complete
     }
 
-    /// Notes that a connection has come to rest. If the node leaves, whoever waits for that looks
-    /// again.
+    /// Wakes the futures that wait for a leave, if the node is draining. Call this when a
+    /// connection or other work that delays the leave has finished.
     pub(crate) fn notice_drain(&self) {
         if self.is_draining() {
             self.leavers.wake_all();
         }
     }
 
-    /// Keeps the report of the leave for [`Life::poll_left`].
+    /// Stores the result of the leave's announcement for [`Life::poll_left`], and wakes the futures
+    /// that wait for the leave.
     pub(crate) fn complete_leave(&self, report: LeaveReport) {
         lock(&self.leave).report = Some(report);
         self.leavers.wake_all();
     }
 
-    /// Ready with the leave's report once `is_quiet` has returned `true`; ready with `None` when
-    /// the node has ended before that. `is_quiet` is called while no lock is held.
+    /// Returns the leave's report once it is stored and `is_quiet` (no work is open) returns
+    /// `true`. Returns `None` if the node ends first. `is_quiet` is called with no lock held.
     pub(crate) fn poll_left(
         &self,
         cx: &mut Context<'_>,
         registration: &mut Registration<'_>,
         is_quiet: impl FnOnce() -> bool,
     ) -> Poll<Option<LeaveReport>> {
-        // First, so that what changes while the connections are looked at is not missed.
+        // Register first, so that a change during `is_quiet` is not missed.
         registration.register(cx.waker());
         let is_quiet = is_quiet();
         let mut leave = lock(&self.leave);
-        // Both at one moment: members may be notified over a connection that is opened for it.
+        // Both must hold at once, because notifying members may open new connections.
         leave.is_complete |= is_quiet && leave.report.is_some() && !self.is_closed();
         if leave.is_complete {
             return Poll::Ready(leave.report);
@@ -170,21 +175,21 @@ impl Life {
         if self.is_closed() { Poll::Ready(None) } else { Poll::Pending }
     }
 
-    /// Ready once every task of the node has ended.
+    /// Returns `Ready` once every task of the node has ended.
     pub(crate) fn poll_ended(
         &self,
         cx: &mut Context<'_>,
         registration: &mut Registration<'_>,
     ) -> Poll<()> {
-        // Registered before the count is read, so that the last end is not missed.
+        // Register before reading the count, so that the end of the last task is not missed.
         registration.register(cx.waker());
         if self.tasks.load(Ordering::SeqCst) == 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
-/// Counts a task of the node, for [`Node::shutdown`](crate::Node::shutdown). It is the last field
-/// of the task, so that it is dropped after everything that the task holds: sockets, handlers, the
-/// user's files.
+/// A guard that counts a task as running, so that [`Node::shutdown`](crate::Node::shutdown) waits
+/// for it. Make it the task's last field, so that it is dropped after the task's sockets, handlers
+/// and user files.
 pub(crate) struct Alive {
     life: Arc<Life>,
 }

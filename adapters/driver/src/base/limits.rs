@@ -1,69 +1,72 @@
-//! Every limit of the driver, with the reason for its number. Those of the machines are in core.
+//! Every limit of the driver, with the reason for its value. The limits of the state machines are
+//! in `chinwag-core`.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use chinwag_core::endpoint;
 
-/// How deeply pointers in an archive may nest. Validation recurses once per level and a peer
-/// chooses the levels: without a limit, 1.6 MB of nested boxes overflow a 2 MiB stack and abort the
-/// process. 64 is the limit Cap'n Proto ships.
+/// The maximum nesting depth of pointers in an archived message. Validation recurses once per
+/// level, and a peer chooses the depth. Without a limit, 1.6 MB of nested boxes overflow a 2 MiB
+/// stack and abort the process. Cap'n Proto also uses 64.
 pub const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
-/// The most calls that can be let wait for room on one connection.
+/// The upper limit for the number of calls that may wait for capacity on one connection.
 #[doc(hidden)]
 #[deprecated(note = "see `rpc::Config::waiting_calls_max`")]
 pub const CALLS_WAITING_MAX: usize = 1 << 20;
 
-/// Events a [`Watch`](crate::Watch) holds for a reader that is behind; further ones are counted and
-/// reported as `Lost`. A thousand joins at once, and still below 200 KiB.
+/// The maximum number of events that a [`Watch`](crate::Watch) buffers for a slow reader. Further
+/// events are counted and reported as `Lost`. It fits a thousand joins in under 200 KiB.
 pub const WATCH_EVENTS_MAX: usize = 1_024;
 
-/// Gossip frames from connections that wait for the node task. Frames are at most 32 KiB as
-/// membership makes them; what is shed here is repaired by the next exchange.
+/// The maximum number of received gossip frames queued for the node task. Membership's frames have
+/// at most 32 KiB. The next anti-entropy exchange makes up for dropped frames.
 pub const INBOX_FRAMES_MAX: usize = 256;
 
-/// Reports of failed gossip that wait for the node task; membership's own timers cover what is
-/// shed.
+/// The maximum number of failure reports of each kind queued for the node task. Membership's own
+/// timers make up for dropped reports.
 pub const INBOX_FAILURES_MAX: usize = 1_024;
 
-/// Connections of a node, dialled and accepted, strangers included. Far above what one node talks
-/// to at once, and below the usual limit on descriptors of a service (65,536):
-/// [`endpoint::CONNECTIONS_MAX`].
+/// The maximum number of a node's connections, dialled and accepted, including those of
+/// non-members: [`endpoint::CONNECTIONS_MAX`]. It is far above what one node uses at once, and
+/// below a service's usual limit of 65,536 file descriptors.
 pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 
-/// One-way messages of one sender to one mailbox that are being handled at once; further ones wait.
+/// The maximum number of one-way messages from one sender to one mailbox that are handled
+/// concurrently. Further messages wait.
 pub const ONE_WAYS_MAX: usize = 1_024;
 
 /// Has no effect.
 #[deprecated(note = "see `LETTER_HELD`")]
 pub const LOCAL_ONE_WAY_HELD: usize = 1_024;
 
-/// Bytes that a one-way message counts in its mailbox beside its own: about its entry.
+/// The overhead in bytes charged to a mailbox for each queued one-way message: about the size of
+/// its queue entry.
 pub const LETTER_HELD: usize = 256;
 
-/// Bytes that a mailbox counts for each connection from which it has messages: about its task, and
-/// what is left of the connection once that has ended.
+/// The overhead in bytes charged to a mailbox for each connection from which it has messages: about
+/// the size of its task, and of what remains of a closed connection.
 pub const MAILBOX_HELD: usize = 8 * 1024;
 
-/// Bytes of small one-way messages that wait in one mailbox of one peer; further ones are
-/// dropped. A peer that keeps to its window stays far below. It is for those that have none.
+/// The maximum bytes of small one-way messages from one peer queued in one mailbox. Further
+/// messages are dropped. The limit is for peers without a send window; others stay far below it.
 pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 
-/// How long a mailbox stands still before the log warns, and before a handler that finds no room
-/// in it gives up. It is as long as open calls are waited for at a leave.
+/// The time without progress in a mailbox after which the log warns, and after which a handler that
+/// waits to send to it fails. A leave waits equally long for open calls.
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// The time between two receipts while a mailbox works off short handlers. Every receipt lets the
-/// sender refill the mailbox. Without one it can empty, and further messages begin where they
-/// arrive.
+/// The minimum time between two receipts (acknowledgements to the sender) while a mailbox runs a
+/// backlog of short handlers. Every receipt lets the sender refill the mailbox. Between receipts it
+/// can empty, so that further handlers start directly in the connection's task.
 pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest time for which [guards](crate::Node::leave_guard) delay the announcement of a leave.
 /// It is one call's default timeout, and counts towards `drain_timeout`.
 pub const LEAVE_GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Mailboxes of which a node remembers that one-way messages to them were lost.
+/// The maximum number of mailboxes for which a node remembers that it lost one-way messages.
 pub const LOSSES_MAX: usize = 8_192;
 
 /// Has no effect.
@@ -74,51 +77,52 @@ pub const BATCH_ANSWERS_LEN_MAX: usize = 1024 * 1024;
 #[deprecated(note = "cancelled handlers count among those of the node: see `HANDLER_HELD`")]
 pub const CANCELLED_MAX: usize = 1_024;
 
-/// How long the first poll of a handler may take that runs in the task of its connection: about as
-/// long as a dozen calls take on the way, so that no call beside it is held up by much.
+/// The duration from which a handler's first poll counts as too long to run in its connection's
+/// task. It is about the cost of a dozen calls, so other calls are not delayed much.
 pub const LONG_POLL: Duration = Duration::from_micros(100);
 
-/// Short first polls in a row after which a method's handler runs in the task of its connection.
-/// What it costs to begin beside it is a few microseconds each, once.
+/// The number of consecutive short first polls after which a method's handlers run in the
+/// connection's task. Until then, each starts in a separate task, which costs a few microseconds.
 pub const SHORT_POLLS: u32 = 8;
 
-/// How long the handlers of one batch may take in the task of their connection before each of their
-/// methods runs beside it again.
+/// The maximum time that one batch of handlers may take in the connection's task. After a longer
+/// batch, all its methods run in separate tasks again.
 pub const LONG_BATCH: Duration = Duration::from_millis(1);
 
-/// Handlers that run in the task of their connection between two looks at the clock. The first one
-/// of a batch is timed alone. A look costs a thirtieth of a small call.
+/// The maximum number of handlers that run in the connection's task between two clock readings. The
+/// first handler of a batch is timed alone. A reading costs a thirtieth of a small call.
 pub const UNTIMED_MAX: u32 = 8;
 
-/// Tasks of one connection that wait for a further handler. As many again may be about to get one.
-/// Each holds under a kilobyte.
+/// The maximum number of idle tasks that one connection keeps for reuse by later handlers. As many
+/// again may be about to get a handler. Each task holds under a kilobyte.
 pub(crate) const IDLE_TASKS_MAX: usize = 128;
 
-/// How often a connection ends those tasks, at most. Spawning them again then costs nothing
-/// measurable.
+/// The minimum interval at which a connection ends its idle handler tasks. At this rate, spawning
+/// them again costs nothing measurable.
 pub(crate) const IDLE_TASKS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes of a typed request up to which it is validated in the task of its connection. A request of
-/// short strings, the slowest to validate, takes about 2 ns a byte: 65 µs for one of this length.
+/// The maximum size in bytes of a typed request that is validated in its connection's task. Short
+/// strings are the slowest to validate, at about 2 ns per byte: 65 µs at this size.
 pub const VALIDATED_IN_PLACE_MAX: usize = 32 * 1024;
 
-/// Bytes that all peers together can make a node hold by default: what sixteen of them may have
-/// each, and little beside what a host has that serves more.
+/// The default limit on the bytes that all peers together can make a node hold. It is sixteen times
+/// the limit of one peer, and small for a host that serves more peers.
 pub const HELD_MAX_DEFAULT: usize = 1 << 30;
 
-/// Bytes of what all peers together may hold, for each of their handlers that waits: a small
-/// request keeps as much of the memory that it came in at most, beside its headers.
+/// The bytes of the node's memory limit (`held_max`) assumed for each pending handler of a peer's
+/// call. A small request retains at most this much of its receive buffer, plus its headers.
 pub const HANDLER_HELD: usize = 16 * 1024;
 
-/// Handlers of all peers that may wait at once, however little may be held: as many as the brief
-/// calls of one peer.
+/// The number of pending handlers, over all peers, that a node allows however small its memory
+/// limit is. It equals the number of brief calls that one peer may have open.
 pub const HANDLERS_MIN: usize = 1_024;
 
-/// Handlers of calls of a node to itself that are begun within each other where they are called. A
-/// further one begins as a task: each takes some kilobytes of the thread's stack.
+/// The maximum nesting of handlers that start on the caller's stack when a node calls itself. A
+/// deeper handler starts as a task, because each level takes some kilobytes of stack.
 pub const NESTED_IN_PLACE_MAX: u8 = 8;
 
-/// Addresses whose failures to connect are remembered: [`endpoint::BACKOFFS_MAX`].
+/// The maximum number of destinations whose failed dials are remembered:
+/// [`endpoint::BACKOFFS_MAX`].
 pub const BACKOFFS_MAX: usize = endpoint::BACKOFFS_MAX;
 
 /// The wait after the first failure to connect: [`endpoint::BACKOFF_MIN`].
@@ -127,119 +131,127 @@ pub const BACKOFF_MIN: Duration = endpoint::BACKOFF_MIN;
 /// The longest wait before another attempt to connect: [`endpoint::BACKOFF_MAX`].
 pub const BACKOFF_MAX: Duration = endpoint::BACKOFF_MAX;
 
-/// When a connection counts as one that has worked: [`endpoint::WORKED_AFTER`].
+/// The time that a connection must last to count as working: [`endpoint::WORKED_AFTER`].
 pub const WORKED_AFTER: Duration = endpoint::WORKED_AFTER;
 
-/// Early ends of connections that cause no backoff: [`endpoint::EARLY_ENDS_FREE`].
+/// The number of consecutive short-lived connections that cause no dial backoff:
+/// [`endpoint::EARLY_ENDS_FREE`].
 pub const EARLY_ENDS_FREE: u32 = endpoint::EARLY_ENDS_FREE;
 
-/// The idle time after which a stranger gives way: [`endpoint::STRANGER_IDLE_MIN`].
+/// The idle time after which a non-member's connection may be evicted:
+/// [`endpoint::STRANGER_IDLE_MIN`].
 pub const STRANGER_IDLE_MIN: Duration = endpoint::STRANGER_IDLE_MIN;
 
-/// How long a balanced call waits for new connections before it prefers a member that is connected:
-/// enough for TCP, TLS and the hello between continents. It waits at most half of its time.
+/// The time that a load-balanced call waits for a new connection before it prefers a connected
+/// member. It is enough for TCP, TLS and the hello between continents. A call waits at most half of
+/// its timeout.
 pub const BALANCED_DIAL_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a dial may take that is made to see whether a host refuses it. A first packet that is
-/// lost is sent again after a second.
+/// The timeout of a dial that only tests whether a host refuses connections. It allows for one lost
+/// first packet, which is resent after a second.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// The wait before a broken lifeline is dialled again: [`endpoint::LIFELINE_AGAIN`].
+/// The delay before redialling a broken lifeline (an idle connection that detects a member's
+/// crash): [`endpoint::LIFELINE_AGAIN`].
 pub const LIFELINE_AGAIN: Duration = endpoint::LIFELINE_AGAIN;
 
-/// How often lifelines are checked: [`endpoint::LIFELINE_INTERVAL`].
+/// The interval at which lifelines (idle connections that detect a member's crash) are checked:
+/// [`endpoint::LIFELINE_INTERVAL`].
 pub const LIFELINE_INTERVAL: Duration = endpoint::LIFELINE_INTERVAL;
 
-/// How long a connection without calls or gossip is kept by the side that dialled it. Anti-entropy
-/// talks to random members: without this, a node ends up connected to everyone.
+/// The time without calls or gossip after which the dialler closes a connection. Anti-entropy
+/// contacts random members, so without this limit a node would end up connected to all of them.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The same for a connection that another one to the same peer has replaced: time for the peer to
-/// notice.
+/// The idle time after which the dialler closes a connection that a newer one has replaced. It
+/// gives the peer time to notice the replacement.
 pub const IDLE_RETIRED_MAX: Duration = Duration::from_secs(1);
 
-/// How often a call looks for another connection because the one in hand is going away, and how
-/// often it is sent again because its peer turned it away for that reason: then it is certain that
-/// no handler has seen it.
+/// The maximum number of times that a call looks for another connection, or is resent, because its
+/// connection is closing. Resending is safe, because no handler has seen the call.
 pub const CALL_ATTEMPTS_MAX: usize = 3;
 
-/// Attempts at a balanced call, on as many members, unless its client says otherwise: with a tenth
-/// of the members out of order and not known to be, one call in a thousand fails.
+/// The default number of attempts of a load-balanced call, each on another member. If a tenth of
+/// the members have failed unnoticed, one call in a thousand fails.
 pub const RETRY_ATTEMPTS_DEFAULT: u32 = 3;
 
-/// What each balanced call adds to the budget for retries, in hundredths of one: so when everything
-/// fails, the load rises by a fifth. Finagle's default.
+/// The percentage of one retry that each load-balanced call adds to the retry budget. If all calls
+/// fail, retries thus add a fifth to the load. This is Finagle's default.
 pub const RETRIES_PERCENT: u32 = 20;
 
-/// The longest wait of a balanced call after the first member that was overloaded; it doubles with
-/// each further one. A few times what a small call takes.
+/// The maximum backoff of a load-balanced call after its first overloaded member. It doubles with
+/// each further one. It is a few times the duration of a small call.
 pub const RETRY_WAIT_MIN: Duration = Duration::from_millis(10);
 
-/// How often that doubles at most: to 640 ms, an eighth of the usual deadline.
+/// The maximum number of times that `RETRY_WAIT_MIN` doubles: to 640 ms, an eighth of the default
+/// timeout.
 pub const RETRY_WAIT_DOUBLINGS: u32 = 6;
 
-/// Retries that a budget can hold, and begins with: enough for the calls that were under way to a
-/// member that has just died.
+/// The capacity and initial balance of a retry budget, in retries. It is enough for the calls in
+/// flight to a member that has just died.
 pub const RETRIES_SAVED: u32 = 100;
 
-/// How long a call may take unless the caller says otherwise.
+/// The default timeout of a call.
 pub const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// Datagrams read, or sent, in one turn of the node task before it looks at the rest of its work.
+/// The maximum number of datagrams that the node task reads, or sends, per iteration of its loop
+/// before it turns to other work.
 pub const DATAGRAMS_PER_TURN_MAX: usize = 64;
 
-/// Connections accepted in one turn of the node task.
+/// The maximum number of connections that the node task accepts per iteration of its loop.
 pub const ACCEPTS_PER_TURN_MAX: usize = 16;
 
-/// Bytes of buffers in which long typed messages were encoded, and which are kept, for the whole
-/// process, to encode further ones in, where less than that is being sent. Eight of a megabyte, as
-/// many as are being sent at once where connections keep up.
+/// The bytes of idle encoding buffers for large typed messages that the process keeps for reuse.
+/// While more than this is being sent, that amount is the limit instead. It holds eight buffers of
+/// a megabyte, as many as are in flight when connections keep up.
 pub const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
 
-/// How long a look-up of a seed may take: a resolver that tries a second server after 5 s, as most
-/// do, is waited for.
+/// The timeout of a seed lookup. It allows for a resolver that tries a second server after 5 s, as
+/// most do.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a member may take to send a guest the member list, connecting included, before the
-/// guest asks another one: what `rpc::Config::hello_timeout` gives a connection.
+/// The time that a guest waits for a member to connect and send the member list, before it asks
+/// another member. It equals the default `rpc::Config::hello_timeout`.
 pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Look-ups of seeds that are under way at once. Runtimes look names up on threads of a pool, which
-/// the program needs, too; a name whose server is silent keeps a thread for
-/// [`LOOKUP_TIMEOUT`] and more.
+/// The maximum number of concurrent seed lookups. Runtimes resolve names on a thread pool that the
+/// program needs too, and a silent name server blocks a thread for [`LOOKUP_TIMEOUT`] or longer.
 pub const LOOKUPS_MAX: usize = 32;
 
-/// The time from the first to the second warning that no seed has answered; each further one is
-/// twice as long. Long enough for the other nodes of a new cluster to start.
+/// The interval between the first two warnings that no seed has answered. Each further interval
+/// doubles. It is long enough for the other nodes of a new cluster to start.
 pub const SEED_WARNING_MIN: Duration = Duration::from_secs(10);
 
-/// The longest time between two such warnings.
+/// The maximum interval between two warnings that no seed has answered.
 pub const SEED_WARNING_MAX: Duration = Duration::from_secs(3_600);
 
-/// Seeds that one such warning names; of the others it gives the number. A line stays readable.
+/// The maximum number of seeds listed in a warning that no seed has answered. The others are only
+/// counted, so that the line stays readable.
 pub const SEEDS_NAMED_MAX: usize = 8;
 
-/// Turns a task takes before it lets others run.
+/// The maximum number of loop iterations in one poll of a driver task before it yields.
 pub const TURNS_MAX: usize = 16;
 
-/// Chunks or calls that pass without a wait before their task lets the runtime run something else.
-/// Otherwise a handler that never has to wait would not be dropped at its deadline. tokio's own
+/// The number of consecutive chunks or calls that may complete without waiting before their task
+/// yields. Otherwise a handler that never waits could not be dropped at its deadline. tokio's own
 /// budget is 128 operations.
 pub const STREAK_MAX: u32 = 64;
 
-/// Groups in which callers are woken whose answers came together, and what a group is at least:
-/// fewer calls do not pay for a write of their own. Of 64 calls in flight, in one write or in
-/// these, the latter are 1.8 times as many a second (two cores).
+/// The number of groups in which callers are woken when their responses arrive together, so that
+/// their next requests go out in several writes. With 64 calls in flight on two cores, that gives
+/// 1.8 times the throughput of a single write.
 pub const WAKE_GROUPS: usize = 3;
-/// See [`WAKE_GROUPS`].
+/// The minimum number of callers in one of the [`WAKE_GROUPS`]. Fewer calls are not worth a write
+/// of their own.
 pub const WAKE_GROUP_MIN: usize = 16;
 
-/// The wait after a failed accept. Out of descriptors, accepting fails at once, and for as long as
-/// that lasts.
+/// The pause after a failed accept. When the process is out of file descriptors, every accept fails
+/// at once, so retrying without a pause would spin.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Tries at a port that is free for both TCP and UDP, when the port is the system's choice.
+/// The maximum number of attempts to find a port that is free for both TCP and UDP, when the
+/// operating system chooses the port.
 pub const BIND_ATTEMPTS_MAX: usize = 16;
 
-/// The largest UDP payload over IPv4; what is longer cannot arrive.
+/// The largest UDP payload over IPv4, in bytes. A longer datagram cannot arrive.
 pub const DATAGRAM_LEN_MAX: usize = 65_507;

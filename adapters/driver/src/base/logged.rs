@@ -1,4 +1,4 @@
-//! What is logged while something runs, for unit tests.
+//! Captures log output for unit tests.
 
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
@@ -13,8 +13,8 @@ use crate::base::sync::lock;
 /// Runs `act` twice. Returns what the second run logs on this thread: the level and the message of
 /// each line.
 ///
-/// In the first run `tracing` gets to know the places that log. If another test were the first to
-/// reach such a place, on a thread where nobody listens, the place could stay switched off.
+/// The first run registers the log statements with `tracing`. If another test reached one first, on
+/// a thread without a subscriber, that statement could stay disabled.
 pub(crate) fn logged(act: impl Fn()) -> Vec<String> {
     act();
     let lines = Arc::<Mutex<Vec<String>>>::default();
@@ -25,7 +25,7 @@ pub(crate) fn logged(act: impl Fn()) -> Vec<String> {
 struct Listener(Arc<Mutex<Vec<String>>>);
 
 impl Subscriber for Listener {
-    /// Other threads ask their own subscribers.
+    /// Returns `sometimes`, so that each thread asks its own subscriber whether to log.
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
     }

@@ -1,5 +1,5 @@
-//! [`Losses`]: the one-way messages that were accepted and may not have begun, kept for
-//! [`Client::flush`](crate::Client::flush) (`docs/protocol.md` §5.6.6).
+//! [`Losses`]: the one-way messages that were accepted for sending but whose handlers may never
+//! have started. [`Client::flush`](crate::Client::flush) reports them (`docs/protocol.md` §5.6.6).
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -14,25 +14,26 @@ use crate::base::limits::LOSSES_MAX;
 use crate::base::sync::lock;
 use crate::base::warned::Warned;
 
-/// The last loss on the way to each mailbox of each member. It outlives the channel that had it.
+/// The latest loss of outgoing one-way messages, for each peer and mailbox. An entry outlives the
+/// channel that lost the messages.
 #[derive(Default)]
 pub(crate) struct Losses {
-    /// All messages that were lost. It serves as the clock of losses.
+    /// The total number of lost messages. It also serves as a logical clock that orders the losses.
     total: AtomicU64,
     by_mailbox: Mutex<BTreeMap<(NodeId, MailboxId), Entry>>,
     warned: Mutex<Warned>,
 }
 
 struct Entry {
-    /// The total after this loss.
+    /// The value of `Losses::total` just after this loss.
     at: u64,
-    /// Its count includes the earlier losses that were not reported either.
+    /// The latest loss. Its count includes earlier losses that no flush has reported.
     lost: Lost,
     is_reported: bool,
 }
 
-/// The total of losses when a client was made or last flushed. A later loss is reported to it, even
-/// if another client has been told already.
+/// The node's total of lost messages when a client was created or last flushed. The client's next
+/// flush reports any later loss, even if another client has already seen it.
 #[derive(Debug)]
 pub(crate) struct Since(AtomicU64);
 
@@ -41,13 +42,14 @@ impl Losses {
         self.total.load(Ordering::SeqCst)
     }
 
-    /// Returns the mark of a client that is made now.
+    /// Returns the current total of lost messages, as the starting point for a new client.
     #[inline]
     pub(crate) fn since_now(&self) -> Since {
         Since(self.total().into())
     }
 
-    /// Records a loss. It runs no user code, so it may be called under a lock.
+    /// Records that one-way messages to `mailbox` of `peer` were lost. Runs no user code, so it may
+    /// be called under a lock.
     pub(crate) fn add(&self, peer: NodeId, mailbox: MailboxId, mut lost: Lost) {
         let mut by_mailbox = lock(&self.by_mailbox);
         let at = self.total.fetch_add(lost.count, Ordering::SeqCst) + lost.count;
@@ -61,9 +63,10 @@ impl Losses {
         }
     }
 
-    /// Logs a loss: as a warning once a minute for each mailbox and cause. Nothing may be locked.
+    /// Logs a loss: as a warning at most once a minute per peer, mailbox and cause, and otherwise
+    /// at debug level. The caller must hold no lock.
     pub(crate) fn log(&self, now: Instant, peer: NodeId, mailbox: MailboxId, lost: Lost) {
-        // The panic may be the log's own, and a second one would abort the process.
+        // The logger itself may have panicked, and a second panic would abort the process.
         if std::thread::panicking() {
             return;
         }
@@ -75,7 +78,8 @@ impl Losses {
         }
     }
 
-    /// Reports the losses on the way to a mailbox of which no client, or not this one, was told.
+    /// Returns an error if messages to `mailbox` of `peer` were lost after `since`, or were lost
+    /// earlier and never reported. Advances `since` to the present.
     pub(crate) fn report(
         &self,
         peer: NodeId,

@@ -1,4 +1,4 @@
-//! [`Milestone`]: a number that only grows, and the futures that wait until it reaches theirs.
+//! [`Milestone`]: a counter that only rises, and futures that wait until it reaches a target.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -8,8 +8,8 @@ use std::task::{Context, Poll, Waker};
 
 use crate::base::sync::lock;
 
-/// How far a queue has got. A step wakes only those whose number it reaches, and a future that
-/// nobody polls holds up no other one.
+/// A rising counter, such as a queue's progress, that futures can wait on. An advance wakes only
+/// the futures whose target it reaches. A future that is not polled delays no other.
 ///
 /// Wakers are user code: they are cloned, dropped and woken while nothing is locked.
 #[derive(Debug, Default)]
@@ -18,13 +18,13 @@ pub(crate) struct Milestone(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     reached: u64,
-    /// By the number that each waits for, and then by age.
+    /// The wakers of the waiting futures, keyed by target value and then by order of registration.
     waiting: BTreeMap<(u64, u64), Waker>,
     next_key: u64,
 }
 
 impl Milestone {
-    /// Moves on to `reached`, unless it is further already.
+    /// Raises the counter to `reached`, if it is lower, and wakes the futures whose target is met.
     pub(crate) fn advance(&self, reached: u64) {
         let mut woken = Vec::new();
         {
@@ -45,7 +45,7 @@ impl Milestone {
         self.reached() >= target
     }
 
-    /// Returns a future that is ready once `target` is reached.
+    /// Returns a future that is ready once the counter is at least `target`.
     pub(crate) fn reach(&self, target: u64) -> Reach<'_> {
         Reach { milestone: self, target, key: None }
     }

@@ -1,5 +1,5 @@
-//! What every layer above may use: the seam to the runtime, limits, locks, bells and watches, and a
-//! node's plain state.
+//! The driver's lowest layer: the runtime interface, limits, locks, wakers, membership watches, and
+//! a node's shared state.
 
 pub(crate) mod inbox;
 pub(crate) mod leave_hook;
@@ -31,8 +31,8 @@ pub(crate) mod unfinished;
 pub(crate) mod warned;
 pub(crate) mod watch;
 
-/// A [`Debug`](std::fmt::Debug) that writes what `Display` does: it is what a `main` that returns
-/// an error prints.
+/// Implements [`Debug`](std::fmt::Debug) for an error type by calling `Display`, because a `main`
+/// that returns an error prints it with `Debug`.
 macro_rules! debug_as_display {
     ($error:ty) => {
         impl std::fmt::Debug for $error {

@@ -73,8 +73,8 @@ impl NodeRuntime {
         Scope::current().map(|scope| Self { scope })
     }
 
-    /// Returns `future` with this runtime as the [current](Self::current) one whenever it is polled
-    /// or dropped.
+    /// Wraps `future` so that this runtime is the [current](Self::current) one whenever the future
+    /// is polled or dropped.
     pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         Scoped::new(self.scope.clone(), Box::pin(future))
     }
@@ -89,7 +89,7 @@ impl NodeRuntime {
         self.scope.id
     }
 
-    /// Returns whether the node has ended. No task runs on it then.
+    /// Returns whether the node has ended. An ended node runs no tasks.
     pub fn has_ended(&self) -> bool {
         self.scope.life.is_closed()
     }
@@ -105,17 +105,18 @@ impl NodeRuntime {
         self.sleep_until(self.now().mono + time)
     }
 
-    /// [`NodeRuntime::sleep`] to a point on the monotonic clock.
+    /// Waits as [`NodeRuntime::sleep`] does, until `deadline` on the monotonic clock.
     pub fn sleep_until(&self, deadline: Instant) -> Sleep {
         Sleep::new(&*self.scope.runtime, deadline)
     }
 
-    /// Waits for `future`, and gives it up with [`Elapsed`] after `time`.
+    /// Waits for `future`, or fails with [`Elapsed`] after `time`.
     pub fn timeout<F: Future>(&self, time: Duration, future: F) -> Timeout<F> {
         Timeout::new(self.sleep(time), future)
     }
 
-    /// [`NodeRuntime::timeout`] at a point on the monotonic clock.
+    /// Waits for `future` as [`NodeRuntime::timeout`] does, until `deadline` on the monotonic
+    /// clock.
     pub fn timeout_at<F: Future>(&self, deadline: Instant, future: F) -> Timeout<F> {
         Timeout::new(self.sleep_until(deadline), future)
     }
@@ -133,8 +134,8 @@ impl NodeRuntime {
         handle
     }
 
-    /// Returns a new random number at each call, to seed a generator with. In the simulator it
-    /// follows from the seed of the run. It is not fit for secrets.
+    /// Returns a new random seed for a generator. In the simulator it is derived from the
+    /// simulation's seed. Do not use it for secrets.
     pub fn seed(&self) -> u64 {
         self.scope.runtime.seed()
     }

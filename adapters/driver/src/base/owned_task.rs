@@ -11,15 +11,15 @@ use crate::base::runtime::BoxFuture;
 use crate::base::scope::{Scope, Scoped};
 use crate::base::state::NodeState;
 
-/// A future that is dropped when its node ends, at the wait that it is in. [`Node::shutdown`]
-/// waits for that, so what the future holds is free when `shutdown` returns.
+/// A task that is cancelled when its node ends. [`Node::shutdown`] waits until the task's future is
+/// dropped, so its resources are free when `shutdown` returns.
 ///
 /// [`Node::shutdown`]: crate::Node::shutdown
 pub(crate) struct OwnedTask {
-    /// `None` once it has been dropped.
+    /// The wrapped future, or `None` once it has finished or been cancelled.
     future: Option<BoxFuture<()>>,
-    /// The place in the list that the node's end wakes, and the waker that is there. The end comes
-    /// once, so the place needs no renewal while the waker stays the same.
+    /// The task's key in `Life::owned`, the list that the node's end wakes, and the waker
+    /// registered there. The node ends only once, so only a changed waker needs registering again.
     key: Option<(u64, Waker)>,
     life: Arc<Life>,
     _alive: Alive,
@@ -32,7 +32,7 @@ impl OwnedTask {
         Self::spawn_on(&node.tasks, future);
     }
 
-    /// The same, for a caller that has only the node's scope.
+    /// Runs `future` on the runtime of `scope` until it is done or the scope's node has ended.
     #[track_caller]
     pub(crate) fn spawn_on(scope: &Arc<Scope>, future: BoxFuture<()>) {
         let life = scope.life.clone();
@@ -41,7 +41,7 @@ impl OwnedTask {
         scope.runtime.spawn_from(Box::pin(task), Location::caller());
     }
 
-    /// Has the node's end wake the task that `waker` belongs to.
+    /// Registers `waker` to be woken when the node ends, unless it is already registered.
     fn register(&mut self, waker: &Waker) {
         if self.key.as_ref().is_some_and(|(_, known)| known.will_wake(waker)) {
             return;
@@ -56,7 +56,7 @@ impl Future for OwnedTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        // Registered before the node is looked at, so that its end is not missed.
+        // Register before checking the node, so that its end is not missed.
         self.register(cx.waker());
         if self.life.is_closed() {
             self.future = None;

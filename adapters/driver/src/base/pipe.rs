@@ -1,10 +1,9 @@
-//! [`Pipe`]: the chunks of one direction of a stream, between whoever brings them and whoever takes
-//! them.
+//! [`Pipe`]: the queue of chunks for one direction of a streaming call, between its writer and its
+//! reader.
 //!
-//! The chunks of a call over a connection are brought by the connection, which never has to wait:
-//! the peer sends no more than it was granted, and is granted more when a chunk is taken. Those of
-//! a call of the node to itself are brought by the other end, which waits while as much as a
-//! stream's window is not taken.
+//! For a remote call, the connection writes the chunks and never has to wait: the peer sends only
+//! as much as it has credit for, and gets more credit when a chunk is read. For a call of the node
+//! to itself, the other end writes directly, and waits while a stream's window of bytes is unread.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -17,15 +16,16 @@ use chinwag_core::rpc::{Code, Held, Status, StreamError};
 use crate::base::streak::Streak;
 use crate::base::sync::lock;
 
-/// What a chunk counts beside its bytes, so that empty ones are bounded too: as on the wire.
+/// The overhead in bytes counted for each chunk, as on the wire, so that empty chunks are limited
+/// too.
 const CHUNK_OVERHEAD: usize = 128;
 
-/// A chunk as it came.
+/// A received chunk of a streaming call, not yet decoded.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) body: Bytes,
     pub(crate) attachments: Vec<Bytes>,
-    /// To be released when the chunk is taken.
+    /// The receive credit that the chunk occupies. It must be released when the chunk is read.
     pub(crate) held: Held,
 }
 
@@ -35,8 +35,10 @@ impl Arrival {
     }
 }
 
-/// One direction. What is brought before the end is taken before it. Chunks and wakers are users':
-/// none is cloned, dropped or woken while the pipe is locked.
+/// The chunk queue for one direction of a streaming call. The reader gets all queued chunks before
+/// it sees the end.
+///
+/// Chunks and wakers can run user code, so none is cloned, dropped or woken under the lock.
 #[derive(Default)]
 pub(crate) struct Pipe {
     state: Mutex<State>,
@@ -47,25 +49,26 @@ pub(crate) struct Pipe {
 #[derive(Default)]
 struct State {
     chunks: VecDeque<Arrival>,
-    /// Bytes in `chunks`, and what they count beside.
+    /// The bytes queued in `chunks`, plus `CHUNK_OVERHEAD` for each chunk.
     cost: usize,
     end: Option<End>,
-    /// Whoever takes has gone: what is still brought is dropped.
+    /// Whether the reader has gone, so that further chunks are discarded.
     is_abandoned: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-/// Why no further chunks come.
+/// The reason why no further chunks will arrive.
 enum End {
-    /// There are no more.
+    /// The writer has sent its last chunk.
     Finished,
-    /// The call is over: successfully, or with an error that the reader gets once.
+    /// The call has ended: successfully (`None`), or with an error that the reader gets once.
     Over(Option<Status>),
 }
 
 impl Pipe {
-    /// Brings a chunk, which is given back if nobody will take it.
+    /// Queues a chunk without waiting, and adds the reader's waker to `wakers`. Returns the chunk
+    /// as the error if the pipe has ended or has no reader.
     pub(crate) fn push(&self, arrival: Arrival, wakers: &mut Vec<Waker>) -> Result<(), Arrival> {
         let mut state = lock(&self.state);
         if state.is_abandoned || state.end.is_some() {
@@ -77,8 +80,9 @@ impl Pipe {
         Ok(())
     }
 
-    /// [`Pipe::push`] of `arrival` once less than `window` is not taken; an error when the call is
-    /// over. `Ready` leaves none.
+    /// Queues `arrival` as [`Pipe::push`] does, once fewer than `window` bytes are unread. Fails if
+    /// the pipe has ended, and discards the chunk if there is no reader. `arrival` is `None` after
+    /// `Ready`.
     pub(crate) fn poll_push(
         &self,
         cx: &mut Context<'_>,
@@ -111,7 +115,8 @@ impl Pipe {
         Poll::Ready(Ok(()))
     }
 
-    /// The next chunk; `None` at the end; the status once, if the call ended with one.
+    /// Returns the next chunk, or `None` at the end. If the call has failed, returns its error once
+    /// before `None`.
     pub(crate) fn poll_take(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Arrival, Status>>> {
         ready!(self.takes.poll_extend(cx));
         let waker = cx.waker().clone();
@@ -135,23 +140,25 @@ impl Pipe {
         Poll::Ready(Some(Ok(arrival)))
     }
 
-    /// No further chunks come.
+    /// Records that the writer has sent its last chunk, and adds the reader's waker to `wakers`.
     pub(crate) fn finish(&self, wakers: &mut Vec<Waker>) {
         let mut state = lock(&self.state);
         state.end.get_or_insert(End::Finished);
         wakers.extend(state.reader.take());
     }
 
-    /// The call is over. Chunks that are here can still be taken.
+    /// Records that the call has ended, with the error `status` if it failed, and adds the reader's
+    /// and writer's wakers to `wakers`. Queued chunks can still be read.
     pub(crate) fn end(&self, status: Option<&Status>, wakers: &mut Vec<Waker>) {
         let mut state = lock(&self.state);
-        // A reader that has seen the end of the chunks gets nothing more.
+        // Keep an earlier end: after the last chunk, the reader gets no error.
         state.end.get_or_insert_with(|| End::Over(status.cloned()));
         wakers.extend(state.reader.take());
         wakers.extend(state.writer.take());
     }
 
-    /// Nobody will take what is here or still comes: what it holds, to be released.
+    /// Records that the reader has gone, and discards queued and future chunks. Returns the receive
+    /// credit of the queued chunks, which the caller must release.
     pub(crate) fn abandon(&self) -> Vec<Held> {
         let mut state = lock(&self.state);
         state.is_abandoned = true;
@@ -173,13 +180,13 @@ impl End {
     }
 }
 
-/// What a chunk of `len` bytes meets that is larger than its call declares, or has too many
-/// attachments.
+/// Returns the error for a chunk of `len` bytes that exceeds its call's declared limit, or has too
+/// many attachments.
 pub(crate) fn too_large(len: usize, len_max: usize) -> Status {
     Status::new(Code::TooLarge, StreamError::TooLarge { len, len_max }.to_string())
 }
 
-/// What a chunk meets that is sent to a call which has ended well.
+/// Returns the error for a chunk that is sent after its call has ended successfully.
 pub(crate) fn over() -> Status {
     Status::new(Code::Cancelled, "the call is over, and takes no more chunks")
 }
@@ -193,7 +200,7 @@ mod tests {
         Arrival { body: Bytes::new(), attachments: Vec::new(), held: Held::NOTHING }
     }
 
-    /// A task that never waits cannot be dropped, at its deadline or at the end of its node.
+    /// A task that never yields cannot be dropped at its deadline or at the end of its node.
     #[test]
     fn both_ends_yield_although_they_never_have_to_wait() {
         let cx = &mut Context::from_waker(Waker::noop());
@@ -207,7 +214,7 @@ mod tests {
         }
     }
 
-    /// What is refused is given back, so that the credit that it holds is not lost.
+    /// A refused chunk is returned to the caller, so that its credit is not lost.
     #[test]
     fn what_nobody_will_take_is_given_back() {
         let mut wakers = Vec::new();

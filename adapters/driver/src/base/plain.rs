@@ -1,5 +1,5 @@
-//! What stands for encryption where the feature `secure` is off: a type without a value, so that
-//! nothing is ever sealed.
+//! The replacement for the `secure` module when that feature is off. `Security` has no values here,
+//! so nothing is ever encrypted.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ pub(crate) enum Security {}
 #[derive(Debug)]
 pub(crate) enum Fault {}
 
-/// What a builder wants of encryption: nothing.
+/// A builder's encryption settings, which are empty without the feature `secure`.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted;
 
@@ -32,7 +32,7 @@ impl Wanted {
     }
 }
 
-/// Methods that nobody can call, because there is no `self`.
+/// Defines stub methods for a type without values. They can never be called.
 macro_rules! never_called {
     ($(fn $name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
         $(pub(crate) fn $name(&self, $(_: $argument),*) $(-> $result)? { match *self {} })*

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use crate::base::owned_task::OwnedTask;
 use crate::base::scope::Scope;
 
-/// A service as its node holds it. Where [`Runtime::is_here`](crate::Runtime::is_here) is false,
-/// its drop is handed to a task, which [`Node::shutdown`](crate::Node::shutdown) waits for.
+/// A wrapper that drops a user's service on its node's thread. Where
+/// [`Runtime::is_here`](crate::Runtime::is_here) is false, the drop moves to a task, which
+/// [`Node::shutdown`](crate::Node::shutdown) waits for.
 pub(crate) struct Resident<T> {
-    /// `None` only during the drop.
+    /// The wrapped value. `None` only during the drop.
     value: Option<T>,
     home: Option<Arc<Scope>>,
-    /// [`drop_at_home`], which has bounds that the public types around this one do not have.
+    /// A pointer to [`drop_at_home`]. Storing it keeps that function's `Send + 'static` bounds off
+    /// the public types that contain a `Resident`.
     drop: fn(T, &Arc<Scope>),
 }
 

@@ -1,11 +1,11 @@
-//! [`RetryBudget`]: a limit on the share of calls that are made again.
+//! [`RetryBudget`]: limits retries to a share of all calls.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::base::limits::{RETRIES_PERCENT, RETRIES_SAVED};
 
-/// What retries cost: each call puts in [`RETRIES_PERCENT`], each retry takes out 100, and at most
-/// what [`RETRIES_SAVED`] retries cost is kept. It begins full.
+/// A token bucket that limits retries. Each call adds [`RETRIES_PERCENT`] tokens, and each retry
+/// costs 100. The bucket starts full, and holds enough for [`RETRIES_SAVED`] retries.
 #[derive(Debug)]
 pub(crate) struct RetryBudget {
     balance: AtomicU32,
@@ -22,7 +22,7 @@ impl Default for RetryBudget {
 
 impl RetryBudget {
     pub(crate) fn deposit(&self) {
-        // A full budget, which is the rule, is only read.
+        // The budget is usually full, and then needs no write.
         if self.balance.load(Ordering::Relaxed) < BALANCE_MAX {
             self.update(|balance| Some((balance + RETRIES_PERCENT).min(BALANCE_MAX)));
         }

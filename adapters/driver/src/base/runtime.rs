@@ -1,4 +1,4 @@
-//! The seam between chinwag and whatever runs it: [`Runtime`] and the sockets it gives out.
+//! The interface between chinwag and an async runtime: [`Runtime`] and its sockets.
 //!
 //! ```text
 //!   node task, connection tasks, callers     (this crate: no clock, thread, socket or randomness)
@@ -6,10 +6,10 @@
 //!   dyn Runtime      tokio | smol | async-std | the simulator
 //! ```
 //!
-//! Everything this crate learns about the outside world comes through one `Arc<dyn Runtime>`: the
-//! time, randomness (one seed), tasks, timers, sockets, names. Nothing else is asked of a runtime,
-//! so an adapter is one file, and a simulator can be one. The seam is crossed once per datagram or
-//! per batch of stream bytes, never per call.
+//! This crate reaches the outside world only through one `Arc<dyn Runtime>`: time, randomness (one
+//! seed), tasks, timers, sockets and name lookups. So an adapter fits in one file, and a simulator
+//! can be a runtime. The interface is crossed once per datagram or per batch of stream bytes, never
+//! per call.
 //!
 //! # What every implementation keeps to
 //!
@@ -66,21 +66,22 @@ pub use bind::{bind_std_listener, bind_std_udp};
 /// A future that owns what it needs and can be moved to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
-/// What chinwag asks of a runtime. The module documentation states the contract.
+/// The services that chinwag needs from an async runtime. The module documentation states the
+/// contract.
 pub trait Runtime: Send + Sync + 'static {
-    /// What time it is. `mono` never runs back and is the clock of [`Runtime::timer`]; its origin
-    /// is the runtime's choice. `wall` may step in either direction.
+    /// Returns the current time. `mono` never decreases, is the clock of [`Runtime::timer`], and
+    /// may have any origin. `wall` may step in either direction.
     fn now(&self) -> Now;
 
-    /// A seed for one node's generator. Two calls give two seeds that have nothing to do with each
-    /// other, except where a simulator wants them to. It need not be secret.
+    /// Returns a seed for one node's random number generator. Each call returns an unrelated seed,
+    /// unless a simulator chooses otherwise. The seed need not be secret.
     fn seed(&self) -> u64;
 
-    /// Fills `buf` with random bytes that nobody can guess, of which keys are made. By default they
-    /// are the operating system's; a simulator gives its own.
+    /// Fills `buf` with cryptographically secure random bytes, from which keys are derived. The
+    /// default uses the operating system's generator; a simulator supplies its own.
     ///
     /// # Errors
-    /// The system has none to give.
+    /// The operating system supplied no random bytes.
     #[cfg(feature = "secure")]
     fn random(&self, buf: &mut [u8]) -> io::Result<()> {
         use ring::rand::{SecureRandom as _, SystemRandom};
@@ -88,51 +89,51 @@ pub trait Runtime: Send + Sync + 'static {
         filled.map_err(|_| io::Error::other("the operating system gave no random bytes"))
     }
 
-    /// The algorithms of encrypted streams. By default TLS 1.3 with AES-128-GCM or
-    /// ChaCha20-Poly1305, and X25519, by the crate `ring`; a simulator gives some that repeat.
+    /// Returns the algorithms for encrypted streams. The default is TLS 1.3 with AES-128-GCM or
+    /// ChaCha20-Poly1305, and X25519, from the crate `ring`. A simulator returns deterministic
+    /// ones.
     #[cfg(feature = "secure")]
     fn crypto_provider(&self) -> Arc<rustls::crypto::CryptoProvider> {
         Arc::new(provider())
     }
 
-    /// Runs `task` to its end, beside the caller. It is polled first after this returns, never
-    /// inside it.
+    /// Runs `task` to completion, concurrently with the caller. The task must never be polled from
+    /// inside this call.
     fn spawn(&self, task: BoxFuture<()>);
 
-    /// [`Runtime::spawn`] for a task that the code at `place` has started. A simulator names the
-    /// place in its reports; other runtimes need not know it.
+    /// Spawns `task` as [`Runtime::spawn`] does. `place` is the source location that started the
+    /// task. A simulator shows it in reports, and other runtimes may ignore it.
     fn spawn_from(&self, task: BoxFuture<()>, place: &'static Location<'static>) {
         let _ = place;
         self.spawn(task);
     }
 
-    /// Returns whether handlers may be polled, and services dropped, on the calling thread now.
-    /// Where it is false, the node does both in a spawned task. The default is true; a runtime with
-    /// a thread per core returns true on its own thread only. A runtime that wraps another one
-    /// passes the question on.
+    /// Returns whether handlers may be polled, and services dropped, on the calling thread now. If
+    /// not, the node does both in a spawned task. The default is `true`. A thread-per-core runtime
+    /// returns `true` only on its own thread. A runtime that wraps another must forward this call.
     fn is_here(&self) -> bool {
         true
     }
 
-    /// A new timer, not armed.
+    /// Returns a new timer that is not armed.
     fn timer(&self) -> Box<dyn Timer>;
 
-    /// A UDP socket bound to `addr`; port 0 is a free port of the runtime's choice.
+    /// Binds a UDP socket to `addr`. With port 0, the runtime chooses a free port.
     ///
     /// Fails with [`io::ErrorKind::AddrInUse`] when the port is taken.
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>>;
 
-    /// A TCP listener bound to `addr`, as [`Runtime::bind_udp`]. A port just freed by another
-    /// listener can be bound again at once, even while connections of it linger (`SO_REUSEADDR`
-    /// on Unix).
+    /// Binds a TCP listener to `addr`, with the rules of [`Runtime::bind_udp`]. A port that another
+    /// listener has just freed can be bound at once, even while old connections linger
+    /// (`SO_REUSEADDR` on Unix).
     fn listen(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Listener>>>;
 
-    /// A TCP connection to `addr`. May take as long as it likes; chinwag bounds it.
+    /// Opens a TCP connection to `addr`. It needs no timeout, because chinwag applies its own.
     fn connect(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn Stream>>>;
 
-    /// The addresses of `name`, a `host:port` where host is a name or an address. Asked again at
-    /// every try: an implementation does not cache. No addresses is an error or an empty list;
-    /// both mean the same.
+    /// Resolves `name`, a `host:port` whose host is a name or an IP address. An implementation must
+    /// not cache, because chinwag asks again for every attempt. An error and an empty list both
+    /// mean that there are no addresses.
     fn lookup(&self, name: &str) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 
     /// Returns the address from which this host sends to `to`, without sending anything. A node on
@@ -156,7 +157,7 @@ pub trait Runtime: Send + Sync + 'static {
 }
 
 #[cfg(feature = "secure")]
-/// The algorithms that streams use unless a runtime has others: TLS 1.3 with AES-128-GCM or
+/// Returns the default algorithms for encrypted streams: TLS 1.3 with AES-128-GCM or
 /// ChaCha20-Poly1305, and X25519.
 #[allow(deprecated, reason = "rustls 0.23.49 says so of ring: it has no ML-KEM")]
 pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
@@ -178,41 +179,42 @@ impl fmt::Debug for dyn Runtime {
     }
 }
 
-/// The runtime that the surrounding code runs on, for [`Builder::start`](crate::Builder::start).
-/// Each adapter implements it for its own type, so that `Node::builder(..).start()` need not name a
-/// runtime.
+/// A runtime that can be found from the calling context, for
+/// [`Builder::start`](crate::Builder::start). Each adapter implements it for its own type, so that
+/// `Node::builder(..).start()` need not name a runtime.
 pub trait Ambient: Runtime {
-    /// The runtime the caller is on, or why there is none.
+    /// Returns the runtime that the caller runs on, or an error if there is none.
     fn current() -> io::Result<Arc<dyn Runtime>>;
 }
 
-/// One deadline that can be moved.
+/// A timer with one deadline that can be changed.
 pub trait Timer: Send {
-    /// Arms the timer for `deadline`, earlier or later than before, or in the past.
-    /// [`Instant::FAR_FUTURE`] disarms it. A waker left by an earlier [`Timer::poll_expired`]
-    /// need not survive this: poll again.
+    /// Arms the timer for `deadline`, which may be earlier or later than before, or in the past.
+    /// [`Instant::FAR_FUTURE`] disarms it. The timer may forget the waker of an earlier
+    /// [`Timer::poll_expired`], so poll again afterwards.
     fn reset(&mut self, deadline: Instant);
 
-    /// Ready once [`Runtime::now`] has reached the deadline, and at every further call until the
-    /// next reset. A timer may be late; it is never early by the clock of `now`.
+    /// Returns `Ready` once [`Runtime::now`] has reached the deadline, and on every further call
+    /// until the next reset. A timer may fire late, but never early by the clock of `now`.
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// A bound UDP socket.
 pub trait UdpSocket: Send {
-    /// Takes one datagram into `buf` and gives its length and sender. What does not fit in `buf` is
-    /// lost.
+    /// Receives one datagram into `buf`, and returns its length and sender. Bytes that do not fit
+    /// in `buf` are lost.
     ///
-    /// An error concerns some earlier datagram (a port unreachable, say); the socket stays usable.
+    /// An error concerns an earlier datagram, such as one to an unreachable port. The socket stays
+    /// usable.
     fn poll_recv_from(
         &mut self,
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 
-    /// Sends one datagram. Ready with `Ok` says that it was handed on, not that it arrived. After
+    /// Sends one datagram. `Ok` means that it was passed to the network, not that it arrived. After
     /// [`Poll::Pending`] the next call has the same datagram and address, so an implementation may
-    /// begin to send in one call and return the result in a later one.
+    /// start sending in one call and return the result in a later one.
     fn poll_send_to(
         &mut self,
         cx: &mut Context<'_>,
@@ -220,50 +222,51 @@ pub trait UdpSocket: Send {
         to: SocketAddr,
     ) -> Poll<io::Result<()>>;
 
-    /// The address it is bound to, with the real port.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
 /// A listening TCP socket.
 pub trait Listener: Send {
-    /// Takes one connection. An error concerns that connection, or means that the process is out of
-    /// descriptors; the caller waits a little before it tries again.
+    /// Accepts one connection. An error concerns that connection, or means that the process is out
+    /// of file descriptors. The caller pauses briefly before it tries again.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>>;
 
-    /// The address it is bound to, with the real port.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
 /// A connected byte stream: ordered, reliable, full duplex. One task owns it and polls both
 /// directions.
 pub trait Stream: Send {
-    /// Puts bytes at the front of `buf`, which is not empty, and says how many. Zero is the end of
-    /// the stream.
+    /// Reads bytes into the front of `buf`, which is never empty, and returns their number. Zero
+    /// means the end of the stream.
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>>;
 
-    /// Takes bytes from the front of `bufs`, in order, and says how many: at least one, unless all
-    /// of `bufs` are empty. What is taken is on its way, or waits for [`Stream::poll_flush`].
+    /// Writes bytes from the front of `bufs`, in order, and returns their number: at least one,
+    /// unless all of `bufs` are empty. The bytes may stay buffered until [`Stream::poll_flush`].
     fn poll_write_vectored(
         &mut self,
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>>;
 
-    /// Hands on what was taken and is still held, as by a stream that encrypts. Ready once that is
-    /// done; by default at once.
+    /// Sends any buffered bytes, such as those of an encrypting stream. The default returns `Ready`
+    /// at once.
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let _ = cx;
         Poll::Ready(Ok(()))
     }
 
-    /// Ends the sending direction, after what was written. Ready once that is handed on.
+    /// Closes the sending direction after all written bytes. Returns `Ready` once the close has
+    /// been passed to the network.
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// The other end.
+    /// Returns the address of the other end.
     fn peer_addr(&self) -> io::Result<SocketAddr>;
 
-    /// Whether the other end may be the node `peer`, as its hello says: false if it has proven to
-    /// be another one. A stream that proves nothing does not contradict.
+    /// Returns whether the other end may be node `peer`, as its hello claims. Returns `false` only
+    /// if it has authenticated as another node.
     fn may_be(&self, peer: NodeId) -> bool {
         let _ = peer;
         true
@@ -276,24 +279,24 @@ pub trait Stream: Send {
     }
 }
 
-/// Wall-clock time derived from a monotonic clock, for [`Runtime::now`]: the system is asked for it
-/// once a millisecond at most, since the two readings of a clock are a good part of what a small
-/// call costs. A step of the wall clock is seen that much later.
+/// A cache that derives wall-clock time from a monotonic clock, for [`Runtime::now`]. It reads the
+/// system's wall clock at most once a millisecond, because reading both clocks is a large part of a
+/// small call's cost. A step of the wall clock shows up to a millisecond late.
 #[derive(Debug, Default)]
 pub struct WallClock {
-    /// Nanoseconds from the monotonic clock's origin to wall-clock time, wrapping.
+    /// The wall-clock time minus the monotonic time, in nanoseconds, with wrapping arithmetic.
     offset: AtomicU64,
-    /// When it is asked for again: 0 at first.
+    /// The monotonic time, in nanoseconds, from which the wall clock is read again. Initially 0.
     again_at: AtomicU64,
 }
 
 impl WallClock {
-    /// What `ask` would give, or gave less than a millisecond of `mono` ago and the time since
-    /// then.
+    /// Returns the wall-clock time at `mono`. Calls `ask` to read the wall clock if the last
+    /// reading is a millisecond old, and otherwise extrapolates from that reading.
     pub fn at(&self, mono: Instant, ask: impl FnOnce() -> WallTime) -> WallTime {
         let now = mono.as_nanos();
-        // Of two threads that ask at once either may win: their answers differ by no more than the
-        // time between them.
+        // If two threads read the clock at once, either may win. Their results differ by no more
+        // than the time between them.
         if now >= self.again_at.load(Ordering::Relaxed) {
             self.offset.store(ask().as_nanos().wrapping_sub(now), Ordering::Relaxed);
             self.again_at.store(now.saturating_add(WALL_CLOCK_AGE_MAX), Ordering::Relaxed);
@@ -302,17 +305,16 @@ impl WallClock {
     }
 }
 
-/// A millisecond, in nanoseconds.
+/// The maximum age of a cached wall-clock reading, in nanoseconds (one millisecond).
 const WALL_CLOCK_AGE_MAX: u64 = 1_000_000;
 
-/// A [`Timer`] that is moved only to fire earlier: most deadlines are later than the one before,
-/// which is past or over by then. So it fires now and then for nothing, and most turns of a task
-/// leave it alone.
+/// A wrapper that avoids most resets of a [`Timer`], by moving an armed timer only to an earlier
+/// deadline. Most deadlines move later, so the timer sometimes fires early and is then armed again.
 pub(crate) struct Alarm {
     timer: Box<dyn Timer>,
-    /// What the timer is set to: never later than the deadline.
+    /// The time that the timer is set to. It is never later than the last polled deadline.
     armed: Instant,
-    /// Who is woken when it fires.
+    /// The waker that `poll_at` last registered with the timer.
     waker: Option<Waker>,
 }
 
@@ -321,7 +323,8 @@ impl Alarm {
         Self { timer: runtime.timer(), armed: Instant::FAR_FUTURE, waker: None }
     }
 
-    /// As [`Alarm::poll`], by a task that has just looked at the clock, which was `now`.
+    /// Polls as [`Alarm::poll`] does, for a caller that has just read the time `now`. Skips polling
+    /// the timer if it is not due and already has this task's waker.
     pub(crate) fn poll_at(
         &mut self,
         cx: &mut Context<'_>,
@@ -338,7 +341,7 @@ impl Alarm {
         polled
     }
 
-    /// What `future` gives, or `None` if it has given nothing by the `deadline`.
+    /// Waits for `future` and returns its output, or `None` if `deadline` passes first.
     pub(crate) async fn race<F: Future>(
         &mut self,
         deadline: Instant,
@@ -352,12 +355,12 @@ impl Alarm {
         .await
     }
 
-    /// Waits for the `deadline`.
+    /// Waits until `deadline`.
     pub(crate) async fn sleep(&mut self, deadline: Instant) {
         poll_fn(|cx| self.poll(cx, Some(deadline))).await;
     }
 
-    /// Ready once `deadline` is reached; `None` is never.
+    /// Returns `Ready` once `deadline` is reached. With `None` it never does.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, deadline: Option<Instant>) -> Poll<()> {
         let deadline = deadline.unwrap_or(Instant::FAR_FUTURE);
         loop {
@@ -371,7 +374,7 @@ impl Alarm {
             if self.armed == deadline {
                 return Poll::Ready(());
             }
-            // It was set for an earlier deadline.
+            // The timer fired for an earlier deadline, so arm it again.
             self.armed = Instant::FAR_FUTURE;
         }
     }

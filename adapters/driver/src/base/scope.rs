@@ -1,4 +1,4 @@
-//! [`Scope`]: the node that a task belongs to, and the one whose code a thread runs at the moment.
+//! [`Scope`]: the node that a task belongs to, and a thread-local that holds the current one.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -16,12 +16,14 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<Scope>>> = const { RefCell::new(None) };
 }
 
-/// What a task knows of its node. It holds nothing of the user's, so anything may hold it.
+/// The context of a node's tasks: the node's runtime, lifecycle state and id. It owns no user
+/// values, so holding it keeps none alive.
 pub(crate) struct Scope {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) life: Arc<Life>,
     pub(crate) id: NodeId,
-    /// The node's handle, whose type belongs to a higher layer. A guest has none.
+    /// A weak reference to the node's handle, type-erased because the type belongs to a higher
+    /// layer. A guest has none.
     handle: OnceLock<Weak<dyn Any + Send + Sync>>,
 }
 
@@ -39,7 +41,8 @@ impl Scope {
         enter(&mut Some(self.clone()), work)
     }
 
-    /// Runs a task of the driver, which watches for the node's end by itself.
+    /// Spawns one of the driver's own tasks in this scope. The task is not cancelled when the node
+    /// ends, and must notice that itself.
     #[track_caller]
     pub(crate) fn spawn_driver(
         self: &Arc<Self>,
@@ -57,8 +60,8 @@ impl Scope {
     }
 }
 
-/// Runs `work` with the contents of `slot` as the current scope. The value moves there and back,
-/// so a poll does not write to a reference count that all cores share.
+/// Runs `work` with the scope in `slot` as the thread's current scope. The `Arc` is swapped in and
+/// out, not cloned, so a poll does not write to a reference count that all cores share.
 fn enter<T>(slot: &mut Option<Arc<Scope>>, work: impl FnOnce() -> T) -> T {
     struct Entered<'a>(&'a mut Option<Arc<Scope>>);
 
@@ -83,7 +86,7 @@ fn enter<T>(slot: &mut Option<Arc<Scope>>, work: impl FnOnce() -> T) -> T {
 /// A future that is polled and dropped with its node's scope as the current one.
 pub(crate) struct Scoped<F> {
     scope: Option<Arc<Scope>>,
-    /// `None` only during the drop.
+    /// The wrapped future. `None` only during the drop.
     future: Option<F>,
 }
 

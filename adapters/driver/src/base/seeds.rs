@@ -1,4 +1,4 @@
-//! What a node joins through: [`SeedList`], and [`SeedProvider`] for addresses that no name has.
+//! The seeds through which a node joins: [`SeedList`], and [`SeedProvider`] for custom discovery.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use crate::base::runtime::{BoxFuture, Runtime};
 
-/// A source of seed addresses that is neither an address nor a name: the API of an orchestrator, a
-/// registry, a file. Every `async` closure that gives addresses is one:
+/// A custom source of seed addresses, such as an orchestrator's API, a registry or a file. Every
+/// `async` closure that returns addresses implements it:
 ///
 /// ```
 /// # use std::net::SocketAddr;
@@ -21,13 +21,13 @@ use crate::base::runtime::{BoxFuture, Runtime};
 /// # }
 /// ```
 ///
-/// It is asked for as long as the node runs: in each round of joining, every few seconds while the
-/// node is alone and more rarely afterwards (`docs/protocol.md` §4.8). An answer that takes longer
-/// than [`LOOKUP_TIMEOUT`](crate::limits::LOOKUP_TIMEOUT), an error and an empty list are counted
-/// ([`Stats::lookups_failed`](crate::Stats::lookups_failed)), and the addresses of the last good
-/// answer stay.
+/// The provider is called in each round of joining, for as long as the node runs: every few seconds
+/// while the node is alone, and more rarely afterwards (`docs/protocol.md` §4.8). An error, an
+/// empty list, or a call that takes longer than [`LOOKUP_TIMEOUT`](crate::limits::LOOKUP_TIMEOUT)
+/// is counted ([`Stats::lookups_failed`](crate::Stats::lookups_failed)), and the last good
+/// addresses stay in use.
 pub trait SeedProvider: Send + Sync + 'static {
-    /// The addresses at this time. The future is dropped if it takes too long.
+    /// Returns the current seed addresses. The future is dropped if it takes too long.
     fn addresses(&self) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 }
 
@@ -41,7 +41,7 @@ where
     }
 }
 
-/// A seed that is not `host:port`.
+/// The error for a seed that is not `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the seed {seed:?} is not `host:port`: {fault}")]
 pub struct SeedError {
@@ -51,7 +51,7 @@ pub struct SeedError {
     pub fault: &'static str,
 }
 
-/// Why a running node did not take a seed.
+/// The reason why a seed was not added to a running node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddSeedError {
@@ -63,19 +63,19 @@ pub enum AddSeedError {
     HasLeft,
 }
 
-/// Where the addresses of a seed come from.
+/// The way in which a seed's addresses are obtained.
 #[derive(Clone)]
 pub(crate) enum Source {
     /// The seed is an address.
     Address(SocketAddr),
     /// The seed is a name, which the runtime looks up.
     Name,
-    /// A function of the user's.
+    /// The addresses come from a user's `SeedProvider`.
     Provider(Arc<dyn SeedProvider>),
 }
 
 impl Source {
-    /// What `seed` is.
+    /// Classifies `seed` as an address or a name. Fails if it is not `host:port`.
     pub(crate) fn of(seed: &str) -> Result<Self, SeedError> {
         if let Some(fault) = fault_of(seed) {
             return Err(SeedError { seed: seed.to_owned(), fault });
@@ -83,7 +83,7 @@ impl Source {
         Ok(seed.parse().map_or(Self::Name, Self::Address))
     }
 
-    /// The addresses of the seed `name` at this time: one at least.
+    /// Resolves the seed `name` to its current addresses. An empty result is an error.
     pub(crate) async fn addresses(
         &self,
         runtime: &dyn Runtime,
@@ -101,7 +101,8 @@ impl Source {
     }
 }
 
-/// Why `seed` is not `host:port`, if it is not. Whether there is such a host is not asked here.
+/// Returns the reason why `seed` is not a valid `host:port`, or `None` if it is valid. Checks only
+/// the syntax.
 fn fault_of(seed: &str) -> Option<&'static str> {
     let numbered = seed.parse::<SocketAddr>().ok().map(|addr| addr.port());
     let Some((host, port)) = seed.rsplit_once(':') else { return Some("it has no port") };
@@ -112,7 +113,7 @@ fn fault_of(seed: &str) -> Option<&'static str> {
         return Some("its port is 0");
     }
     if seed.contains('%') {
-        // Gossip names addresses without their interface, which means nothing on another host.
+        // Gossip omits an address's interface, because that means nothing on another host.
         return Some("an address of one link alone cannot be joined through: give another one");
     }
     if numbered.is_some() {
@@ -128,20 +129,21 @@ fn fault_of(seed: &str) -> Option<&'static str> {
     host.contains(':').then_some("an IPv6 address is written in brackets, as in [::1]:7000")
 }
 
-/// The seeds that the user has given, each once.
+/// The seeds that the user has configured, without duplicates, and their last known addresses.
 #[derive(Clone, Default)]
 pub(crate) struct SeedList {
     seeds: Vec<(String, Source)>,
-    /// The addresses that the last good look-up of each seed gave.
+    /// The addresses from each seed's last successful lookup, by seed name.
     addrs: BTreeMap<String, Vec<SocketAddr>>,
-    /// The name of the member file. It lists members of the past, who need not run any more.
+    /// The name of the seed that stands for the member file. That file lists former members, which
+    /// may no longer be running.
     pub(crate) member_file: Option<String>,
     /// Whether the node has seen another member since a seed was last added.
     pub(crate) has_joined: bool,
 }
 
 impl SeedList {
-    /// Adds a seed, or gives the one of that name another source. Returns the source before.
+    /// Adds the seed `name`, or replaces its source. Returns the previous source, if any.
     pub(crate) fn add(&mut self, name: String, source: Source) -> Option<Source> {
         match self.seeds.iter_mut().find(|(known, _)| *known == name) {
             Some((_, known)) => Some(std::mem::replace(known, source)),
@@ -153,20 +155,21 @@ impl SeedList {
         }
     }
 
-    /// Takes a seed out, and returns its source if it was there.
+    /// Removes the seed `name`, and returns its source if it was in the list.
     pub(crate) fn remove(&mut self, name: &str) -> Option<Source> {
         let at = self.seeds.iter().position(|(known, _)| known == name)?;
         Some(self.seeds.remove(at).1)
     }
 
-    /// Keeps where the seeds are, for those who wait for one. Returns whether it is news.
+    /// Stores the resolved addresses of all seeds, for callers that wait for a seed. Returns
+    /// whether they have changed.
     pub(crate) fn set_addrs(&mut self, addrs: BTreeMap<String, Vec<SocketAddr>>) -> bool {
         let is_news = self.addrs != addrs;
         self.addrs = addrs;
         is_news
     }
 
-    /// Where the seed is, as far as that is known.
+    /// Returns the last known addresses of the seed `name`, which may be none.
     pub(crate) fn addrs(&self, name: &str) -> &[SocketAddr] {
         self.addrs.get(name).map_or(&[], Vec::as_slice)
     }

@@ -4,15 +4,17 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Threads beyond so many share shards. A word that two cores add to in turn costs each of them
-/// several times what one of its own does.
+/// The number of shards. Further threads share them. Shards help because an atomic that two cores
+/// update in turn costs several times as much as an unshared one.
 pub(crate) const SHARDS: usize = 32;
 
-/// A `T` for each thread that asks for one. Nothing may show which shard a thread has.
+/// One lazily created `T` per thread, to avoid contention. Threads may share a shard, and no
+/// observable behaviour may depend on which shard a thread has.
 #[derive(Debug)]
 pub(crate) struct Sharded<T>([OnceLock<Box<Apart<T>>>; SHARDS]);
 
-/// A `T` that has its cache lines to itself. Cores fetch lines in pairs.
+/// A `T` padded to its own cache lines. The alignment is 128 bytes, because cores fetch lines in
+/// pairs.
 #[derive(Debug)]
 #[repr(align(128))]
 pub(crate) struct Apart<T>(pub(crate) T);
@@ -24,7 +26,7 @@ impl<T> Default for Sharded<T> {
 }
 
 impl<T> Sharded<T> {
-    /// Returns this thread's shard, which `new` makes the first time.
+    /// Returns this thread's shard, and creates it with `new` on first use.
     #[inline]
     pub(crate) fn here(&self, new: impl FnOnce() -> T) -> &T {
         &self.0[shard_here()].get_or_init(|| Box::new(Apart(new()))).0
@@ -36,7 +38,8 @@ impl<T> Sharded<T> {
     }
 }
 
-/// Gives out numbers that differ. Those of one thread increase.
+/// A generator of unique numbers without contention between threads. The numbers that one thread
+/// gets increase.
 #[derive(Debug, Default)]
 pub(crate) struct Numbers(Sharded<AtomicU64>);
 

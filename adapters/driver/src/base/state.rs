@@ -1,4 +1,4 @@
-//! [`NodeState`]: a node's plain state, which its tasks on every layer read.
+//! [`NodeState`]: the state that all of a node's tasks share.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,48 +24,52 @@ use crate::base::streak::Streak;
 use crate::base::sync::lock;
 use crate::base::unfinished::Unfinished;
 
-/// Who a node is, what it runs on, and how far it is in its life.
+/// The state that all of a node's tasks share: identity, runtime, configuration, limits and
+/// lifecycle.
 pub(crate) struct NodeState {
     pub(crate) runtime: Arc<dyn Runtime>,
-    /// Every task is spawned through this, so that users' code in it finds its node.
+    /// The scope in which every task is spawned, so that user code in a task can find its node.
     pub(crate) tasks: Arc<Scope>,
     pub(crate) id: NodeId,
-    /// This run of the node. It moves when the cluster knows a later run of the same id.
+    /// The node's current epoch (start time in milliseconds). It is raised when the cluster knows a
+    /// later epoch for the same id.
     epoch: AtomicU64,
-    /// Where others reach this node, as its hellos say. It changes with
+    /// The advertised address, at which peers reach this node. It changes with
     /// [`Node::set_advertised`](crate::Node::set_advertised).
     addr: Mutex<SocketAddr>,
-    /// It is a guest: it calls members and is none (docs/protocol.md §5.15).
+    /// Whether this is a guest, which calls members without being one (docs/protocol.md §5.15).
     pub(crate) is_guest: bool,
-    /// Where the sockets are bound.
+    /// The local address to which the sockets are bound.
     pub(crate) bound: SocketAddr,
     pub(crate) cluster: String,
-    /// Encrypts everything, if the cluster has a secret.
+    /// The encryption of datagrams and streams, or `None` if the node has no secret.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) rpc: Arc<rpc::Config>,
-    /// What all connections may hold together for their peers.
+    /// The memory budget that all connections share for holding their peers' data.
     pub(crate) budget: Arc<rpc::Budget>,
-    /// Handlers of peers' calls that wait, over all connections.
+    /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
     handlers_max: usize,
-    /// The random number by which peers find this node's record (docs/protocol.md §5.6.4).
+    /// A random number sent in every hello. Peers use it to find their record of this node's
+    /// one-way messages across connections (docs/protocol.md §5.6.4).
     pub(crate) nonce: u64,
     pub(crate) one_ways: Arc<Unfinished>,
     pub(crate) losses: Losses,
-    /// Calls that may have ended without a wait: those that failed, and those to this node.
+    /// A count of calls that may have completed without waiting (failed calls, and calls to this
+    /// node). It makes a loop of such calls yield now and then.
     pub(crate) quick_calls: Streak,
     pub(crate) clock: Arc<SharedHlc>,
-    /// Wall-clock nanoseconds at the node task's last turn.
+    /// The wall-clock time, in nanoseconds, that the node task read in its last loop iteration.
     pub(crate) coarse_wall: AtomicU64,
-    /// What the node joins through.
+    /// The seeds through which the node joins the cluster.
     pub(crate) seeds: Mutex<SeedList>,
-    /// The keys of the metadata that `set_metadata` keeps. It is locked within the endpoint.
+    /// The metadata keys that `set_metadata` preserves. Lock this after the endpoint's lock.
     pub(crate) pinned: Mutex<BTreeSet<String>>,
     pub(crate) inbox: Inbox,
     pub(crate) life: Arc<Life>,
 }
 
-/// What [`NodeState::new`] is given.
+/// The arguments of [`NodeState::new`].
 pub(crate) struct NodeParts {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) id: NodeId,
@@ -78,7 +82,7 @@ pub(crate) struct NodeParts {
     pub(crate) rpc: Arc<rpc::Config>,
     pub(crate) clock: Arc<SharedHlc>,
     pub(crate) seeds: SeedList,
-    /// Bytes that all connections may hold together.
+    /// The maximum number of bytes that all connections together may hold for their peers.
     pub(crate) held_max: usize,
 }
 
@@ -98,7 +102,8 @@ impl NodeState {
             seeds,
             held_max,
         } = parts;
-        // A peer's calls are to wait for slots, and not to be refused for lack of handlers.
+        // With few handlers, offer fewer call slots. A peer's calls then wait for a slot, instead
+        // of being refused for lack of handlers.
         let has_few_handlers = held_max / HANDLER_HELD < 2 * SLOTS_MAX as usize;
         let rpc = match has_few_handlers && rpc.in_flight_max == SLOTS_MAX {
             true => Arc::new(rpc::Config { in_flight_max: BRIEF_SLOTS, ..(*rpc).clone() }),
@@ -141,8 +146,9 @@ impl NodeState {
         self.epoch.store(epoch.get(), Ordering::Relaxed);
     }
 
-    /// Whether no further call of a peer may begin that has so many calls around it, because as
-    /// many handlers wait as may (docs/protocol.md §5.12.9).
+    /// Returns whether a peer's call must be refused because too many handlers are pending
+    /// (docs/protocol.md §5.12.9). `depth` is the number of handlers that the call is nested in. A
+    /// quarter of the limit is reserved for nested calls.
     pub(crate) fn are_handlers_full(&self, depth: u8) -> bool {
         let max = self.handlers_max;
         self.handlers.load(Ordering::SeqCst) >= if depth == 0 { max - max / 4 } else { max }
@@ -156,12 +162,14 @@ impl NodeState {
         self.handlers.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Handlers of one-way messages that may wait at once, beside those of calls.
+    /// Returns the maximum number of pending handlers of one-way messages. They are counted
+    /// separately from the handlers of calls.
     pub(crate) fn one_way_handlers_max(&self) -> usize {
         self.handlers_max / 2
     }
 
-    /// Whether the member `id` is this node. A guest may have the id of one, and is none.
+    /// Returns whether the member `id` is this node. Always `false` for a guest, even if it has a
+    /// member's id.
     pub(crate) fn is_at(&self, id: NodeId) -> bool {
         id == self.id && !self.is_guest
     }
@@ -174,7 +182,8 @@ impl NodeState {
         *lock(&self.addr) = addr;
     }
 
-    /// A stream to `addr`, where `id` is expected if it is known.
+    /// Opens a stream to `addr`, encrypted if the node has a secret. `id` is the node expected
+    /// there, if known.
     pub(crate) fn connect(
         &self,
         addr: SocketAddr,
@@ -186,7 +195,8 @@ impl NodeState {
         }
     }
 
-    /// The stream that a peer has dialled, as what it says is read from it.
+    /// Wraps an accepted stream in encryption if the node has a secret, and otherwise returns it
+    /// unchanged.
     pub(crate) fn accepted(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         match &self.security {
             Some(security) => security.accept(stream),
@@ -194,7 +204,7 @@ impl NodeState {
         }
     }
 
-    /// The hello that this node's connections begin with.
+    /// Returns the hello (first message) for this node's connections.
     pub(crate) fn hello(&self) -> rpc::Hello {
         rpc::Hello {
             cluster: self.cluster.clone(),

@@ -7,13 +7,14 @@ use std::task::{Context, Poll};
 
 use crate::base::limits::STREAK_MAX;
 
-/// Counts operations that did not have to wait. A task that never waits cannot be dropped, at its
-/// deadline or at the end of its node, so a long streak is broken by a yield.
+/// A count of consecutive operations that completed without waiting, which forces a yield after
+/// `STREAK_MAX`. A task that never yields cannot be dropped at its deadline or its node's end.
 #[derive(Default)]
 pub(crate) struct Streak(AtomicU32);
 
 impl Streak {
-    /// Counts an operation, or makes the task yield if there have been too many.
+    /// Counts an operation and returns `Ready`. After `STREAK_MAX` in a row, wakes the task and
+    /// returns `Pending` instead, so that the task yields.
     pub(crate) fn poll_extend(&self, cx: &Context<'_>) -> Poll<()> {
         if self.0.fetch_add(1, Ordering::Relaxed) < STREAK_MAX {
             return Poll::Ready(());
@@ -22,7 +23,7 @@ impl Streak {
         self.wait()
     }
 
-    /// The same as a future. It yields at most once.
+    /// Counts an operation, and yields once if there have been `STREAK_MAX` in a row.
     pub(crate) async fn extend(&self) {
         let mut has_yielded = false;
         poll_fn(|cx| {
@@ -31,7 +32,7 @@ impl Streak {
         .await;
     }
 
-    /// Counts an operation. Returns `true`, and ends the streak, if the task has to yield first.
+    /// Counts an operation. Returns `true` and resets the count if the task must yield first.
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         let is_due = self.0.fetch_add(1, Ordering::Relaxed) >= STREAK_MAX;
@@ -41,7 +42,7 @@ impl Streak {
         is_due
     }
 
-    /// Ends the streak, because the task waits.
+    /// Resets the count and returns `Pending`, for an operation that has to wait.
     pub(crate) fn wait<T>(&self) -> Poll<T> {
         self.0.store(0, Ordering::Relaxed);
         Poll::Pending

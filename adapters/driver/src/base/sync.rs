@@ -1,24 +1,22 @@
-//! The synchronisation that the driver needs: short locks, a [`Bell`] for each task, and lists of
-//! futures that wait.
+//! The driver's synchronisation primitives: short locks, a [`Bell`] that wakes one task, and lists
+//! of waiting futures.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// Locks, also after a panic elsewhere: every critical section leaves its data whole at each step
-/// that can panic.
+/// Locks `mutex` and ignores poisoning. That is safe because every critical section keeps its data
+/// consistent wherever it can panic.
 pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How one task is notified that there is something to do. Ringing a bell that already rings costs
-/// one atomic swap. Its waker is user code, as any is: it is cloned, dropped and woken while
-/// nothing is locked.
+/// A waker slot and a "notified" flag for one task. Notifying a task that is already notified costs
+/// one atomic swap. Wakers are user code, so they are cloned, dropped and woken with no lock held.
 ///
-/// The task calls [`Bell::begin`] at the start of each poll and looks at everything after it;
-/// whoever changes something the task should look at does so before [`Bell::ring`]. So no change is
-/// missed.
+/// The task calls [`Bell::begin`] at the start of each poll, and then checks all its inputs. Other
+/// tasks change an input first, and then call [`Bell::ring`]. So no change is missed.
 #[derive(Debug, Default)]
 pub(crate) struct Bell {
     is_rung: AtomicBool,
@@ -35,14 +33,17 @@ impl Bell {
         self.is_rung.store(false, Ordering::SeqCst);
     }
 
-    /// The task has woken itself: nobody else needs to.
+    /// Suppresses wake-ups until the next `begin`, because the task has already woken itself.
     pub(crate) fn mute(&self) {
         self.is_rung.store(true, Ordering::SeqCst);
     }
 
-    /// Rings for a change made under a mutex that the task takes after [`Bell::begin`]. If the task
-    /// had the mutex before the change, its `begin` is visible here; otherwise it sees the change.
-    /// So a load is enough while the bell rings, and cores can share the cache line.
+    /// Wakes the task for a change made under a mutex that the task locks after [`Bell::begin`].
+    /// This is cheaper than `ring`: if the task is already notified, it only reads the flag, so
+    /// cores can share the cache line.
+    ///
+    /// A read is enough. If the task held the mutex before the change, its `begin` is visible here.
+    /// Otherwise the task will see the change.
     #[inline]
     pub(crate) fn ring_after_unlock(&self) {
         if !self.is_rung.load(Ordering::SeqCst) {
@@ -50,8 +51,8 @@ impl Bell {
         }
     }
 
-    /// Whether the task is going to look again. Ask under a mutex that the task takes, as for
-    /// [`Bell::ring_after_unlock`].
+    /// Returns whether the task is already notified and will poll again. Call this under a mutex
+    /// that the task locks, as for [`Bell::ring_after_unlock`].
     #[inline]
     pub(crate) fn is_ringing(&self) -> bool {
         self.is_rung.load(Ordering::SeqCst)
@@ -61,7 +62,7 @@ impl Bell {
         if self.is_rung.swap(true, Ordering::SeqCst) {
             return;
         }
-        // The task leaves its waker again when it begins, and rings are swallowed until then.
+        // Take the waker: the task stores it again in `begin`, and rings are ignored until then.
         let waker = { lock(&self.waker).take() };
         if let Some(waker) = waker {
             waker.wake();
@@ -69,8 +70,8 @@ impl Bell {
     }
 }
 
-/// The futures that wait for something that happens once in a while. Each has a [`Registration`],
-/// which ends when the future is dropped, so the list never outgrows the futures.
+/// The wakers of the futures that wait for an event. Each future has a [`Registration`] that
+/// removes its waker on drop, so the list never outgrows the live futures.
 ///
 /// Wakers are user code: they are cloned, dropped and woken while the list is not locked.
 #[derive(Debug, Default)]
@@ -85,13 +86,13 @@ struct Waiting {
 }
 
 impl WaitList {
-    /// Returns a registration that does not wait yet.
+    /// Returns a registration that has no waker in the list yet.
     pub(crate) fn registration(&self) -> Registration<'_> {
         Registration { list: self, key: None }
     }
 
-    /// Has `waker` woken by the next [`WaitList::wake_all`], in the place `key` if that is given.
-    /// Returns the place, which has to be given to [`WaitList::remove`] in the end.
+    /// Stores `waker` for the next [`WaitList::wake_all`], under `key` if given and otherwise under
+    /// a new key. Returns the key, which the caller must eventually pass to [`WaitList::remove`].
     pub(crate) fn insert(&self, key: Option<u64>, waker: &Waker) -> u64 {
         let waker = waker.clone();
         let (key, _replaced) = {
@@ -105,18 +106,18 @@ impl WaitList {
         key
     }
 
-    /// Wakes the future in the place `key`, if there is one.
+    /// Removes and wakes the waker stored under `key`, if there is one.
     pub(crate) fn wake(&self, key: u64) {
         let waker = { lock(&self.waiting).wakers.remove(&key) };
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Gives the place `key` up.
+    /// Removes the waker stored under `key` without waking it.
     pub(crate) fn remove(&self, key: u64) {
         let _removed = { lock(&self.waiting).wakers.remove(&key) };
     }
 
-    /// How many futures wait.
+    /// Returns the number of stored wakers.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         lock(&self.waiting).wakers.len()
@@ -129,7 +130,7 @@ impl WaitList {
     }
 }
 
-/// The place of one future in a [`WaitList`].
+/// One future's entry in a [`WaitList`]. Dropping it removes the future's waker.
 #[derive(Debug)]
 pub(crate) struct Registration<'a> {
     list: &'a WaitList,
@@ -137,7 +138,8 @@ pub(crate) struct Registration<'a> {
 }
 
 impl Registration<'_> {
-    /// Has `waker` woken by the next [`WaitList::wake_all`], in place of an earlier waker.
+    /// Stores `waker` for the next [`WaitList::wake_all`], replacing this registration's earlier
+    /// one.
     pub(crate) fn register(&mut self, waker: &Waker) {
         self.key = Some(self.list.insert(self.key, waker));
     }

@@ -1,4 +1,4 @@
-//! Files and lists as people save and type them.
+//! Tolerant reading of text files and lists that people edit, and atomic writing of files.
 //!
 //! Secrets, keyrings, certificates, member files and fault plans are all read by [`read`].
 
@@ -8,9 +8,9 @@ use std::path::Path;
 
 /// Reads a text file, whichever editor or shell has saved it.
 ///
-/// The file may be UTF-8 or UTF-16. Byte order marks are dropped wherever they stand, since files
-/// get concatenated. Every line ends with `\n`, or with the text. Bytes that are no character
-/// become U+FFFD, so that a comment in another encoding does no harm.
+/// The file may be UTF-8 or UTF-16. Byte order marks are dropped anywhere in it, because files get
+/// concatenated. Line endings become `\n`. Invalid bytes become U+FFFD, so that a comment in
+/// another encoding does no harm.
 ///
 /// # Errors
 /// Those of the operating system, and [`ErrorKind::FileTooLarge`] for more than `len_max` bytes.
@@ -28,10 +28,10 @@ pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
     let file = File::open(path)?;
     let len = usize::try_from(file.metadata()?.len()).ok().filter(|len| *len <= len_max);
     let mut bytes = Vec::with_capacity(len.ok_or_else(too_large)? + 1);
-    // A pipe or a device does not say how long it is.
+    // Limit the read too, because a pipe or a device does not report its length.
     let len = file.take((len_max as u64).saturating_add(1)).read_to_end(&mut bytes)?;
     let text = if len > len_max { Err(too_large()) } else { Ok(decode(&bytes)) };
-    // They may be a secret.
+    // Overwrite the bytes, because they may be a secret.
     bytes.fill(0);
     std::hint::black_box(&bytes);
     text
@@ -50,7 +50,8 @@ fn decode(bytes: &[u8]) -> String {
     }
 }
 
-/// Drops what nobody sees, and gives all lines one ending.
+/// Collects `chars` without invisible characters, with LF line endings, and with non-breaking
+/// spaces as plain ones. `len` is the capacity to allocate.
 fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
     let (mut text, mut follows_return) = (String::with_capacity(len), false);
     for char in chars.filter(|char| !is_invisible(*char)) {
@@ -65,7 +66,7 @@ fn tidy(chars: impl Iterator<Item = char>, len: usize) -> String {
     text
 }
 
-/// Whether it is a byte order mark, a zero-width space, or the end-of-file mark of DOS.
+/// Returns whether `char` is a byte order mark, a zero-width space, or the DOS end-of-file mark.
 const fn is_invisible(char: char) -> bool {
     matches!(char, '\u{feff}' | '\u{200b}' | '\u{1a}')
 }
@@ -91,12 +92,12 @@ pub fn seeds(list: &str) -> impl Iterator<Item = &str> {
     entries.map(trim).filter(|seed| !seed.is_empty())
 }
 
-/// Puts a file with `text` in the place of the one at `path`, whole or not at all. On Unix it has
-/// the permissions `mode`, less those that the process masks.
+/// Atomically replaces the file at `path` with one that contains `text`. On Unix the new file has
+/// the permissions `mode`, less the umask.
 pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut fresh = path.as_os_str().to_owned();
     fresh.push(".new");
-    // One that a crash has left behind would keep its permissions.
+    // Remove a temporary file left by a crash, which would keep its old permissions.
     let _missing = fs::remove_file(&fresh);
     write_new(fresh.as_ref(), text, mode)?;
     fs::rename(&fresh, path)?;
@@ -104,8 +105,8 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     if cfg!(unix) { sync_folder(folder) } else { Ok(()) }
 }
 
-/// Makes the names in `folder` durable. It is no error if the file system cannot sync a folder, or
-/// if the process may write to this one but not read it.
+/// Syncs the directory `folder` to disk, so that a rename in it is durable. Ignores the error if
+/// the file system cannot sync directories, or if the process may not read this one.
 fn sync_folder(folder: &Path) -> io::Result<()> {
     use ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
     match File::open(folder).and_then(|folder| folder.sync_all()) {
@@ -116,7 +117,8 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes a file that is not there yet, with permissions as for [`replace`].
+/// Creates a file with `text` and syncs it to disk. Fails if the file exists. Permissions are as
+/// for [`replace`].
 #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
 pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut options = OpenOptions::new();

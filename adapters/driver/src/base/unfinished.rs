@@ -6,14 +6,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use crate::base::life::Life;
 
-/// The count of channels that keep a message, of mailboxes that have one, and of one-way handlers
-/// that run. Each begins its successor's [`Work`] before its own ends, so one look is enough.
+/// The count of unfinished work on one-way messages, which delays a leave: channels and mailboxes
+/// that hold messages, and running handlers. Each stage starts the next stage's [`Work`] before its
+/// own ends, so the count is never zero in between.
 pub(crate) struct Unfinished {
     count: AtomicUsize,
     life: Arc<Life>,
 }
 
-/// One of those. Its drop may wake a leave, so no lock may be held then.
+/// A guard that counts one piece of unfinished work on one-way messages. Dropping it may wake a
+/// leave, so drop it with no lock held.
 pub(crate) struct Work(Arc<Unfinished>);
 
 impl Unfinished {

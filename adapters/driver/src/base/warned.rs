@@ -1,4 +1,4 @@
-//! [`Warned`]: trouble that repeats neither fills the log nor vanishes from it.
+//! [`Warned`]: limits the rate of repeated warnings without hiding them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use chinwag_core::time::Instant;
 
-/// The time between two warnings for one reason, at least.
+/// The minimum time between two warnings for the same reason.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Reasons that are told apart at a time. Peers choose some, so further ones count as one.
+/// The maximum number of reasons that are rate-limited separately. Peers can create reasons, so all
+/// further ones share one limit.
 const REASONS_MAX: usize = 64;
 
-/// A rate limiter for warnings: the first comes at once, then one a minute for each reason, with
-/// the count of those that were left out.
+/// A rate limiter for warnings. It allows one warning a minute for each reason, starting with the
+/// first, and counts the suppressed ones.
 #[derive(Debug, Default)]
 pub(crate) struct Warned {
     reasons: BTreeMap<String, Reason>,
@@ -26,12 +27,14 @@ struct Reason {
     left_out: u64,
 }
 
-/// The end of a warning: how many like it were left out. Empty if none was.
+/// The number of similar warnings suppressed since the last one. It displays as a suffix for the
+/// warning's text, or as nothing if it is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Repeats(u64);
 
 impl Warned {
-    /// Counts one occurrence of `reason`. Returns the end of its warning, if one is due.
+    /// Counts one occurrence of `reason`. If a warning is due, returns the number of occurrences
+    /// suppressed since the last one. Returns `None` if this one is suppressed.
     pub(crate) fn admit(&mut self, now: Instant, reason: &str) -> Option<Repeats> {
         if !self.reasons.contains_key(reason) {
             if self.reasons.len() >= REASONS_MAX {

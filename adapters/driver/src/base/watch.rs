@@ -1,4 +1,4 @@
-//! Who is in the cluster, as readers see it: [`Members`], and [`Watch`] for what changes.
+//! The member list as users read it: [`Members`] is a snapshot, and [`Watch`] a stream of changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -18,8 +18,8 @@ use crate::base::debug_as_display;
 use crate::base::limits::WATCH_EVENTS_MAX;
 use crate::base::sync::lock;
 
-/// The view of the cluster at one version. Cheap to clone, and never changes: ask the node again
-/// for a newer one.
+/// An immutable snapshot of the cluster's members. It is cheap to clone. Ask the node again for a
+/// newer one.
 #[derive(Clone)]
 pub struct Members {
     snapshot: Arc<Snapshot>,
@@ -39,30 +39,30 @@ impl fmt::Debug for Members {
     }
 }
 
-/// Where the node task publishes, and everybody reads without a lock.
+/// The current member list. The node task publishes it, and readers take no lock.
 pub(crate) struct Board {
     current: ArcSwap<Snapshot>,
-    /// Behind `current` until somebody selects: suspicions change the view and nobody may be
-    /// selecting.
+    /// The members grouped for selection. It is rebuilt lazily and may lag `current`, because the
+    /// view changes with every suspicion, even if nothing selects members.
     topology: ArcSwap<Topology>,
-    /// Somebody has selected. Until then there is nobody to count outstanding calls for.
+    /// Whether the topology has ever been requested. Until then, outstanding calls are not counted.
     has_selected: AtomicBool,
-    /// Held while the topology is brought up to date, so that each follows the one before.
+    /// The lock held while the topology is rebuilt, so that each one derives from its predecessor.
     topology_writer: Mutex<()>,
     watches: Arc<Mutex<Watches>>,
 }
 
-/// The queues of all watches. A watch takes its own out when it is dropped.
+/// The event queues of all live watches. A watch removes its queue when it is dropped.
 #[derive(Default)]
 struct Watches {
     queues: BTreeMap<u64, Arc<Queue>>,
     next_key: u64,
-    /// The node has ended: there are no more events.
+    /// Whether the node has ended, so that no more events will come.
     is_closed: bool,
 }
 
 impl Board {
-    /// `seed` decides which members the node selects first.
+    /// Creates a board that shows `snapshot`. `seed` determines which members are selected first.
     pub(crate) fn new(snapshot: Snapshot, seed: u64) -> Self {
         let (version, local) = (snapshot.version(), snapshot.local());
         let topology = Topology::new(version, local.id, local.data_center(), snapshot.members());
@@ -81,10 +81,10 @@ impl Board {
         Members { snapshot: self.current.load_full() }
     }
 
-    /// The topology of the current view. Two atomic loads, unless the view has changed since the
-    /// last time.
+    /// Returns the topology for the current member list, and rebuilds it first if the list has
+    /// changed. Otherwise it costs two atomic loads.
     pub(crate) fn topology(&self) -> arc_swap::Guard<Arc<Topology>> {
-        // Read first, so that the word stays shared between the cores.
+        // Read before writing, so that cores can keep sharing the cache line.
         if !self.has_selected.load(Ordering::Relaxed) {
             self.has_selected.store(true, Ordering::Relaxed);
         }
@@ -103,7 +103,8 @@ impl Board {
         self.topology.load()
     }
 
-    /// Counts a call to `peer` as outstanding until the result is dropped.
+    /// Counts a call to `peer` as outstanding until the returned guard is dropped. Returns `None`
+    /// if no selection has been made yet, or `peer` is not in the topology.
     #[inline]
     pub(crate) fn outstanding(&self, peer: NodeId) -> Option<Outstanding> {
         if !self.has_selected.load(Ordering::Relaxed) {
@@ -112,13 +113,13 @@ impl Board {
         self.topology.load().load(peer).map(|load| load.begin())
     }
 
-    /// Publishes the view first and then the events that led to it, so that whoever hears an event
-    /// sees its effect.
+    /// Publishes the new member list, if any, and then sends `events` to all watches. In this
+    /// order, a reader of an event always sees its effect in the list.
     pub(crate) fn publish(&self, snapshot: Option<Snapshot>, events: &[Event]) {
         let mut wakers = Vec::new();
         {
-            // Under the lock that `watch` takes: a watch begins with a view and gets exactly the
-            // events after it.
+            // Hold the lock that `watch` takes, so that a new watch gets a view and exactly the
+            // events after that view.
             let watches = lock(&self.watches);
             if let Some(snapshot) = snapshot {
                 self.current.store(Arc::new(snapshot));
@@ -141,7 +142,7 @@ impl Board {
         Watch { queue, members: self.members(), key, watches: self.watches.clone() }
     }
 
-    /// Ends every watch after the events it still holds.
+    /// Closes all watches. Each still returns its queued events before it ends.
     pub(crate) fn close(&self) {
         let queues = {
             let mut watches = lock(&self.watches);
@@ -169,10 +170,10 @@ struct Queue {
 #[derive(Default)]
 struct QueueState {
     events: VecDeque<Event>,
-    /// Events shed since the last one in `events`.
+    /// The number of events dropped since the last one in `events`, because the queue was full.
     lost: u64,
-    /// Set by each publication, also one without events: the local node's own view may have
-    /// changed.
+    /// Whether anything was published since the last `poll_published`. A publication without events
+    /// counts too, because the local node's own entry may have changed.
     is_stale: bool,
     is_closed: bool,
     waker: Option<Waker>,
@@ -191,8 +192,8 @@ impl Queue {
 
 impl QueueState {
     fn push(&mut self, event: &Event) {
-        // Room for the `Lost` before the event and for the event: what is shed is reported where it
-        // is missing.
+        // After dropped events, two slots are needed: one for the `Lost` that marks the gap, and
+        // one for this event.
         let is_gap = self.lost > 0;
         if self.events.len() + usize::from(is_gap) >= WATCH_EVENTS_MAX {
             self.lost += 1;
@@ -212,17 +213,16 @@ impl QueueState {
     }
 }
 
-/// What happens in the cluster, from one moment on: [`Watch::members`] is the view at that moment,
-/// and folding the [`Event`]s over it gives every later view.
+/// A stream of membership events. [`Watch::members`] is the view when the watch was created, and
+/// applying the [`Event`]s to it gives every later view.
 ///
-/// It holds [`WATCH_EVENTS_MAX`] events for a reader that is behind. Further ones are shed and
-/// reported as one [`Event::Lost`] in the place where they are missing: read
-/// [`Node::members`](crate::Node::members) then. An event is given out after the view that contains
-/// it is published. A watch does not keep the node alive.
+/// A watch buffers [`WATCH_EVENTS_MAX`] events for a slow reader. Further events are dropped, and
+/// one [`Event::Lost`] marks the gap; read [`Node::members`](crate::Node::members) then. An event
+/// is delivered after the view that contains it is published. A watch does not keep the node alive.
 pub struct Watch {
     queue: Arc<Queue>,
     members: Members,
-    /// Its queue's key in `watches`.
+    /// The key of this watch's queue in `watches`.
     key: u64,
     watches: Arc<Mutex<Watches>>,
 }
@@ -234,19 +234,19 @@ impl Drop for Watch {
 }
 
 impl Watch {
-    /// The view before the first event.
+    /// Returns the view from before the first event.
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// The next event; `None` once the node has ended and everything before that was given out.
+    /// Waits for the next event. Returns `None` once the node has ended and all events are read.
     ///
     /// Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Event> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// [`Watch::next`] for hand-written futures.
+    /// Polls for the next event. This is [`Watch::next`] for hand-written futures.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         // A waker is user code: it is cloned and dropped while nothing is locked.
         let waker = cx.waker().clone();
@@ -263,13 +263,13 @@ impl Watch {
         Poll::Pending
     }
 
-    /// The next event if there is one by now.
+    /// Returns the next event without waiting, or `None` if none is queued.
     pub fn try_next(&mut self) -> Option<Event> {
         lock(&self.queue.state).pop()
     }
 
-    /// Ready whenever anything was published since the last such call: `false` once the node has
-    /// ended. Drops events.
+    /// Returns `Ready(true)` if anything was published since the last call, and otherwise
+    /// `Ready(false)` once the node has ended. Discards the queued events.
     pub(crate) fn poll_published(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         let waker = cx.waker().clone();
         let _dropped = {

@@ -11,8 +11,8 @@ use std::task::{Context, Poll};
 use crate::base::debug_as_display;
 use crate::base::sync::{Bell, lock};
 
-/// The result of a task of [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is ready once the
-/// task has ended and has been dropped. Dropping the handle leaves the task running.
+/// A future for the result of a task from [`NodeRuntime::spawn`](super::NodeRuntime::spawn). It is
+/// ready once the task has ended and has been dropped. Dropping the handle leaves the task running.
 pub struct JoinHandle<T> {
     joined: Arc<Joined<T>>,
 }
@@ -26,7 +26,7 @@ struct Joined<T> {
 }
 
 impl<T> JoinHandle<T> {
-    /// Has the task dropped at the `.await` where it waits, unless it has ended.
+    /// Cancels the task: it is dropped at its current `.await`. Does nothing if the task has ended.
     pub fn abort(&self) {
         self.joined.is_aborted.store(true, Ordering::SeqCst);
         self.joined.task.ring();
@@ -86,7 +86,8 @@ pub(super) fn joinable<F: Future>(future: F) -> (Task<F>, JoinHandle<F::Output>)
     (Task { future: Box::pin(future), finish: Finish(joined.clone()) }, JoinHandle { joined })
 }
 
-/// The fields are dropped in this order, so the waiter finds free what the future held.
+/// A spawned future that passes its result to a `JoinHandle`. `future` is dropped before `finish`,
+/// so its resources are free when the handle wakes.
 pub(super) struct Task<F: Future> {
     future: Pin<Box<F>>,
     finish: Finish<F::Output>,
@@ -105,7 +106,7 @@ impl<F: Future> Future for Task<F> {
                 Ok(output) => Ok(std::task::ready!(output)),
                 Err(panic) => {
                     *lock(&joined.result) = Some(Err(JoinError::Panicked));
-                    // The runtime sees the panic too, so a simulation fails.
+                    // Pass the panic on to the runtime, so that a simulation fails.
                     resume_unwind(panic);
                 }
             }
@@ -115,7 +116,8 @@ impl<F: Future> Future for Task<F> {
     }
 }
 
-/// Wakes the waiter when it is dropped.
+/// A guard that marks the task as finished on drop, and wakes its `JoinHandle`. The result becomes
+/// `NodeEnded` if the task has stored none.
 struct Finish<T>(Arc<Joined<T>>);
 
 impl<T> Drop for Finish<T> {

@@ -14,7 +14,8 @@ use crate::base::runtime::{Alarm, Runtime};
 /// The future of [`NodeRuntime::sleep`](super::NodeRuntime::sleep).
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Sleep {
-    /// Never locked. The mutex makes the future `Sync`, which libraries ask for.
+    /// The timer. Its mutex is never locked, and only makes the future `Sync`, as libraries
+    /// require.
     alarm: Mutex<Alarm>,
     deadline: Instant,
 }
@@ -29,7 +30,7 @@ impl Sleep {
         self.deadline
     }
 
-    /// Moves the end of the wait, also after it has passed. It takes effect at the next poll.
+    /// Changes the deadline, even after it has passed. The change takes effect at the next poll.
     pub fn reset(&mut self, deadline: Instant) {
         self.deadline = deadline;
     }
@@ -81,7 +82,7 @@ impl<F> fmt::Debug for Timeout<F> {
     }
 }
 
-/// The time of a [`Timeout`] ran out.
+/// The error for a [`Timeout`] whose deadline has passed.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[error("the time ran out")]

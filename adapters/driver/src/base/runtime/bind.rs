@@ -1,18 +1,19 @@
-//! Sockets of the operating system as every adapter wants them.
+//! Creates operating-system sockets with the options that every adapter needs.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use socket2::{Domain, Socket, Type};
 
-/// Connections that the system accepts before the node has: a large cluster that starts together.
+/// The length of the kernel's queue of connections that the node has not accepted yet. It is sized
+/// for a large cluster whose nodes start together.
 const BACKLOG: i32 = 1_024;
 
 /// Returns a non-blocking UDP socket for [`Runtime::bind_udp`](super::Runtime::bind_udp). One that
 /// is bound to `[::]` carries IPv4 too, whatever the system's default is.
 ///
 /// # Errors
-/// The system's.
+/// The operating system's error from creating or binding the socket.
 pub fn bind_std_udp(addr: SocketAddr) -> io::Result<UdpSocket> {
     let socket = socket(addr, Type::DGRAM)?;
     socket.bind(&addr.into())?;
@@ -23,7 +24,7 @@ pub fn bind_std_udp(addr: SocketAddr) -> io::Result<UdpSocket> {
 /// bound to `[::]` accepts IPv4 too, whatever the system's default is.
 ///
 /// # Errors
-/// The system's.
+/// The operating system's error from creating or binding the socket.
 pub fn bind_std_listener(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket(addr, Type::STREAM)?;
     // On Windows this option would let another process take the port while it is in use.
@@ -36,7 +37,7 @@ pub fn bind_std_listener(addr: SocketAddr) -> io::Result<TcpListener> {
 fn socket(addr: SocketAddr, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(addr), kind, None)?;
     if addr.is_ipv6() {
-        // OpenBSD has no such sockets, and refuses. IPv6 alone still works there.
+        // OpenBSD has no dual-stack sockets and returns an error. IPv6 alone still works there.
         _ = socket.set_only_v6(false);
     }
     socket.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! [`FakeRuntime`]: a runtime for unit tests, whose time and traffic the test has in its hand.
+//! [`FakeRuntime`]: a runtime for unit tests, whose time and traffic the test controls.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -16,26 +16,26 @@ use chinwag_core::time::{Instant, Now, WallTime};
 use super::{BoxFuture, Listener, Runtime, Stream, Timer, UdpSocket};
 use crate::base::sync::lock;
 
-/// Time that only the test moves, tasks that run when the test says so, streams in memory, and one
-/// UDP socket whose datagrams go through the test's hands.
+/// A runtime for unit tests. The test advances the time, runs the tasks, holds the far ends of
+/// in-memory streams, and passes datagrams to and from the one UDP socket.
 #[derive(Default)]
 pub(crate) struct FakeRuntime {
     now: Arc<Mutex<Duration>>,
     tasks: Mutex<Vec<BoxFuture<()>>>,
-    /// The other ends of the streams that were dialled.
+    /// The far ends of the streams that the node has dialled.
     pub(crate) dialed: Mutex<Vec<FakeStream>>,
     pub(crate) udp: Arc<Datagrams>,
-    /// What the next attempts to bind the UDP socket fail with, the first one last.
+    /// The errors for the next attempts to bind the UDP socket, popped from the end.
     pub(crate) refusals: Mutex<Vec<io::ErrorKind>>,
     /// Addresses of other hosts, to which no socket can be bound.
     pub(crate) foreign: Mutex<Vec<IpAddr>>,
     /// The addresses of this host. Each has a route to the addresses with the same first byte.
     pub(crate) ips: Mutex<Vec<IpAddr>>,
-    /// The addresses of names. A name that is not here is never answered.
+    /// The results of name lookups. A lookup of any other name never completes.
     pub(crate) names: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
     /// The names that were looked up.
     pub(crate) asked: Mutex<Vec<String>>,
-    /// Rises with everything that may have given a task something to do.
+    /// A counter of wake-ups and stream writes. While it rises, tasks may have more work.
     progress: Arc<Progress>,
 }
 
@@ -48,16 +48,17 @@ impl Wake for Progress {
     }
 }
 
-/// The datagrams of the one UDP socket.
+/// The incoming and outgoing datagram queues of the fake UDP socket.
 #[derive(Default)]
 pub(crate) struct Datagrams {
-    /// Whether the next read finds nothing, as before a runtime has polled the system.
+    /// Whether the next read returns `Pending` despite queued datagrams, as it can before a real
+    /// runtime has polled the operating system.
     pub(crate) seems_empty: Mutex<bool>,
     pub(crate) to_node: Mutex<VecDeque<(Vec<u8>, SocketAddr)>>,
     pub(crate) from_node: Mutex<Vec<(Vec<u8>, SocketAddr)>>,
 }
 
-/// More polls of all tasks than any story here needs.
+/// The maximum number of polling rounds before a test panics. No passing test needs this many.
 const ROUNDS_MAX: usize = 1_000;
 
 impl FakeRuntime {
@@ -65,7 +66,7 @@ impl FakeRuntime {
         *lock(&self.now) += by;
     }
 
-    /// Polls every task until none has anything to do.
+    /// Polls all tasks repeatedly until none makes progress.
     pub(crate) fn run(&self) {
         for _ in 0..ROUNDS_MAX {
             let before = self.progress.0.load(Ordering::SeqCst);
@@ -85,7 +86,7 @@ impl FakeRuntime {
         panic!("the tasks do not come to rest");
     }
 
-    /// Runs the tasks, and `future` to its end. Panics if it waits for something that no task does.
+    /// Runs the tasks until `future` completes, and returns its output. Panics if it never does.
     pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         for _ in 0..ROUNDS_MAX {
@@ -228,7 +229,7 @@ impl UdpSocket for FakeUdp {
     }
 }
 
-/// A listener that nobody dials: tests hand streams over themselves.
+/// A listener that never accepts a connection. Tests pass streams to the node directly.
 struct FakeListener(SocketAddr);
 
 impl Listener for FakeListener {
@@ -241,15 +242,15 @@ impl Listener for FakeListener {
     }
 }
 
-/// One end of a stream in memory. Its drop is the end of the stream for the other end.
+/// One end of an in-memory stream. When it is dropped, the other end reads the end of the stream.
 pub(crate) struct FakeStream {
     incoming: Arc<Mutex<Direction>>,
     outgoing: Arc<Mutex<Direction>>,
     progress: Arc<Progress>,
     pub(crate) peer: SocketAddr,
-    /// Who the other end has proven to be.
+    /// The node id that the other end has authenticated as, if any.
     pub(crate) proven: Option<NodeId>,
-    /// Whether flushing fails, as it can where a stream has a buffer.
+    /// Whether `poll_flush` fails, as it can on a buffered stream.
     pub(crate) fails_flush: bool,
 }
 
@@ -257,15 +258,15 @@ pub(crate) struct FakeStream {
 struct Direction {
     bytes: VecDeque<u8>,
     has_ended: bool,
-    /// It takes nothing more.
+    /// Whether writes in this direction return `Pending`, as with a full socket buffer.
     is_full: bool,
 }
 
-/// One direction of a stream, in the test's hand.
+/// A handle with which a test blocks one direction of a fake stream.
 pub(crate) struct Gate(Arc<Mutex<Direction>>);
 
 impl Gate {
-    /// Nothing can be written from now on.
+    /// Makes all further writes in this direction return `Pending`.
     pub(crate) fn close(&self) {
         lock(&self.0).is_full = true;
     }
@@ -295,7 +296,7 @@ impl FakeStream {
         )
     }
 
-    /// The direction from the other end to this one.
+    /// Returns a handle that can block the other end's writes to this end.
     pub(crate) fn gate(&self) -> Gate {
         Gate(self.incoming.clone())
     }
