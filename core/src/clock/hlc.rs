@@ -35,8 +35,8 @@ impl Hlc {
         Self { last: bound, limits: Limits::new(drift_max), refused_count: 0, bound }
     }
 
-    /// Returns a new timestamp for a local event or an outgoing message: `max(last + 1, wall <<
-    /// 12)` (docs/protocol.md §3.3).
+    /// Returns a new timestamp for a local event or an outgoing message:
+    /// `max(last + 1, wall << 12)` (docs/protocol.md §3.3).
     pub fn tick(&mut self, wall: WallTime) -> Timestamp {
         self.last = self.last.saturating_add(1).max(Timestamp::at(wall));
         self.last

@@ -52,8 +52,8 @@ impl SharedHlc {
         }
     }
 
-    /// Returns a new timestamp for a local event or an outgoing message: `max(last + 1, wall <<
-    /// 12)` (docs/protocol.md §3.3). Never waits and never fails.
+    /// Returns a new timestamp for a local event or an outgoing message:
+    /// `max(last + 1, wall << 12)` (docs/protocol.md §3.3). Never waits and never fails.
     #[inline]
     pub fn tick(&self, wall: WallTime) -> Timestamp {
         self.advance(wall, 1)

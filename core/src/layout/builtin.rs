@@ -79,8 +79,8 @@ leaves! {
 #[cfg(feature = "uuid")]
 leaves! { uuid::Uuid => "UUID" }
 
-/// Implements `Layout` for container types. Each entry is `[generics] type => kind,
-/// how<Child>(step), ...;`, where `how` is `inline` or `pointee`.
+/// Implements `Layout` for container types. Each entry is
+/// `[generics] type => kind, how<Child>(step), ...;`, where `how` is `inline` or `pointee`.
 macro_rules! containers {
     ($([$($generics:tt)*] $type:ty => $kind:expr $(, $how:ident<$of:ty>($step:literal))*;)*) => {$(
         impl<$($generics)*> Layout for $type {
