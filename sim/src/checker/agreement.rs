@@ -1,4 +1,5 @@
-//! Whether the nodes agree on who is there, as seen from outside at either level.
+//! The check that all healthy nodes have the same, correct member list. Both levels of the
+//! simulator use it.
 
 use chinwag::Node;
 use chinwag_core::id::NodeId;
@@ -7,13 +8,13 @@ use chinwag_core::membership::{Member, Membership};
 use super::oracles::Oracles;
 use super::views::{id, rank};
 
-/// What one host believes: a bare machine, or a node of the driver.
+/// Read access to one node's member list, for either a bare state machine or a whole `Node`.
 pub(crate) trait HostView {
-    /// Returns what it says of itself.
+    /// Returns the member record that the node has of itself.
     fn own(&self) -> Member;
-    /// Returns what it says of another, if that is in its view.
+    /// Returns the node's record of the member `id`, or `None` if it has no such live member.
     fn member(&self, id: NodeId) -> Option<Member>;
-    /// Returns the number of others in its view.
+    /// Returns the number of other live members in the node's view.
     fn others(&self) -> usize;
 }
 
@@ -46,8 +47,8 @@ impl HostView for Node {
 }
 
 impl Oracles {
-    /// Why the views of the `well` are not the truth, if they are not: each believes every other
-    /// one alive, in its present life, and nobody else to be there.
+    /// Returns why the views of the healthy nodes `well` are wrong, or `None` if they are correct.
+    /// A correct view holds exactly the other healthy nodes, each with its own current record.
     pub(crate) fn unconverged(&self, now: u64, well: &[(u32, &impl HostView)]) -> Option<String> {
         if let Some((node, view)) = well.iter().find(|(_, view)| view.others() + 1 != well.len()) {
             let (sees, others) = (view.others(), well.len() - 1);
@@ -56,7 +57,7 @@ impl Oracles {
         for &(subject, of) in well {
             let truth = of.own();
             if !truth.state.is_live() {
-                // Others agree that it is dead, but it is there.
+                // The node is running, so views that agree that it is dead have not converged.
                 return Some(format!("node {subject} is in quarantine"));
             }
             for &(observer, view) in well.iter().filter(|(observer, _)| *observer != subject) {
@@ -68,7 +69,7 @@ impl Oracles {
                 if !is_same || rank(&seen) != rank(&truth) {
                     return Some(format!("node {observer} holds {seen:?}, which is {truth:?}"));
                 }
-                // Its user may have nothing else than its events.
+                // The events must be up to date too, because a user may rely on events alone.
                 if self.are_on && self.views.of(observer, subject) != Some(rank(&truth)) {
                     return Some(format!("node {observer} has not reported {truth:?}"));
                 }

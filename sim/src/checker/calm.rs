@@ -1,4 +1,5 @@
-//! The calm after the faults: with no help, all views must become the truth, and stay so.
+//! The calm: the recovery phase after all faults have ended. All views must become correct without
+//! help, and stay correct.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,27 +16,32 @@ use crate::base::clock::nanos;
 use crate::fault::Plan;
 use crate::network::{AddressBook, FIRST_PORT};
 
-/// How often convergence is looked for, nanoseconds.
+/// The interval between two checks for convergence, in nanoseconds.
 const LOOK_EVERY: u64 = 100_000_000;
 
-/// A cluster of either level. Times are true nanoseconds.
+/// A simulated cluster of bare state machines or of whole nodes, as the convergence checks need it.
+/// Times are nanoseconds of virtual time.
 pub(crate) trait Simulation {
     type View: HostView;
-    /// So long the cluster must stay as it is once it has converged in the calm.
+    /// The time for which the views must stay correct once they have converged after the last
+    /// fault, in nanoseconds.
     const STAYS_FOR: u64;
 
     fn now(&self) -> u64;
-    /// Runs up to and including `until`.
+    /// Runs the simulation up to and including the time `until`.
     fn run_until(&mut self, until: u64) -> Check;
     fn oracles(&mut self) -> &mut Oracles;
-    /// Returns the nodes that are up, stay, and can be reached as far as their own host goes.
+    /// Returns the index and view of each healthy node: one that runs, has not left, and is neither
+    /// paused nor blocked.
     fn well_views(&self) -> Vec<(u32, &Self::View)>;
-    /// Returns [`Oracles::unconverged`] of the well.
+    /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.
+    /// See [`Oracles::unconverged`].
     fn unconverged(&self) -> Option<String>;
-    /// Returns the worst that one of the well thinks of itself.
+    /// Returns the highest (worst) awareness score among the healthy nodes.
     fn awareness_max(&self) -> u8;
 
-    /// Runs until `span`, and notes in `converged` when all first agreed.
+    /// Runs until the time `span`. If `converged` is `None`, sets it to the first time at which all
+    /// views are found correct.
     fn converge(&mut self, span: u64, converged: &mut Option<u64>) -> Check {
         while converged.is_none() && self.now() < span {
             self.run_until((self.now() + LOOK_EVERY).min(span))?;
@@ -44,11 +50,11 @@ pub(crate) trait Simulation {
         self.run_until(span)
     }
 
-    /// Names a node that still says that its datagrams are blocked, although they pass. Its
-    /// metadata has yet to change, so agreement on it is not the end.
+    /// Returns a message that names a healthy node which still advertises blocked UDP although its
+    /// datagrams pass. Its metadata has yet to change, so the cluster has not converged.
     fn still_blocked(&self, plan: &Plan) -> Option<String> {
         let well = self.well_views();
-        // Only the answer of another member ends a block.
+        // A node learns that UDP works again only from another member's answer.
         if well.len() < 2 || plan.disturbs_for_ever() {
             return None;
         }
@@ -56,11 +62,12 @@ pub(crate) trait Simulation {
         Some(format!("node {node} still says that its datagrams are blocked"))
     }
 
-    /// Runs the calm, which begins now. Returns how long the views took to become the truth.
+    /// Runs the recovery phase after the last fault, starting now, and checks that the views
+    /// converge and stay correct. Returns the nanoseconds that they took to converge.
     fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
         let (began, within) = (self.now(), nanos(converges_within(config, nodes)));
-        // What a fault held back arrives now, perhaps from a process that will not say anything
-        // again: agreement counts after that.
+        // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
+        // Agreement counts only after they have arrived.
         self.run_until(began + LOOK_EVERY)?;
         while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
             if self.now() - began > within {
@@ -69,8 +76,8 @@ pub(crate) trait Simulation {
             self.run_until(self.now() + LOOK_EVERY)?;
         }
         let agreed = self.now();
-        // Once the rounds that had begun before are over, nobody may be doubted. A round is
-        // stretched by the awareness that it begins with, which may yet have grown by one.
+        // Once the probe rounds in progress have ended, no healthy node may be suspected. A round's
+        // length grows with the awareness score at its start, which may still rise by one.
         let score = (self.awareness_max() + 1).min(config.awareness_max);
         let rounds = nanos(config.probe_interval * (u32::from(score) + 1));
         if rounds < Self::STAYS_FOR && !plan.disturbs_for_ever() {
@@ -86,7 +93,8 @@ pub(crate) trait Simulation {
     }
 }
 
-/// The views of the `well` are not the truth so many nanoseconds after the last fault.
+/// Builds the violation for healthy nodes whose views are still wrong `within` nanoseconds after
+/// the last fault: `one_cluster` if they form separate groups, else `convergence`.
 fn unhealed(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violation {
     let after = format!("{:.0} s after the last fault", seconds(within));
     let views: BTreeMap<_, _> = well.iter().copied().collect();
@@ -100,10 +108,13 @@ fn unhealed(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violat
     Violation { oracle: "convergence", detail: format!("{reason}, {after}") }
 }
 
-/// Whether the `well` can find each other at all: counting whoever knows the present address of
-/// another, from the first `seeds` names or by itself, as joined to it, they are one group. Two
-/// nodes that both came back elsewhere, with nobody left who knew them, are not; nor is anybody
-/// while the address of some node does not reach it. `known(a, b)` is where `a` holds `b` to be.
+/// Returns whether the healthy nodes `well` know enough addresses to form one cluster.
+///
+/// Two nodes are connected if one knows the other's current address, either from its own table or
+/// because the other is one of the first `seeds` hosts and uses its original port. `known(a, b)` is
+/// the address that `a` has for `b`. The result is false, for example, if two nodes restart on new
+/// ports and no node that knew them is left. It is always false while some node is unreachable at
+/// its advertised address.
 pub(crate) fn can_meet(
     addresses: &AddressBook,
     (well, seeds): (&[u32], usize),

@@ -1,41 +1,44 @@
-//! The hybrid logical clocks against true causality (`docs/protocol.md` §3).
+//! Oracles for the hybrid logical clocks: timestamps must rise, respect causality, and stay near
+//! the wall clock (`docs/protocol.md` §3).
 
 use chinwag_core::clock::Timestamp;
 use chinwag_core::time::WallTime;
 
 use super::{Check, ensure};
 
-/// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
+/// The extra microseconds by which a timestamp may lead the wall clock. More than 4,096 timestamps
+/// in a microsecond carry into the time part, but no simulation comes near this allowance.
 const SLACK_MICROS: u64 = 1_000;
 
-/// A record of what one node received.
+/// The state of a node's clock at the receipt of one payload.
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
-    /// The stamp of the payload.
+    /// The timestamp that the payload carries.
     pub stamp: Timestamp,
     /// The receiver's wall clock.
     pub wall: WallTime,
     /// The node's last timestamp after the receipt.
     pub after: Timestamp,
-    /// It refused the stamp as too far ahead.
+    /// Whether the node refused the timestamp as too far ahead.
     pub was_refused: bool,
-    /// It dropped the payload before it looked at its stamp.
+    /// Whether the node dropped the payload before it read the timestamp.
     pub was_dropped: bool,
 }
 
-/// Every node's clock as seen from outside.
+/// The oracle that checks the timestamps that each node sends and receives.
 #[derive(Debug)]
 pub struct Clocks {
     drift_max_micros: u64,
     sent: Vec<Timestamp>,
     wall_max: Vec<u64>,
-    /// Those that began from a bound they had written down, which lies a window past the clock
-    /// (§3.9).
+    /// For each node, whether its clock resumed from a persisted bound. Such a bound lies half of
+    /// the maximum drift ahead of the old clock (§3.9).
     is_resumed: Vec<bool>,
 }
 
 impl Clocks {
-    /// Clocks that have given nothing, which refuse what is further ahead than this.
+    /// Creates the oracle for `nodes` unused clocks, which refuse timestamps more than
+    /// `drift_max_micros` ahead of their wall clock.
     pub fn new(nodes: usize, drift_max_micros: u64) -> Self {
         Self {
             drift_max_micros,
@@ -45,7 +48,8 @@ impl Clocks {
         }
     }
 
-    /// `node` runs anew; if it kept its clock's bound, its stamps go on rising.
+    /// Records that `node` has started a new process. With `kept_clock`, it has persisted its
+    /// clock's bound, so its timestamps must continue to rise.
     pub fn started(&mut self, node: u32, kept_clock: bool) {
         if !kept_clock {
             self.sent[node as usize] = Timestamp::default();
@@ -53,16 +57,17 @@ impl Clocks {
         self.is_resumed[node as usize] = kept_clock;
     }
 
-    /// The wall clock of `node` shows this.
+    /// Records a reading of the wall clock of `node`. The highest reading limits its timestamps.
     pub fn shows(&mut self, node: u32, wall: WallTime) {
         let max = &mut self.wall_max[node as usize];
         *max = wall.as_micros().max(*max);
     }
 
-    /// `node` sends a payload with this stamp.
+    /// Checks the timestamp of a payload that `node` sends while its wall clock reads `wall`.
     ///
     /// # Errors
-    /// `hlc_rises`, `hlc_bound`.
+    /// `hlc_rises` if the timestamp is not above the node's previous one; `hlc_bound` if it is too
+    /// far ahead of the wall clock.
     pub fn sent(&mut self, node: u32, wall: WallTime, stamp: Timestamp) -> Check {
         let before = std::mem::replace(&mut self.sent[node as usize], stamp);
         ensure(before < stamp, "hlc_rises", || {
@@ -71,10 +76,11 @@ impl Clocks {
         self.is_near(node, wall, stamp)
     }
 
-    /// `node` takes a payload in.
+    /// Checks the clock of `node` after the node has received a payload.
     ///
     /// # Errors
-    /// `hlc_causality`, `hlc_bound`.
+    /// `hlc_causality` if the clock is behind an accepted timestamp; `hlc_bound` if the node
+    /// refused a valid timestamp, or its clock is too far ahead of the wall clock.
     pub fn received(&mut self, node: u32, receipt: &Receipt) -> Check {
         let Receipt { stamp, wall, after, was_refused, was_dropped } = *receipt;
         let is_far = stamp.micros() > wall.as_micros() + self.drift_max_micros;

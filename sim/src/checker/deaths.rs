@@ -1,4 +1,5 @@
-//! Who is really there, who was declared dead, and whether a fault excuses it.
+//! Oracles for suspicions and deaths. They compare each with the member's real state, and accept
+//! the death of a running member only if a fault can explain (*excuse*) it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,30 +10,31 @@ use chinwag_core::membership::{Cause, Config, Event};
 use super::{Check, ensure};
 use crate::fault::{Fault, Timed};
 
-/// Nanoseconds for which the effect of a fault may outlast it, and meet that of another one.
+/// The time for which a fault still counts after its end, in nanoseconds. Its effects can last that
+/// long, and overlap with those of another fault.
 const LINGERS: u64 = 10_000_000_000;
 
-/// What is true of a node.
+/// The real state of a node's process, whatever other nodes believe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truth {
-    /// Not started yet, or gone for another reason.
+    /// The process has not started yet, or is gone without a crash or a leave.
     Absent,
-    /// Its process runs, paused or not.
+    /// The process is running. It may be paused.
     Up,
-    /// It crashed, at this true nanosecond.
+    /// The process crashed at this virtual time, in nanoseconds.
     Down(u64),
-    /// It left in good order.
+    /// The node left the cluster gracefully.
     Left,
 }
 
-/// How one crash was noticed, in nanoseconds after it.
+/// The times that the cluster took to detect one crash, in nanoseconds since the crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Detection {
-    /// The first suspicion at any node.
+    /// The time until the first node suspected the crashed node.
     pub suspect: Option<u64>,
-    /// The first death.
+    /// The time until the first node declared the crashed node dead.
     pub first: Option<u64>,
-    /// The last death.
+    /// The time until the last node so far declared the crashed node dead.
     pub last: Option<u64>,
 }
 
@@ -43,28 +45,31 @@ pub struct Deaths {
     epochs: Vec<u64>,
     touched: Vec<Option<&'static str>>,
     touched_count: usize,
-    /// For each node, the times in which a firewall rejects connections to it.
+    /// For each node, the time ranges in which a firewall rejects connections to it, in
+    /// nanoseconds.
     rejected: Vec<Vec<Range<u64>>>,
-    /// For each node, the times in which a fault may make it silent.
+    /// For each node, the time ranges in which a fault may make it silent, in nanoseconds.
     silenced: Vec<Vec<Range<u64>>>,
-    /// Both ends of each single link that was blocked while others were there to ask.
+    /// Cuts between two single nodes that excuse no death yet, because other nodes can relay
+    /// probes. Each entry has the two nodes, the fault's family and its time range.
     links: Vec<([u32; 2], &'static str, Range<u64>)>,
-    /// Something has gone wrong, however little.
+    /// Whether any fault has begun, however mild. User operations do not count.
     has_faulted: bool,
     detections: Vec<(u32, Detection)>,
-    /// Suspicions of members that were up, each observer counted.
+    /// The number of suspicions of running members, counted once per suspecting node.
     pub false_suspicions: u64,
-    /// Deaths of members that were up, each observer counted.
+    /// The number of times that a running member was declared dead, counted once per declaring
+    /// node.
     pub false_deaths: u64,
-    /// The same by what excused them: the first family of faults that touched the member, or else
-    /// the observer.
+    /// `false_deaths`, split by excuse. The key is usually the first fault family that affected the
+    /// member, or else the declaring node.
     pub excused: BTreeMap<&'static str, u64>,
-    /// Members that were up and came back from a death or a suspicion.
+    /// The number of `Recovered` events about running members.
     pub flaps: u64,
 }
 
 impl Deaths {
-    /// Nobody is there yet.
+    /// Creates the oracle for `nodes` nodes, none of which has started.
     pub fn new(nodes: usize) -> Self {
         Self {
             truth: vec![Truth::Absent; nodes],
@@ -76,7 +81,7 @@ impl Deaths {
         }
     }
 
-    /// What is true of `node` from now on, and of which run.
+    /// Sets the real state of `node`. For a crash, it also starts to measure the detection times.
     pub fn is(&mut self, node: u32, truth: Truth) {
         self.truth[node as usize] = truth;
         if matches!(truth, Truth::Down(_)) {
@@ -85,15 +90,17 @@ impl Deaths {
         self.judge_links();
     }
 
-    /// The epoch of the present run of `node`.
+    /// Sets the epoch of the current run (process lifetime) of `node`.
     pub fn epoch(&mut self, node: u32, epoch: u64) {
         self.epochs[node as usize] = epoch;
     }
 
-    /// A fault begins. Whom it touches is excused from here on: consequences outlast their cause.
-    /// One blocked link between two nodes touches nobody while at least four run, for the
-    /// others are there to ask.
-    /// A fault of a mild plan ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses nobody.
+    /// Records that a fault begins. If the fault can cause false deaths, the nodes that it affects
+    /// are excused for the rest of the simulation, because its effects can outlast it.
+    ///
+    /// A cut between two single nodes excuses neither while at least four nodes run, because the
+    /// others can relay probes. A fault of a mild plan
+    /// ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses no node.
     pub fn fault(&mut self, timed: &Timed, is_of_mild_plan: bool) {
         let (fault, during) = (&timed.fault, timed.at..timed.until.saturating_add(LINGERS));
         self.has_faulted |= !fault.is_operation();
@@ -129,8 +136,8 @@ impl Deaths {
         self.touch(touched, family, &during);
     }
 
-    /// A blocked link excuses both its ends once there are not two others to ask: at its beginning,
-    /// or when they are gone.
+    /// Excuses deaths at both ends of each cut in `links` if fewer than four nodes run, because two
+    /// other nodes are needed to relay probes. Runs when a cut begins or a node's state changes.
     fn judge_links(&mut self) {
         if !self.links.is_empty()
             && self.truth.iter().filter(|&&truth| truth == Truth::Up).count() < 4
@@ -155,8 +162,9 @@ impl Deaths {
         }
     }
 
-    /// What `observer` reports about a run of a node: its index and epoch. Where a fault forges,
-    /// deaths prove nothing.
+    /// Checks an event that `observer` emits about the run `epoch` of the node with index
+    /// `subject`. Deaths are not checked if `forges` is true, that is, if a fault can forge
+    /// payloads.
     ///
     /// # Errors
     /// As [`suspected`](Self::suspected) and [`died`](Self::died).
@@ -184,10 +192,10 @@ impl Deaths {
         }
     }
 
-    /// `observer` suspects a run of `subject`.
+    /// Records that `observer` suspects the run (process lifetime) `epoch` of `subject`.
     ///
     /// # Errors
-    /// `accuracy` if that run is up, and nothing at all has gone wrong yet.
+    /// `accuracy` if that run is still up, and no fault has begun yet.
     pub fn suspected(&mut self, now: u64, observer: u32, subject: u32, epoch: u64) -> Check {
         match self.truth[subject as usize] {
             Truth::Down(at) => {
@@ -208,16 +216,16 @@ impl Deaths {
         Ok(())
     }
 
-    /// A member that was suspected or dead is well again in the eyes of somebody.
+    /// Records that some node no longer suspects `subject`. Counts a flap if `subject` is running.
     pub fn recovered(&mut self, subject: u32) {
         self.flaps += u64::from(self.truth[subject as usize] == Truth::Up);
     }
 
-    /// `observer` declares a run of `subject` dead.
+    /// Records that `observer` declares the run (process lifetime) `epoch` of `subject` dead.
     ///
     /// # Errors
-    /// `accuracy` if that run is up, or has left, and no fault has touched the two of them nor two
-    /// others.
+    /// `accuracy` if that run is up or has left, and faults have affected neither of the two nodes,
+    /// and fewer than two others.
     pub fn died(&mut self, now: u64, observer: u32, subject: u32, epoch: u64) -> Check {
         let is_run = self.epochs[subject as usize] == epoch;
         match self.truth[subject as usize] {
@@ -247,13 +255,17 @@ impl Deaths {
         })
     }
 
-    /// `observer` declares a run of `subject` dead because its host refuses.
+    /// Checks that `observer` may declare the run `epoch` of `subject` dead on the grounds that its
+    /// host refuses connections.
     ///
     /// # Errors
-    /// `refusal` if that run is up or has left. No fault excuses that, but for one that gives the
-    /// member's address to another host, and one between the only two nodes there are: no third one
-    /// could tell them that they live (`docs/protocol.md` §4.15.4). Two faults at once do: a
-    /// firewall rejects connections to the member, and something else makes it silent.
+    /// `refusal` if that run is up or has left, except in these cases:
+    ///
+    /// - The member's address was taken over by another host, or its host has moved.
+    /// - At most two nodes run, so no third can vote that the member lives (`docs/protocol.md`
+    ///   §4.15.4).
+    /// - Two faults overlap: a firewall rejects connections to the member, and another fault makes
+    ///   the member silent.
     fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
         let truth = self.truth[subject as usize];
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
@@ -269,7 +281,7 @@ impl Deaths {
         })
     }
 
-    /// How each crash was noticed, in order.
+    /// Returns the detection times of each crash, in the order of the crashes.
     pub fn detections(&self) -> impl Iterator<Item = Detection> {
         self.detections.iter().map(|&(_, detection)| detection)
     }
@@ -283,21 +295,22 @@ impl Deaths {
     }
 }
 
-/// Probes of a second quarantine: in a run of a minute or two no node comes to a third.
+/// The answered probes that a node needs to leave its second quarantine. No node reaches a third
+/// quarantine in a simulation of a minute or two.
 const QUARANTINE_PROBES: u32 = 60;
 
-/// The longest time from the end of all faults until all views are the truth. The
-/// parts happen one after the other at worst:
+/// Returns the longest time that all views may take to become correct after the last fault ends. In
+/// the worst case, these steps happen one after the other:
 ///
-/// - every round of a node that begins at the highest awareness is answered or not, and awareness
-///   falls by one each;
-/// - a crashed member is reached by the probe ring within 2n - 1 rounds (§4.3), and its suspicion
-///   runs its longest;
-/// - dead members are tried one at a time, by each of the nodes, drawn at random: thrice as long as
-///   all take in turn;
-/// - seeds are tried once in 1.5 intervals, and one exchange follows;
-/// - where quarantine is on, a node that goes there a second time comes back after so many answered
-///   probes (§4.16.3).
+/// - A node starts at the worst awareness score, which lengthens its probe rounds and falls by one
+///   per round.
+/// - A crashed member is probed within 2n - 1 rounds (§4.3), and its suspicion lasts the maximum
+///   time.
+/// - Each node retries dead members one at a time, in random order. This is allowed three times as
+///   long as trying each member once.
+/// - Seeds are retried once in 1.5 intervals, and one table exchange follows.
+/// - If quarantine is on, a node in its second quarantine returns after `QUARANTINE_PROBES`
+///   answered probes (§4.16.3).
 pub fn converges_within(config: &Config, nodes: usize) -> Duration {
     let count = u32::try_from(nodes).unwrap_or(u32::MAX);
     let awareness = u32::from(config.awareness_max);
@@ -317,7 +330,7 @@ pub fn converges_within(config: &Config, nodes: usize) -> Duration {
         + config.probe_interval * quarantine_probes
 }
 
-/// Seconds of true time, for people.
+/// Converts nanoseconds to seconds, for display.
 pub fn seconds(at: u64) -> f64 {
     Duration::from_nanos(at).as_secs_f64()
 }

@@ -1,7 +1,7 @@
-//! Nodes that are joined to each other, one way or the other, form a group.
+//! Splits nodes into groups that are connected, directly or through other nodes.
 
-/// The groups of `nodes`, the first with the first of them. `joins(a, b)`: `a` is joined to `b`, or
-/// `b` to `a`.
+/// Returns the connected components of `nodes`, starting with that of the first node. Nodes `a` and
+/// `b` are connected if `joins(a, b)` or `joins(b, a)` is true.
 pub fn groups(nodes: &[u32], joins: impl Fn(u32, u32) -> bool) -> Vec<Vec<u32>> {
     let (mut groups, mut apart) = (Vec::new(), nodes.to_vec());
     while !apart.is_empty() {

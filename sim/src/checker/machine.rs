@@ -1,20 +1,22 @@
-//! How a machine behaves towards its driver: deadlines, draining, lengths, rates.
+//! Oracles for the contract between a membership state machine and its driver: deadlines, polling,
+//! payload lengths and rates.
 
 use chinwag_core::membership::{Plane, STREAM_LEN_MAX, Stats};
 use chinwag_core::time::Instant;
 
 use super::{Check, ensure};
 
-/// Timers at one instant at most: a machine does everything that is due at once, and an input may
-/// arm a few more.
+/// The most timeouts that a state machine may handle at one instant. One timeout does all the work
+/// that is due, but an input may set a few more timers.
 const FIRED_AT_ONCE_MAX: u32 = 8;
-/// Polls until a machine is drained, at most: what its queues may hold (`OUTBOX_MAX`, `EVENTS_MAX`)
-/// and a few transfers.
+/// The most polls that may be needed to take all output from a state machine. It covers full queues
+/// (`OUTBOX_MAX`, `EVENTS_MAX`) and a few transfers.
 pub const POLLS_MAX: u32 = 32_768;
-/// Timers a second at most: probe, gossip, suspicions, relays and the rest of a busy node of a
-/// small cluster.
+/// The most timeouts that a state machine may handle per second. It covers the probes, gossip,
+/// suspicions, relays and other timers of a busy node in a small cluster.
 const WAKES_PER_SECOND_MAX: u32 = 500;
-/// Payloads a second that one node sends at most for each 1,000 that it takes in, and beside them.
+/// The most payloads that a node may send per second, in addition to two for each payload that it
+/// receives in that second.
 const SENT_PER_SECOND_MAX: u32 = 500;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +29,7 @@ struct Gauge {
     received: u32,
 }
 
-/// Every node's machine as its driver sees it.
+/// The oracle that checks the timers, polls and send rate of every node's state machine.
 #[derive(Debug)]
 pub struct Machines {
     datagram_len_max: usize,
@@ -35,16 +37,17 @@ pub struct Machines {
 }
 
 impl Machines {
-    /// Machines that have done nothing.
+    /// Creates the oracle for `nodes` state machines, whose datagrams may have up to
+    /// `datagram_len_max` bytes.
     pub fn new(nodes: usize, datagram_len_max: usize) -> Self {
         Self { datagram_len_max, gauges: vec![Gauge::default(); nodes] }
     }
 
-    /// `handle_timeout` was called because the deadline had come, and the machine was drained;
-    /// `next` is its next deadline.
+    /// Records that `node` has handled a due timeout, and that all its output was polled. `next` is
+    /// its next deadline.
     ///
     /// # Errors
-    /// `poll_contract` if timers fire again and again without the time moving, or too often a
+    /// `poll_contract` if timers keep firing while time stands still, or fire too often in one
     /// second.
     pub fn fired(&mut self, node: u32, now: Instant, next: Option<Instant>) -> Check {
         let gauge = self.gauge(node, now);
@@ -61,11 +64,11 @@ impl Machines {
         })
     }
 
-    /// `handle_timeout` was called too early, with this deadline and version before and after, and
-    /// so much was sent.
+    /// Checks that a call of `handle_timeout` before the deadline did nothing. `before` and `after`
+    /// are the machine's deadline and view version. `sent` is the number of payloads that it sent.
     ///
     /// # Errors
-    /// `poll_contract` if anything changed.
+    /// `poll_contract` if the deadline or the version changed, or a payload was sent.
     pub fn fired_early(
         &self,
         node: u32,
@@ -78,20 +81,21 @@ impl Machines {
         })
     }
 
-    /// The machine was polled so often until it was drained.
+    /// Checks `polls`, the number of polls made so far to take all output from the machine of
+    /// `node`.
     ///
     /// # Errors
-    /// `poll_contract` if it does not end.
+    /// `poll_contract` if the number exceeds `POLLS_MAX`.
     pub fn drained(&self, node: u32, polls: u32) -> Check {
         ensure(polls <= POLLS_MAX, "poll_contract", || {
             format!("node {node} is not drained by {polls} polls")
         })
     }
 
-    /// A payload goes out.
+    /// Records that `node` sends a payload of `len` bytes, and checks its length and the send rate.
     ///
     /// # Errors
-    /// `mtu`, `resources`.
+    /// `mtu` if the payload is too long for `plane`; `resources` if the node sends too often.
     pub fn sent(&mut self, node: u32, now: Instant, plane: Plane, len: usize) -> Check {
         let len_max = match plane {
             Plane::Datagram => self.datagram_len_max,
@@ -111,7 +115,7 @@ impl Machines {
         })
     }
 
-    /// A payload comes in.
+    /// Counts a payload that `node` receives, which raises its send limit for this second.
     pub fn received(&mut self, node: u32, now: Instant) {
         self.gauge(node, now).received += 1;
     }
@@ -119,14 +123,15 @@ impl Machines {
     /// Checks the counters of the machine of `node`.
     ///
     /// # Errors
-    /// `resources` if it shed anything although it was drained after every input.
+    /// `resources` if the machine shed a message or an event, although all its output was polled
+    /// after every input.
     pub fn counted(&self, node: u32, stats: &Stats) -> Check {
         ensure(stats.outbox_shed == 0 && stats.events_shed == 0, "resources", || {
             format!("node {node} shed {} messages, {} events", stats.outbox_shed, stats.events_shed)
         })
     }
 
-    /// How well the machine thinks it is.
+    /// Checks that the awareness (local health) `score` of `node` is at most `most`.
     ///
     /// # Errors
     /// `awareness` if the score is out of its range.

@@ -1,28 +1,32 @@
-//! The oracles: what must hold at every step, checked at a cost that follows what changed.
+//! The oracles: checks that must pass at every step of a simulated run. Their cost is proportional
+//! to what changed in the step.
 //!
-//! | oracle | what it holds to |
+//! A *run* of a node is one process lifetime, named by its epoch. A *life* is one (epoch,
+//! incarnation) of a node. A *view* is one node's member list.
+//!
+//! | oracle | invariant |
 //! |---|---|
-//! | `incarnation_lattice` | a view of a member never goes back in (epoch, incarnation, state) |
-//! | `no_forged_incarnation` | nobody reports a life that its owner has not begun |
-//! | `self_is_alive` | a node that has not left holds itself alive, or is in quarantine, and its own life only rises |
-//! | `own_life` | a node raises its incarnation to refute, for other metadata, and to go into quarantine and out of it, and never after it left |
-//! | `owners_word` | address and metadata reported of a life are those that its owner has had in it |
-//! | `suspicion_time` | nobody dies who was not suspected, by the same node, for at least the minimum |
-//! | `no_resurrection` | the dead come back only in a later life |
-//! | `event_order` | joined, then suspected and recovered by turns, then died or left |
-//! | `events_fold` | folded events are the snapshot, `get`, and `live_count` |
-//! | `hlc_rises`, `hlc_causality`, `hlc_bound` | stamps rise, follow cause, and stay near the wall clock |
-//! | `poll_contract` | deadlines move on, early timers do nothing, draining ends |
-//! | `mtu`, `resources` | payloads keep to their lengths, nothing is shed, rates are bounded |
-//! | `broadcast_once` | a broadcast is given out at most once a run, and only if it was made |
-//! | `accuracy` | the living are not declared dead without a fault that excuses it |
-//! | `refusal` | nobody who runs is declared dead because its host refuses, unless it is silent behind a firewall |
-//! | `rests` | once all agree and no fault is left, nobody is doubted |
-//! | `awareness` | the score keeps to its range |
-//! | `convergence` | after the faults, views become the truth and UDP blocks end, in bounded time |
+//! | `incarnation_lattice` | a member's (epoch, incarnation, state) never decreases in a view |
+//! | `no_forged_incarnation` | no node reports a life that the member has not begun |
+//! | `self_is_alive` | a node's own record is alive, left or quarantined, and never decreases |
+//! | `own_life` | an incarnation rises only to refute, update or quarantine, and not after leave |
+//! | `owners_word` | a member is reported only with an address and metadata that its run has had |
+//! | `suspicion_time` | a node suspects a member for the minimum time before it declares it dead |
+//! | `no_resurrection` | a dead member returns only in a later life |
+//! | `event_order` | joined, then alternately suspected and recovered, then died or left |
+//! | `events_fold` | applying a node's events in order gives its snapshot, `get` and `live_count` |
+//! | `hlc_rises`, `hlc_causality`, `hlc_bound` | timestamps rise, are causal, stay near wall time |
+//! | `poll_contract` | deadlines advance, early timers do nothing, and polling for output ends |
+//! | `mtu`, `resources` | payloads fit their length limits, nothing is shed, rates are bounded |
+//! | `broadcast_once` | a broadcast is delivered at most once per run, and only if it was sent |
+//! | `accuracy` | a running node is declared dead only after a fault that can explain it |
+//! | `refusal` | no running node dies by refusal, unless it is silent behind a rejecting firewall |
+//! | `rests` | once all views agree and no fault is left, no healthy node is suspected |
+//! | `awareness` | the local health score stays within its range |
+//! | `convergence` | after the faults, views become correct and UDP blocks end, in bounded time |
 //!
-//! `docs/testing.md` describes them. Each oracle is a value of its own that takes observations,
-//! so a test can give it a stream with a defect and see that the oracle reports it.
+//! `docs/testing.md` describes the oracles. Each is a separate value that takes observations, so a
+//! test can feed it faulty observations and see that it reports a violation.
 
 pub(crate) mod agreement;
 #[cfg(feature = "lab")]
@@ -54,7 +58,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// Returns the last record of a run that ends in it.
+    /// Returns the `Fail` record that ends the trace of a run with this violation.
     pub(crate) fn record(&self) -> RecordKind {
         RecordKind::Fail { oracle: self.oracle.into(), detail: self.detail.clone() }
     }
@@ -63,7 +67,8 @@ impl Violation {
 /// The result of a check.
 pub type Check = Result<(), Violation>;
 
-/// Ok if `holds`, else the violation; `detail` is only written then.
+/// Returns `Ok` if `holds` is true, and otherwise a violation of `oracle`. Calls `detail` only for
+/// a violation.
 pub(crate) fn ensure(holds: bool, oracle: &'static str, detail: impl FnOnce() -> String) -> Check {
     if holds { Ok(()) } else { Err(Violation { oracle, detail: detail() }) }
 }

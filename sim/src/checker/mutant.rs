@@ -1,8 +1,7 @@
-//! Machines with a defect put in on purpose, so that every oracle can be seen to detect defects:
-//! what goes into a machine and what comes out of it is altered on the way, as a defect inside
-//! would.
+//! Mutants: nodes with a deliberate defect, which show that every oracle can fail. The simulator
+//! imitates a defect by altering a node's inputs and outputs.
 //!
-//! `tests/whole/mutants` runs each and names the oracle that catches it.
+//! `tests/whole/mutants` runs each defect and names the oracle that catches it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,107 +12,108 @@ use chinwag_core::membership::{Cause, Death, Event, Member, State};
 
 use crate::checker::views::id;
 
-/// What is wrong with the machine.
+/// A deliberate bug that the simulator gives a node, to test the oracles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// Ignores everything that it receives.
+    /// The node ignores everything that it receives.
     Deaf,
-    /// Shows the metadata of others as they were before.
+    /// The node's view shows outdated metadata of other members: the key `dc` is missing.
     ShowsOldDetails,
-    /// Takes nothing in, ever again, from one that it has declared dead.
+    /// The node ignores a member for ever once it has declared that member dead.
     NeverForgives,
-    /// Does not observe the stamps that it receives.
+    /// The node does not advance its clock to the timestamps that it receives.
     IgnoresStamps,
-    /// Sends everything under its first stamp.
+    /// The node sends every payload with the same timestamp.
     RepeatsStamp,
-    /// Sends stamps of ten seconds later.
+    /// The node's timestamps are ten seconds ahead.
     StampsAhead,
-    /// Reports changes under the incarnation before.
+    /// The node reports a member's recovery with the previous incarnation.
     ForgetsIncarnations,
-    /// Reports incarnations that their owner has not begun.
+    /// The node reports a suspicion with an incarnation that the member has not reached.
     InventsIncarnations,
-    /// Reports members with details that are not theirs.
+    /// The node reports updates with metadata that the member never had.
     AltersDetails,
-    /// Reports that a dead member is back when nothing new is known.
+    /// The node reports a dead member as joined again, in the same incarnation.
     Revives,
-    /// Reports a change of details as a new member.
+    /// The node emits `Joined` instead of `Updated`.
     MistakesUpdates,
-    /// Reports a death as soon as the suspicion.
+    /// The node reports a member as dead as soon as it suspects the member.
     DeclaresDeadAtOnce,
-    /// Takes whoever is suspect for one whose process has ended.
+    /// The node reports every suspect as dead, with the cause that its host refuses connections.
     TrustsRefusals,
-    /// Gives the place of a member to a second node of its id.
+    /// The node reports a member as superseded when a second live node uses the member's id.
     TrustsTwins,
-    /// Takes a node of another cluster for a member.
+    /// The node reports a node of another cluster as a member.
     MixesClusters,
-    /// Does not report deaths.
+    /// The node emits no `Died` events.
     OmitsDeaths,
-    /// Gives broadcasts out twice.
+    /// The node delivers each broadcast twice.
     RepeatsBroadcasts,
-    /// Reports itself as suspected.
+    /// The node's own record has the state `Suspect`.
     DoubtsItself,
-    /// Thinks worse of itself than the score goes.
+    /// The node reports an awareness score above the maximum.
     Despairs,
-    /// Raises its incarnation for nothing.
+    /// The node raises its incarnation without a reason.
     RaisesItself,
-    /// Sends datagrams as long as they are, and a kilobyte.
+    /// The node appends 1,400 bytes to each datagram.
     TalksTooLong,
-    /// Sends everything a hundred times.
+    /// The node sends every payload a thousand times.
     Chatters,
-    /// Does nothing when its timer fires.
+    /// The node does nothing when its timer fires.
     Oversleeps,
-    /// Takes every wake-up for its timer.
+    /// The node treats an early wake-up as if its deadline had come.
     FiresEarly,
-    /// At node level: its clock goes back.
+    /// Node level only: the node's hybrid logical clock goes backwards.
     ClockGoesBack,
-    /// At node level: its users' requests say that they were made later than they were.
+    /// Node level only: the node's requests contain a future timestamp as their time of creation.
     AsksFromTomorrow,
-    /// At node level: its answers say that they were given later than they were.
+    /// Node level only: the node's replies contain a future timestamp as their time of creation.
     AnswersFromTomorrow,
-    /// At node level: answers something else than it was asked.
+    /// Node level only: the node's replies do not match the requests.
     GarblesAnswers,
-    /// At node level: never answers.
+    /// Node level only: the node's handlers never reply.
     NeverAnswers,
-    /// At node level: one of its tasks panics.
+    /// Node level only: one of the node's tasks panics.
     BreaksDown,
-    /// At node level: leaves a task behind when it is shut down.
+    /// Node level only: a task keeps running after the node has shut down.
     LeavesTasks,
-    /// At node level: never ends being shut down.
+    /// Node level only: the node's shutdown never completes.
     StaysUp,
-    /// At node level: cannot be called any more once all is over.
+    /// Node level only: the node removes its service when the workload ends, so later calls fail.
     StopsServing,
-    /// At node level: its handlers say that they run in another run of the node.
+    /// Node level only: the node's handlers report the wrong epoch.
     ForgetsItsRun,
-    /// At node level: breaks its connections when it begins to leave, which it does when a call to
-    /// it is open.
+    /// Node level only: the node breaks its connections when it begins to leave. It delays the
+    /// leave until a call to it is open.
     HangsUp,
-    /// At node level: offers one service twice.
+    /// Node level only: the node adds one service twice.
     OffersTwice,
-    /// At node level: a service is gone that nobody removed.
+    /// Node level only: a service disappears before the workload removes it.
     LosesGuests,
 }
 
-/// A defect, whose, and since when.
+/// A defect to inject, with the affected node and the start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mutant {
     /// The defect to inject.
     pub defect: Defect,
-    /// The node that has it; none for all of them.
+    /// The index of the defective node, or `None` for all nodes.
     pub node: Option<u32>,
-    /// Nanoseconds of true time before which it does not show.
+    /// The virtual time from which the defect is active, in nanoseconds.
     pub since: u64,
 }
 
-/// A mutant at work. Without one, it alters nothing.
+/// The state that applies an injected defect to the inputs and outputs of nodes. Without a
+/// `Mutant`, it alters nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Mutation {
     mutant: Option<Mutant>,
-    /// Senders that it takes nothing from any more.
+    /// The ids of the senders that a node with the defect `NeverForgives` ignores.
     pub(crate) shunned: BTreeSet<u64>,
-    /// The one stamp of a mutant that repeats it.
+    /// The timestamp that a node with the defect `RepeatsStamp` puts on every payload.
     #[cfg(feature = "lab")]
     pub(crate) stamp: Option<Vec<u8>>,
-    /// The last event of each member.
+    /// The record in the last event about each member, by node id.
     known: BTreeMap<u64, Member>,
 }
 
@@ -122,7 +122,7 @@ impl Mutation {
         Self { mutant, ..Self::default() }
     }
 
-    /// Whether `node` has `defect` now.
+    /// Returns whether `defect` is active on `node` at the time `now`.
     pub(crate) fn has(&self, node: u32, now: u64, defect: Defect) -> bool {
         self.defect(node, now) == Some(defect)
     }
@@ -132,7 +132,8 @@ impl Mutation {
         (now >= since && mutant.is_none_or(|mutant| mutant == node)).then_some(defect)
     }
 
-    /// What it emits instead of an event, if it does.
+    /// Returns the events that a defective `node` emits instead of `event`, or `None` if the event
+    /// is unchanged.
     pub(crate) fn event(&mut self, node: u32, now: u64, event: &Event) -> Option<Vec<Event>> {
         let defect = self.defect(node, now)?;
         if let (Defect::NeverForgives, Event::Died(member)) = (defect, event) {
@@ -183,7 +184,7 @@ impl Mutation {
         Some(events)
     }
 
-    /// Where its clock stands.
+    /// Returns the clock reading `last` of `node`, altered if the node has a clock defect.
     pub(crate) fn stands(&self, node: u32, now: u64, last: Timestamp) -> Timestamp {
         if self.has(node, now, Defect::ClockGoesBack) {
             return Timestamp::from_raw(last.get() / 2);
@@ -194,14 +195,16 @@ impl Mutation {
         last
     }
 
-    /// How it shows another member.
+    /// Alters `member`, a record in the view of `node`, if the node has the defect
+    /// `ShowsOldDetails`.
     pub(crate) fn shows(&self, node: u32, now: u64, member: &mut Member) {
         if self.has(node, now, Defect::ShowsOldDetails) {
             member.metadata = member.metadata.without("dc");
         }
     }
 
-    /// What it says of itself.
+    /// Alters `local`, the record that `node` has of itself, if the node has a defect that affects
+    /// it.
     pub(crate) fn local(&self, node: u32, now: u64, local: &mut Member) {
         if self.has(node, now, Defect::DoubtsItself) {
             local.state = State::Suspect;
@@ -212,7 +215,7 @@ impl Mutation {
     }
 }
 
-/// `member`, changed.
+/// Returns a copy of `member` with `change` applied.
 fn with(member: &Member, change: impl FnOnce(&mut Member)) -> Member {
     let mut changed = member.clone();
     change(&mut changed);

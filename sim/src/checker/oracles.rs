@@ -1,4 +1,5 @@
-//! [`Oracles`]: the checks that both levels make of what nodes say.
+//! [`Oracles`]: the checks of membership events and records that both levels of the simulator (bare
+//! state machines, and whole nodes) share.
 
 use chinwag_core::membership::{Event, Member};
 
@@ -8,24 +9,27 @@ use super::views::{Views, Word, index};
 use super::{Check, ensure};
 use crate::base::trace::Story;
 
-/// The oracles of a cluster, with the defect that they are to catch and the last lines of its run.
-/// Times are true nanoseconds.
+/// The oracles (invariant checks) of one simulated cluster, with the injected defect, if any, and
+/// the last lines of the run's log. Times are nanoseconds of virtual time.
 pub struct Oracles {
     nodes: usize,
-    /// Whether the level shows them anything. Runs that only measure do not.
+    /// Whether the simulator passes its observations to the oracles. False in runs that only
+    /// measure.
     pub(crate) are_on: bool,
     /// The views that the nodes have of each other.
     pub views: Views,
-    /// The nodes that run, and those that were declared dead.
+    /// The real state of each node, and the checks of suspicions and deaths against that state.
     pub deaths: Deaths,
     pub(crate) mutation: Mutation,
     pub(crate) story: Story,
-    /// No fault is left and all agree: nobody who is well may be doubted from now on.
+    /// Whether all faults have ended and all views agree. While this is true, a healthy node may
+    /// emit no event about another healthy node except `Updated`.
     pub(crate) rests: bool,
 }
 
 impl Oracles {
-    /// Oracles of a cluster in which nothing has started.
+    /// Creates the oracles for `nodes` nodes, none of which has started. The log keeps its last
+    /// `lines` lines.
     pub(crate) fn new(nodes: usize, are_on: bool, mutant: Option<Mutant>, lines: usize) -> Self {
         Self {
             nodes,
@@ -38,12 +42,12 @@ impl Oracles {
         }
     }
 
-    /// Adds a line to the story, if one is kept.
+    /// Adds a line with the time `now` to the run's log, if a log is kept.
     pub(crate) fn note(&mut self, now: u64, line: impl FnOnce() -> String) {
         self.story.record(|| format!("{:>12.6} {}", seconds(now), line()));
     }
 
-    /// The node's own process has started.
+    /// Records that the node's own process (not an impostor) has started, with an empty view.
     pub(crate) fn started(&mut self, node: u32) {
         if self.are_on {
             self.views.started(node);
@@ -51,7 +55,8 @@ impl Oracles {
         self.deaths.is(node, Truth::Up);
     }
 
-    /// Checks what `node` says of itself at the end of a step in which its view has changed.
+    /// Checks `own`, the member record that `node` has of itself. Call it at the end of each step
+    /// in which the node's view has changed.
     pub(crate) fn own(&mut self, now: u64, node: u32, mut own: Member, word: Word) -> Check {
         self.mutation.local(node, now, &mut own);
         self.deaths.epoch(node, own.epoch.get());
@@ -59,21 +64,25 @@ impl Oracles {
         self.views.local(node, &own, word.has_left)
     }
 
-    /// Notes what a process says of itself that runs on `host` in the place of the node's own. No
-    /// oracle follows what it believes. Others may hear a second node of an id, but are never to
-    /// believe that a node of another cluster is a member.
+    /// Records the member record `own` of an impostor: a process that runs on `host` instead of
+    /// that host's node. No oracle checks the impostor's view.
+    ///
+    /// If the impostor has another node's id, peers may report its record from now on. They must
+    /// never report a node of another cluster as a member.
     pub(crate) fn impostor(&mut self, host: u32, own: &Member) {
         if let Some(of) = self.views.index(own.id).filter(|&of| of != host) {
             self.views.twin(of, own);
         }
     }
 
-    /// Returns the node that `event` is about, by its index, if it is about one of this cluster.
+    /// Returns the index and the record of the member that `event` is about, or `None` if the event
+    /// is about no node of this cluster.
     pub(crate) fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
         event.member().and_then(|member| Some((index(member.id, self.nodes)?, member)))
     }
 
-    /// Checks an event that `node` emits. `are_well`: both it and the subject of the event are.
+    /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
+    /// are healthy.
     pub(crate) fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
         self.views.event(node, event)?;
         let subject = self.subject(event).filter(|_| !self.views.is_users_eviction(event));

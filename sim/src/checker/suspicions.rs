@@ -1,4 +1,5 @@
-//! No death without its suspicion (`docs/protocol.md` §4.5).
+//! The oracle that requires a suspicion of the minimum length before each death (`docs/protocol.md`
+//! §4.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,8 @@ use chinwag_core::time::Instant;
 
 use super::{Check, ensure};
 
-/// Since when each node suspects whom, by its own clock.
+/// The oracle for the length of suspicions. It holds the start of each open suspicion, by the
+/// suspecting node's clock.
 #[derive(Debug)]
 pub struct Suspicions {
     least: std::time::Duration,
@@ -15,12 +17,13 @@ pub struct Suspicions {
     /// Whether nodes may go into quarantine (§4.16.4).
     may_quarantine: bool,
     since: BTreeMap<(u32, u64), (u64, Instant)>,
-    /// Nodes in quarantine: they believe what others say (§4.16.3).
+    /// The nodes in quarantine. They accept reported deaths without a suspicion (§4.16.3).
     quarantined: BTreeSet<u32>,
 }
 
 impl Suspicions {
-    /// Nobody is suspected yet. With `forges`, bytes are forged, and deaths with them.
+    /// Creates the oracle with no open suspicions. With `forges`, payloads can be forged, so a
+    /// death needs no suspicion.
     pub fn new(config: &Config, forges: bool) -> Self {
         Self {
             least: config.suspicion_min(),
@@ -31,14 +34,15 @@ impl Suspicions {
         }
     }
 
-    /// `observer` emits an event when its own clock reads `now`.
+    /// Checks an event that `observer` emits when its own clock reads `now`.
     ///
     /// # Errors
-    /// `suspicion_time`; `self_is_alive` if it goes into quarantine although that is off.
+    /// `suspicion_time` if a member is declared dead before the minimum suspicion time;
+    /// `self_is_alive` if `observer` enters quarantine although quarantine is off.
     pub fn event(&mut self, observer: u32, now: Instant, event: &Event) -> Check {
         let of = |member: &Member| (observer, member.id.get());
         match event {
-            // A suspicion that is learnt together with its member counts from there, too.
+            // If a member is already suspect when it joins the view, its suspicion starts then.
             Event::Suspected(member) | Event::Joined(member) if member.state == State::Suspect => {
                 self.since.insert(of(member), (member.epoch.get(), now));
             }
@@ -47,9 +51,11 @@ impl Suspicions {
             }
             Event::Died(member) => {
                 let since = self.since.remove(&of(member));
-                // `docs/protocol.md` §4.14: its next run, or its host, says so.
+                // `docs/protocol.md` §4.14: no suspicion is needed if the member's next run has
+                // replaced it, or its host refuses connections.
                 let cause = member.death.as_ref().map(|death| death.cause);
-                // §4.16: or it says so itself, or the observer is in quarantine.
+                // §4.16: none is needed either if the member announces its own quarantine, or the
+                // observer is in quarantine.
                 let is_own_word = member.death.as_ref().is_some_and(|death| {
                     death.cause.is_quarantine() && death.observers == [member.id]
                 });
@@ -87,7 +93,7 @@ impl Suspicions {
         Ok(())
     }
 
-    /// `node` starts anew and suspects nobody.
+    /// Records that `node` has started a new process, and clears its suspicions and its quarantine.
     pub fn started(&mut self, node: u32) {
         self.since.retain(|&(observer, _), _| observer != node);
         self.quarantined.remove(&node);

@@ -1,12 +1,13 @@
-//! What a run counts, at either level.
+//! The counters of a simulated run, at the protocol level or the node level.
 
 use chinwag_core::membership::Event;
 
-/// What a run has come to so far.
+/// Counts of the inputs, traffic and events of a simulated run so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Inputs that a machine has handled: datagrams, stream payloads and their failures, timers,
-    /// seeds. Not what was lost, what came to a process that was gone, or what the plan did.
+    /// The number of inputs that state machines have handled: datagrams, stream payloads and their
+    /// failures, timers and seeds. It excludes lost payloads, payloads for a dead process, and the
+    /// steps of the fault plan.
     pub events: u64,
     /// The number of datagrams sent.
     pub datagrams: u64,
@@ -16,18 +17,18 @@ pub struct Tally {
     pub streams: u64,
     /// The total length of the stream payloads sent, in bytes.
     pub stream_bytes: u64,
-    /// Events emitted to users, by kind: joined, suspected, recovered, died, left, updated,
-    /// conflict, isolated.
+    /// The number of events emitted to users, by kind: joined, suspected, recovered, died, left,
+    /// updated, conflict, isolated.
     pub emitted: [u64; 8],
-    /// The number of broadcasts given out.
+    /// The number of broadcasts delivered to users.
     pub broadcasts: u64,
 }
 
-/// The names of [`Tally::emitted`].
+/// The names of the event kinds in [`Tally::emitted`], in the same order.
 pub const EVENT_NAMES: [&str; 8] =
     ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
 
-/// Which of [`EVENT_NAMES`] an event counts as, if any.
+/// Returns the index of the event's kind in [`EVENT_NAMES`], or `None` if it has no entry there.
 pub(crate) fn event_index(event: &Event) -> Option<usize> {
     Some(match event {
         Event::Joined(_) => 0,

@@ -1,5 +1,5 @@
-//! What each node believes of each other, against what is true: lives, their order, and the fold of
-//! events.
+//! Oracles for membership views. They rebuild each node's view from its events, and compare it with
+//! the node's snapshot and with each member's own records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,71 +9,78 @@ use chinwag_core::membership::{Cause, Event, Member, Metadata, State};
 
 use super::{Check, ensure};
 
-/// A claim's place in the order of claims: epoch, incarnation, state (`docs/protocol.md` §4.2).
+/// The key by which claims about a member are ordered: epoch, incarnation, state
+/// (`docs/protocol.md` §4.2).
 pub type Rank = (u64, u32, State);
 
-/// What a machine says of itself beside its record.
+/// The parts of a node's own state that decide whether it may raise its incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Word {
-    /// It has said goodbye.
+    /// Whether the node has announced that it leaves the cluster.
     pub has_left: bool,
     /// The number of refutations that the node has made.
     pub refutations: u64,
-    /// How often it has changed its metadata. Two changes in one step may cancel out.
+    /// The number of changes to the node's metadata. Comparing the metadata is not enough, because
+    /// two changes in one step may cancel out.
     pub metadata_changes: u64,
 }
 
 impl Word {
-    /// What a machine with these counters says.
+    /// Creates the value from a state machine's `has_left` flag and its counters.
     pub const fn new(has_left: bool, stats: &chinwag_core::membership::Stats) -> Self {
         Self { has_left, refutations: stats.refutations, metadata_changes: stats.metadata_changes }
     }
 }
 
-/// The rank of what stands in `member`.
+/// Returns the epoch, incarnation and state of `member`, by which claims are ordered.
 pub fn rank(member: &Member) -> Rank {
     (member.epoch.get(), member.incarnation.get(), member.state)
 }
 
-/// The id of the node with this index.
+/// Returns the id of the node with index `node`. Indices start at 0, and ids at 1.
 pub const fn id(node: u32) -> NodeId {
     NodeId::new(node as u64 + 1)
 }
 
-/// The index of the node with this id, if it is one of `nodes`.
+/// Returns the index of the node with this id, or `None` if a cluster of `nodes` nodes has no such
+/// id.
 pub fn index(id: NodeId, nodes: usize) -> Option<u32> {
     let at = id.get().checked_sub(1).filter(|&at| at < nodes as u64)?;
     u32::try_from(at).ok()
 }
 
-/// Every node's view of every other, folded from its events, and every life that a node has really
-/// begun.
+/// The oracle for membership views. It holds each node's view of every other node, rebuilt from
+/// events, and every life (epoch and incarnation) that each node has really begun.
 #[derive(Debug)]
 pub struct Views {
     nodes: usize,
     seen: Vec<Option<Rank>>,
     live: Vec<usize>,
-    /// Per node, the highest incarnation of each epoch that it has begun.
+    /// For each node, the highest incarnation that it has reached in each of its epochs.
     issued: Vec<BTreeMap<u64, u32>>,
     own: Vec<Option<Rank>>,
-    /// What each node last said of its present run, and how often it had refuted by then.
+    /// For each node, the last record that its current process reported of itself, with its
+    /// counters at that time.
     word: Vec<Option<(Member, Word)>>,
-    /// Per node, the address and metadata that it has had, and in which epoch.
+    /// For each node, every combination of epoch, address and metadata that it has had.
     details: Vec<Vec<(u64, SocketAddr, Metadata)>>,
-    /// Payloads broadcast by anybody, and those that each run has been given.
+    /// The payloads that any node has broadcast. `given` holds those delivered to each node's
+    /// current process.
     broadcasts: BTreeSet<Vec<u8>>,
     given: Vec<BTreeSet<Vec<u8>>>,
-    /// Runs of second nodes of an id that has another one: the node, and their epoch.
+    /// The runs of twins (second processes that use another node's id), each as the index of the
+    /// copied node and the twin's epoch.
     twins: BTreeSet<(u32, u64)>,
-    /// Whether bytes are forged: then nobody's word is bound to have been given.
+    /// Whether faults can forge payloads. If so, a node may report claims that no member has made.
     forges: bool,
-    /// Whether code of users runs, which may broadcast and evict without the simulator knowing.
+    /// Whether user code runs on the nodes. It may broadcast and evict members without the
+    /// simulator's knowledge.
     has_users: bool,
 }
 
 impl Views {
-    /// `nodes` nodes that know nobody. With `forges`, lives need not have been begun by their
-    /// owner.
+    /// Creates the oracle for `nodes` nodes with empty views. With `forges`, payloads can be
+    /// forged, so nodes may report records that the member never had.
     pub fn new(nodes: usize, forges: bool) -> Self {
         Self {
             nodes,
@@ -91,38 +98,40 @@ impl Views {
         }
     }
 
-    /// Code of users runs on the nodes. Its broadcasts and evictions are taken as meant.
+    /// Declares that user code runs on the nodes, so the oracle accepts broadcasts and evictions
+    /// that the simulator did not start.
     pub(crate) fn allow_users(&mut self) {
         self.has_users = true;
     }
 
-    /// Whether `event` reports an eviction that a user may have asked for.
+    /// Returns whether `event` reports an eviction that user code may have requested.
     pub(crate) fn is_users_eviction(&self, event: &Event) -> bool {
         let death = event.member().and_then(|member| member.death.as_ref());
         self.has_users && death.is_some_and(|death| death.cause == Cause::Evicted)
     }
 
-    /// Whether bytes are forged from now on: a story may ask for that while it runs.
+    /// Sets whether payloads can be forged from now on. A test may change this while it runs.
     pub fn set_forges(&mut self, forges: bool) {
         self.forges = forges;
     }
 
-    /// Whether bytes are forged, so that nobody's word counts.
+    /// Returns whether payloads can be forged, so that reported claims need not be true.
     pub(crate) const fn forges(&self) -> bool {
         self.forges
     }
 
-    /// What `observer` believes of `subject`, by its events.
+    /// Returns the epoch, incarnation and state of `subject` in the last event that `observer`
+    /// emitted about it, or `None` if there was none.
     pub fn of(&self, observer: u32, subject: u32) -> Option<Rank> {
         self.seen[observer as usize * self.nodes + subject as usize]
     }
 
-    /// Other members in the view of `observer`, by its events.
+    /// Returns the number of other live members in the view of `observer`, according to its events.
     pub fn live_count(&self, observer: u32) -> usize {
         self.live[observer as usize]
     }
 
-    /// `node` runs anew and knows nobody.
+    /// Records that `node` has started a new process, and clears its view.
     pub fn started(&mut self, node: u32) {
         let row = node as usize * self.nodes;
         self.seen[row..row + self.nodes].fill(None);
@@ -132,13 +141,13 @@ impl Views {
         self.given[node as usize].clear();
     }
 
-    /// What `node` says of itself has changed.
+    /// Checks and stores `local`, the new member record that `node` has of itself.
     ///
     /// # Errors
-    /// `self_is_alive`.
+    /// `self_is_alive` if the record has the wrong state, or ranks below the previous one.
     pub fn local(&mut self, node: u32, local: &Member, has_left: bool) -> Check {
         let now = rank(local);
-        // §4.16: in quarantine it is dead, and says why.
+        // §4.16: a quarantined node's own record is dead, with a cause that marks the quarantine.
         let is_out = local.death.as_ref().is_some_and(|death| death.cause.is_quarantine());
         let expected = match (has_left, is_out) {
             (true, _) => State::Left,
@@ -157,10 +166,12 @@ impl Views {
         Ok(())
     }
 
-    /// What `node` says of itself at the end of a step in which its view has changed.
+    /// Checks that `node` changes its epoch or incarnation only for a reason: a refutation, a new
+    /// address or metadata, or the start or end of a quarantine. Call it with the node's own record
+    /// after each step in which its view has changed.
     ///
     /// # Errors
-    /// `own_life`.
+    /// `own_life` if the change has no reason, or comes after the node has left.
     pub fn life(&mut self, node: u32, local: &Member, word: Word) -> Check {
         let at = node as usize;
         self.says(node, local);
@@ -168,7 +179,7 @@ impl Views {
             return Ok(());
         };
         let is_same = before.epoch == local.epoch && before.incarnation == local.incarnation;
-        // §4.16: only a node in quarantine holds itself dead.
+        // §4.16: a node's own record is dead only during quarantine.
         let is_out = |own: &Member| own.state == State::Dead;
         let has_cause = word.refutations > then.refutations
             || word.metadata_changes > then.metadata_changes
@@ -180,7 +191,8 @@ impl Views {
         })
     }
 
-    /// A second live node has the id of `node`, and says this of itself: others may hear it.
+    /// Records `own`, the member record of a twin: a second live process with the id of `node`.
+    /// Other nodes may report this record from now on.
     pub fn twin(&mut self, node: u32, own: &Member) {
         let epoch = own.epoch.get();
         let highest = self.issued[node as usize].entry(epoch).or_insert(0);
@@ -189,7 +201,7 @@ impl Views {
         self.says(node, own);
     }
 
-    /// `node` has this address and this metadata.
+    /// Adds the epoch, address and metadata of `own` to those that `node` is known to have had.
     fn says(&mut self, node: u32, own: &Member) {
         let (details, epoch) = (&mut self.details[node as usize], own.epoch.get());
         let is_known = details.iter().any(|(of, addr, metadata)| {
@@ -200,7 +212,7 @@ impl Views {
         }
     }
 
-    /// Somebody broadcast this payload.
+    /// Records that some node has broadcast `payload`, so that other nodes may deliver it.
     pub fn broadcast(&mut self, payload: &[u8]) {
         self.broadcasts.insert(payload.to_vec());
     }
@@ -218,7 +230,8 @@ impl Views {
             | Event::Updated(member)
             | Event::Died(member)
             | Event::Left(member) => member,
-            // Users may send the same payload twice.
+            // User code may broadcast one payload twice, so compare sender, number and timestamp
+            // instead.
             Event::Broadcast { from, number, stamp, .. } if self.has_users => {
                 let name = format!("broadcast {number} of {from} at {stamp}");
                 let is_new = self.given[observer as usize].insert(name.clone().into_bytes());
@@ -246,7 +259,8 @@ impl Views {
         ensure(observer != subject, "event_order", || {
             format!("node {observer} emits an event about itself: {event:?}")
         })?;
-        // Of two live nodes with one id, the one that was there first holds, whatever their epochs.
+        // Of two live nodes with one id, the earlier member keeps its place, whatever their epochs.
+        // So ranks are not compared between a twin's run and another run.
         let is_twin = |rank: Rank| self.twins.contains(&(subject, rank.0));
         let of_both = |before: &Rank| before.0 != now.0 && (is_twin(*before) || is_twin(now));
         if let Some(before) = before.filter(|before| !of_both(before)) {
@@ -264,7 +278,7 @@ impl Views {
             "no_forged_incarnation",
             || format!("{}; it has begun {begun:?} of that epoch", describe()),
         )?;
-        // A tombstone has no details to speak of.
+        // Address and metadata are not checked for a member that is dead or has left.
         let is_owners = !now.2.is_live()
             || self.details[subject as usize].iter().any(|(epoch, addr, metadata)| {
                 *epoch == now.0 && *addr == member.addr && *metadata == member.metadata
@@ -280,10 +294,12 @@ impl Views {
         Ok(())
     }
 
-    /// What `get` answers `observer` about one that an event was about.
+    /// Checks `got`, the result of `Membership::get` for `subject` on `observer`, against the
+    /// events that `observer` has emitted.
     ///
     /// # Errors
-    /// `events_fold`, `incarnation_lattice`.
+    /// `events_fold` if the two disagree about a live member; `incarnation_lattice` if a tombstone
+    /// ranks below the last event.
     pub fn got(&self, observer: u32, subject: u32, got: Option<&Member>) -> Check {
         let (seen, got) = (self.of(observer, subject), got.map(rank));
         let describe =
@@ -299,10 +315,11 @@ impl Views {
         }
     }
 
-    /// The whole view of `observer`, against its events.
+    /// Checks that `members` and `live_count`, the snapshot of `observer`, match the live members
+    /// according to its events.
     ///
     /// # Errors
-    /// `events_fold`.
+    /// `events_fold` if they differ.
     pub fn snapshot(&self, observer: u32, members: &[Member], live_count: usize) -> Check {
         let known =
             members.iter().filter_map(|member| Some((self.index(member.id)?, rank(member))));
@@ -318,7 +335,7 @@ impl Views {
         })
     }
 
-    /// The node with this id.
+    /// Returns the index of the node with this id, or `None` if the cluster has no such node.
     pub fn index(&self, id: NodeId) -> Option<u32> {
         index(id, self.nodes)
     }
@@ -332,7 +349,8 @@ impl Views {
     }
 }
 
-/// §4.13: what may follow what.
+/// Returns whether `event` may follow the member's previous rank `before` (§4.13). `now` is the
+/// rank in the event.
 fn is_in_order(before: Option<Rank>, event: &Event, now: Rank) -> bool {
     let live = before.filter(|before| before.2.is_live());
     let same_run = live.filter(|live| live.0 == now.0);
