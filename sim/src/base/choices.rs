@@ -1,10 +1,10 @@
-//! Where chance comes from: every choice of a run goes through [`Choices`], keyed, with **0 meaning
-//! benign**.
+//! The source of all randomness in a simulated run. Every random choice goes through [`Choices`],
+//! and **the answer 0 always means that nothing goes wrong**.
 //!
-//! A choice is asked for by [`Key`]: its purpose ([`Site`]), for whom, and a running number. Its
-//! answer depends on nothing else, so taking one fault out of a run leaves all others where they
-//! were. Sites belong to separate [`Domain`]s, so that drawing the workload anew does not draw the
-//! network anew.
+//! A [`Key`] identifies a choice by its purpose ([`Site`]), the nodes involved, and a sequence
+//! number. The answer depends on nothing else, so removing one fault from a run leaves all other
+//! choices unchanged. Each site belongs to a [`Domain`] with its own seed, so reseeding the
+//! workload does not change the network's choices.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,13 +15,14 @@ use chinwag_core::rng::mix;
 /// The part of the simulation that makes a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Domain {
-    /// What users and operators do: the plan of faults, leaves, metadata.
+    /// The actions of users and operators: the fault plan, leaves, metadata changes.
     Workload,
-    /// What the network does to one payload.
+    /// The network's treatment of each payload.
     Network,
-    /// What one node does by chance: its seed, when it wakes.
+    /// Random events on one host: wake-ups, power cuts and disk damage.
     Node,
-    /// Which of the tasks that were woken runs next, and how much a read or a write takes.
+    /// The order in which woken tasks run, and the number of bytes that a read or a write
+    /// transfers.
     Executor,
 }
 
@@ -31,49 +32,49 @@ const DOMAINS: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Site {
-    /// Whether a fault family is in the plan, and how much of it.
+    /// Whether the plan contains a fault family, and how many faults of that family.
     Family,
-    /// A number of one fault of the plan.
+    /// One parameter of a fault in the plan, such as its node or its start time.
     Plan,
-    /// A payload is lost by itself.
+    /// Whether a payload is lost, independently of other payloads.
     Loss,
-    /// A link enters a burst of losses.
+    /// Whether a link enters a burst of losses.
     BurstEnter,
-    /// A link leaves it again.
+    /// Whether a link leaves a burst of losses.
     BurstLeave,
-    /// A payload is lost in a burst.
+    /// Whether a payload is lost during a burst.
     BurstLoss,
-    /// How much longer than the least a payload takes, in 256ths of the jitter.
+    /// The extra latency of a payload, in 256ths of the link's jitter.
     Jitter,
-    /// A datagram comes twice.
+    /// Whether a datagram arrives twice, and the copy's delay in milliseconds.
     Duplicate,
-    /// A datagram is overtaken.
+    /// Whether a datagram is delayed so that later ones overtake it, and by how many milliseconds.
     Reorder,
-    /// A bit flips: which.
+    /// Whether a bit of a datagram is flipped, and which bit.
     Corrupt,
-    /// The end is cut off: where.
+    /// Whether a datagram is truncated, and by how many bytes.
     Truncate,
-    /// A segment of a stream is sent again: how often.
+    /// The number of times that a stream segment is retransmitted.
     Retransmit,
-    /// A node wakes up early, for nothing.
+    /// Whether a node's timer fires before its deadline.
     EarlyWake,
-    /// A node that wakes from a pause reads before it looks at its timers.
+    /// Whether a node that resumes from a pause reads its input before it handles its timers.
     ReadFirst,
-    /// A stream falls silent.
+    /// Whether a stream becomes half-open: its data vanishes without an error.
     HalfOpen,
-    /// A stream is reset.
+    /// Whether a stream is reset.
     Reset,
-    /// A task runs before others that were woken earlier: how many.
+    /// The number of earlier woken tasks that the next task to run overtakes.
     Schedule,
-    /// A read or a write takes less than it could: by how many bytes.
+    /// The number of bytes by which a read or a write is shorter than it could be.
     Split,
-    /// A host dies with its process, and notifies nobody.
+    /// Whether a crash is a power cut, after which the host sends no resets to its peers.
     PowerCut,
     /// The next action of a user.
     Call,
-    /// What happens next, where there is no common time: the exhaustive search.
+    /// The next step of the exhaustive search, which orders events without a common clock.
     Order,
-    /// What a power cut does to a file, or how much a full disk still takes.
+    /// The damage that a power cut does to a file, or the bytes that a full disk still accepts.
     Disk,
 }
 
@@ -104,7 +105,7 @@ impl Site {
         Self::Disk,
     ];
 
-    /// The domain it belongs to.
+    /// Returns the domain that this site belongs to.
     pub const fn domain(self) -> Domain {
         match self {
             Self::Family | Self::Plan | Self::Call => Domain::Workload,
@@ -115,66 +116,71 @@ impl Site {
     }
 }
 
-/// One choice of a run.
+/// The identity of one random choice within a simulated run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The purpose of the choice.
     pub site: Site,
-    /// For whom: the sending node, the node, the fault.
+    /// The number of the choice's subject: the sending node, the affected node, or the fault
+    /// family.
     pub who: u32,
-    /// And towards whom; 0 where there is nobody.
+    /// The index of the receiving node, or 0 if the choice involves none.
     pub whom: u32,
-    /// How often this has been asked before for the same three.
+    /// The sequence number among the choices with the same `site`, `who` and `whom`.
     pub nth: u32,
 }
 
-/// How likely an answer other than 0 is, and how large it may be.
+/// The distribution of a random choice: the probability of an answer other than 0, and the largest
+/// answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Odds {
-    /// Chance of an answer other than 0, in millionths.
+    /// The probability of an answer other than 0, in millionths.
     pub per_million: u32,
     /// The greatest answer; answers other than 0 are uniform in `1..=most`.
     pub most: u32,
 }
 
 impl Odds {
-    /// 1 with this chance in millionths, else 0.
+    /// Returns odds whose answer is 1 with a probability of `per_million` millionths, and
+    /// otherwise 0.
     pub const fn chance(per_million: u32) -> Self {
         Self { per_million, most: 1 }
     }
 
-    /// Uniform in `0..=most`, to a millionth.
+    /// Returns odds whose answer is uniform in `0..=most`, with a precision of one millionth.
     pub fn up_to(most: u32) -> Self {
         let nonzero = u64::from(most) * 1_000_000 / (u64::from(most) + 1);
         Self { per_million: u32::try_from(nonzero).unwrap_or(1_000_000), most }
     }
 }
 
-/// A source of choices. 0 is always the benign answer: no fault, no delay, nothing out of order.
+/// A source of random choices. The answer 0 always means no fault, no delay and no reordering.
 pub trait Choices: Send {
-    /// Answers `key`, in `0..=odds.most`.
+    /// Returns the answer to the choice `key`, in `0..=odds.most`.
     fn choose(&mut self, key: Key, odds: Odds) -> u32;
 
-    /// What was chosen other than 0, if this source writes it down.
+    /// Takes the answers other than 0 that were given so far. Returns `None` if this source does
+    /// not record them.
     fn take_tape(&mut self) -> Option<Tape> {
         None
     }
 }
 
-/// Choices that follow from a seed: a hash of seed and key, with no state at all.
+/// A source of choices that computes each answer as a hash of the seed and the key, so the order of
+/// the questions does not matter.
 #[derive(Clone, Debug)]
 pub struct Seeded {
     seeds: [u64; DOMAINS],
 }
 
 impl Seeded {
-    /// All domains from one seed.
+    /// Creates a source that derives the seeds of all domains from `seed`.
     pub fn new(seed: u64) -> Self {
         let of = |domain: u64| mix(mix(seed).wrapping_add(mix(domain + 1)));
         Self { seeds: [of(0), of(1), of(2), of(3)] }
     }
 
-    /// One domain from another seed, the others as before.
+    /// Derives the seed of `domain` from `seed` instead, and leaves the other domains unchanged.
     #[must_use]
     pub fn with_domain(mut self, domain: Domain, seed: u64) -> Self {
         self.seeds[domain as usize] = Self::new(seed).seeds[domain as usize];
@@ -198,8 +204,8 @@ impl Choices for Seeded {
     }
 }
 
-/// Choices read from bytes, in the order they are asked for: a fuzzer's input. Past its end all is
-/// calm.
+/// A source of choices that reads its answers in order from a fuzzer's input. After the end of the
+/// input, every answer is 0 (no fault).
 #[derive(Clone, Debug, Default)]
 pub struct Bytes {
     bytes: Vec<u8>,
@@ -207,7 +213,7 @@ pub struct Bytes {
 }
 
 impl Bytes {
-    /// Choices out of these bytes.
+    /// Creates a source that reads its answers from `bytes`.
     pub fn new(bytes: &[u8]) -> Self {
         Self { bytes: bytes.to_vec(), at: 0 }
     }
@@ -220,8 +226,8 @@ impl Bytes {
 }
 
 impl Choices for Bytes {
-    /// One byte: 0 is 0. Another is the answer itself where answers are small, and else picks where
-    /// in a row of 255 a second byte refines.
+    /// Reads the answer from the next byte; a zero byte gives 0. If `odds.most` exceeds 255, any
+    /// other byte selects one of 255 subranges, and a second byte selects within that subrange.
     fn choose(&mut self, _: Key, odds: Odds) -> u32 {
         if odds.per_million == 0 || odds.most == 0 {
             return 0;
@@ -237,7 +243,8 @@ impl Choices for Bytes {
     }
 }
 
-/// The choices of a run that were not benign: its faults. Replayed, everything else is calm.
+/// A recording of a run's random choices whose answer was not 0. As a source of choices, it replays
+/// those answers, and answers 0 (no fault) to all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tape {
     chosen: BTreeMap<Key, u32>,
@@ -249,17 +256,17 @@ impl Tape {
         self.chosen.len()
     }
 
-    /// Whether nothing was chosen: a calm run.
+    /// Returns whether no choice is recorded, so that a replay has no faults.
     pub fn is_empty(&self) -> bool {
         self.chosen.is_empty()
     }
 
-    /// Keeps the choices for which `is_kept`.
+    /// Keeps only the choices for which `is_kept` returns true.
     pub fn retain(&mut self, mut is_kept: impl FnMut(&Key) -> bool) {
         self.chosen.retain(|key, _| is_kept(key));
     }
 
-    /// One choice a line: site, who, whom, nth, answer.
+    /// Returns the tape as text, with one choice per line: site, who, whom, nth, answer.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         for (key, value) in &self.chosen {
@@ -276,11 +283,11 @@ impl Choices for Tape {
     }
 }
 
-/// A text that is not a tape: the number of its first bad line, from 1.
+/// The error for text that cannot be parsed as a tape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} of the tape is not `site who whom nth answer`")]
 pub struct TapeError {
-    /// The number of the invalid line.
+    /// The number of the first invalid line, counted from 1.
     pub line: usize,
 }
 
@@ -305,7 +312,7 @@ impl FromStr for Tape {
     }
 }
 
-/// Writes down what another source chooses.
+/// A source of choices that forwards to another source, and records its answers on a tape.
 #[derive(Clone, Debug)]
 pub struct Recorder<C> {
     source: C,
@@ -313,7 +320,7 @@ pub struct Recorder<C> {
 }
 
 impl<C: Choices> Recorder<C> {
-    /// Chooses as `source` does.
+    /// Creates a recorder of the answers of `source`, with an empty tape.
     pub fn new(source: C) -> Self {
         Self { source, tape: Tape::default() }
     }

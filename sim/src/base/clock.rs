@@ -1,39 +1,43 @@
-//! One node's own clocks, as a map of true time: offset, drift, steps.
+//! A host's clocks as functions of true time (the simulator's own virtual time), with offset, drift
+//! and steps.
 
 pub use chinwag_core::time::nanos;
 use chinwag_core::time::{Instant, Now, WallTime};
 
-/// True wall time at the start of every run: 2023-11-14.
+/// The true wall time at the start of every simulated run: 2023-11-14.
 pub const WALL_START: WallTime = WallTime::from_nanos(1_700_000_000_000_000_000);
 
-/// A clock that runs wrong. Its monotonic side drifts and never steps; its wall side drifts with
-/// it, is off, and is stepped.
+/// The monotonic clock and the wall clock of one simulated host, which may both be wrong. The
+/// monotonic clock can drift but never steps. The wall clock drifts with it, and can also be offset
+/// and stepped.
 ///
-/// The monotonic side is exact integer arithmetic, so that it can be turned round:
-/// [`HostClock::true_time`] is the first true instant at which the node reads a given instant or
-/// later.
+/// The monotonic clock uses exact integer arithmetic, so it can be inverted:
+/// [`HostClock::true_time`] returns the first true (simulator) time at which it shows a given
+/// instant or later.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostClock {
-    /// True nanoseconds at which the present rate began, and what the node read then.
+    /// The true time at which the current drift rate began, in nanoseconds. `read_then` is the
+    /// monotonic clock's reading at that time.
     since: u64,
     read_then: u64,
-    /// Parts per million that the node is fast.
+    /// The rate at which the clocks run fast, in parts per million. Negative means slow.
     drift_ppm: i64,
-    /// Nanoseconds that the wall clock is ahead of `WALL_START` + what the monotonic side reads.
+    /// The nanoseconds by which the wall clock is ahead of `WALL_START` plus the monotonic reading.
     wall_offset: i64,
-    /// True nanoseconds at which the monotonic side stopped, and whether the wall side did.
+    /// While the host is suspended: the true time at which the monotonic clock stopped, in
+    /// nanoseconds, and whether the wall clock stopped too.
     stopped: Option<(u64, bool)>,
 }
 
 const MILLION: u128 = 1_000_000;
 
 impl HostClock {
-    /// A clock that is right.
+    /// Creates a clock without drift or offset.
     pub const fn right() -> Self {
         Self { since: 0, read_then: 0, drift_ppm: 0, wall_offset: 0, stopped: None }
     }
 
-    /// What the node reads at true nanosecond `at`.
+    /// Returns the readings of both clocks at the true (simulator) time `at`, in nanoseconds.
     pub fn read(&self, at: u64) -> Now {
         let mono = self.mono(at);
         let slept = self.stopped.filter(|(_, wall_stops)| !wall_stops);
@@ -44,7 +48,8 @@ impl HostClock {
         Now { mono: Instant::from_nanos(mono), wall: WallTime::from_nanos(wall) }
     }
 
-    /// The first true nanosecond at which the node reads `local` or later.
+    /// Returns the first true (simulator) time, in nanoseconds, at which the monotonic clock shows
+    /// `local` or later.
     pub fn true_time(&self, local: Instant) -> u64 {
         let Some(ahead) = local.as_nanos().checked_sub(self.read_then) else { return self.since };
         if self.stopped.is_some() {
@@ -57,8 +62,8 @@ impl HostClock {
         u64::try_from(span).unwrap_or(u64::MAX).saturating_add(self.since)
     }
 
-    /// From true nanosecond `at` on, the clock is `ppm` parts per million fast, at most 100,000
-    /// either way.
+    /// Makes the clocks run `ppm` parts per million fast from the true time `at` on, in
+    /// nanoseconds. The rate is clamped to ±100,000.
     pub fn drift(&mut self, at: u64, ppm: i64) {
         if self.stopped.is_none() {
             (self.read_then, self.since) = (self.mono(at), at);
@@ -66,19 +71,19 @@ impl HostClock {
         self.drift_ppm = ppm.clamp(-100_000, 100_000);
     }
 
-    /// The wall clock is set forward, or back, by so many milliseconds.
+    /// Steps the wall clock forward by `millis` milliseconds, or back if `millis` is negative.
     pub fn step(&mut self, millis: i64) {
         self.wall_offset = self.wall_offset.saturating_add(millis.saturating_mul(1_000_000));
     }
 
-    /// The host is suspended at true nanosecond `at`: the monotonic side stands still, and the wall
-    /// side too if `wall_stops`.
+    /// Stops the monotonic clock at the true time `at`, in nanoseconds, as when the host is
+    /// suspended. With `wall_stops`, the wall clock stops too.
     pub fn stop(&mut self, at: u64, wall_stops: bool) {
         (self.read_then, self.since) = (self.mono(at), at);
         self.stopped = Some((at, wall_stops));
     }
 
-    /// It goes on at true nanosecond `at`.
+    /// Resumes the stopped clocks at the true time `at`, in nanoseconds. Does nothing if they run.
     pub fn go_on(&mut self, at: u64) {
         let Some((stopped_at, wall_stops)) = self.stopped.take() else { return };
         self.since = at;
@@ -88,7 +93,7 @@ impl HostClock {
         }
     }
 
-    /// Parts per million that it is fast at present.
+    /// Returns the rate at which the clocks currently run fast, in parts per million.
     pub const fn drift_ppm(&self) -> i64 {
         self.drift_ppm
     }
@@ -101,8 +106,8 @@ impl HostClock {
         if self.stopped.is_some() {
             return self.read_then;
         }
-        // Most clocks are right, and a division of 128 bits would be a good part of what an event
-        // costs.
+        // Most clocks do not drift, and a 128-bit division would be a large part of an event's
+        // cost.
         if self.drift_ppm == 0 {
             return self.read_then.saturating_add(at.saturating_sub(self.since));
         }

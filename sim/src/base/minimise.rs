@@ -1,44 +1,45 @@
-//! Making a failing scenario small: parts are dropped for as long as what is left still fails, then
-//! what is left is made simpler.
+//! Shrinks a failing scenario: drops parts as long as the rest still fails, and then simplifies the
+//! rest.
 //!
-//! Nothing here knows what a scenario is. The protocol level drops faults, nodes, operations and
-//! choices (`Case`); any other kind of scenario that can name its parts is made
-//! small in the same way.
+//! This module is generic over the scenario. The protocol level uses it to drop faults, nodes,
+//! operations and choices (`Case`). Any scenario that can list its parts can be shrunk in the same
+//! way.
 
 use std::ops::Range;
 
-/// A scenario that is made of parts.
+/// A scenario that can be shrunk by dropping or simplifying its parts.
 pub trait Parts: Clone {
-    /// What a run of it comes to.
+    /// The result of running the scenario.
     type Outcome;
 
-    /// The groups of its parts, in the order in which they are dropped.
+    /// The names of the groups of parts, in the order in which shrinking drops them.
     const GROUPS: &'static [&'static str];
 
-    /// How many parts of a group there are.
+    /// Returns the number of parts in the group with index `group`.
     fn count(&self, group: usize) -> usize;
 
-    /// The scenario without these parts of a group; none if it cannot do without them.
+    /// Returns the scenario without the given `parts` of `group`, or `None` if they cannot be
+    /// dropped.
     fn without(&self, group: usize, parts: Range<usize>) -> Option<Self>;
 
-    /// Scenarios that are simpler in another way than by a dropped part, the simplest first:
-    /// shorter, weaker, rounder. Taking one of them again and again must come to an end.
+    /// Returns simpler variants of the scenario, such as shorter, weaker or rounder ones, with the
+    /// simplest first. Repeated simplification must end after finitely many steps.
     fn simpler(&self, outcome: &Self::Outcome) -> Vec<Self>;
 }
 
-/// What is left of a scenario.
+/// The result of shrinking a failing scenario.
 #[derive(Clone, Debug)]
 pub struct Minimised<S, T> {
     /// The smallest failing scenario found.
     pub scenario: S,
     /// The outcome of running that scenario.
     pub outcome: T,
-    /// Runs that it took.
+    /// The number of runs that shrinking took.
     pub runs: usize,
 }
 
-/// Makes `scenario`, which comes to `outcome`, small in at most `runs_max` runs. `fails` runs a
-/// scenario and answers what it comes to if that is still the failure that is looked for.
+/// Shrinks `scenario`, which fails with `outcome`, in at most `runs_max` runs. `fails` must run a
+/// candidate, and return its outcome if it still shows the same failure.
 pub fn minimise<S: Parts>(
     scenario: S,
     outcome: S::Outcome,
@@ -58,8 +59,9 @@ pub fn minimise<S: Parts>(
     }
 }
 
-/// Drops parts of one group: halves first, then smaller stretches, at last each by itself (Zeller's
-/// ddmin, without its complements).
+/// Drops as many parts of `group` as the failure allows, and returns whether it dropped any. It
+/// tries all parts, then halves, and so on down to single parts (Zeller's ddmin, without
+/// complements).
 fn drop_parts<S: Parts>(
     best: &mut Minimised<S, S::Outcome>,
     group: usize,

@@ -1,4 +1,4 @@
-//! What every layer builds on: chance, time, the order of events, traces, and shrinking.
+//! The foundations of the simulator: random choices, clocks, the event queue, traces and shrinking.
 
 pub mod choices;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! The threads on which runs are made. A world never leaves the thread that has made it.
+//! The threads that execute simulated runs. A simulated world stays on the thread that created it.
 
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
@@ -6,8 +6,8 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tracing::subscriber::NoSubscriber;
 
-/// Hands out `items` in their order to `jobs` new threads. Once `work` breaks, no further item is
-/// begun, and those that were begun are finished.
+/// Calls `work` on each of `items`, in order, on `jobs` new threads. Once `work` returns `Break`,
+/// no further item starts, and the items in progress finish.
 pub(crate) fn for_each<I: Iterator + Send>(
     items: I,
     jobs: usize,
@@ -24,20 +24,21 @@ pub(crate) fn for_each<I: Iterator + Send>(
     });
 }
 
-/// Runs `work` on a thread of its own, which has entered no runtime.
+/// Runs `work` on a new thread, outside any async runtime, and returns its result.
 pub(crate) fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(with_subscriber(work)).join())
         .unwrap_or_else(|panic| resume_unwind(panic))
 }
 
-/// Returns `work` for another thread, with the log subscriber of this one.
+/// Wraps `work` so that it uses this thread's `tracing` subscriber when another thread runs it.
 fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
-    // Without one, a story may still install a global subscriber.
+    // If this thread has no subscriber, set none, so that a test can still install a global one.
     let is_set = !subscriber.is::<NoSubscriber>();
     if is_set {
-        // While a process has only one subscriber, `tracing` asks the first thread that reaches a
-        // log line whether it is wanted. A test without a subscriber would silence it for all.
+        // While a process has only one subscriber, `tracing` lets the first thread that reaches a
+        // log statement decide whether it is enabled. A test without a subscriber would disable it
+        // for all threads, so register a second subscriber.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(NoSubscriber::default()));
     }
@@ -47,8 +48,8 @@ fn with_subscriber<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     }
 }
 
-/// Locks, also after a panic elsewhere: a run that panicked is over, and only its remains are
-/// dropped.
+/// Locks `mutex`, and ignores poisoning. A run that has panicked is over, and its state is only
+/// locked to be dropped.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,5 @@
-//! How far a search over seeds has come: a bar on a terminal, with the feature `cli`; elsewhere a
-//! line now and then.
+//! The progress display of a search over seeds: a bar on a terminal with the feature `cli`, and
+//! otherwise an occasional line.
 
 #[cfg(feature = "cli")]
 use std::io::IsTerminal as _;
@@ -7,11 +7,12 @@ use std::io::IsTerminal as _;
 #[cfg(feature = "cli")]
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Without a bar, a line is printed when this many more seeds are done, or a tenth of all if that
-/// is more. A search of fewer seeds prints nothing before its end.
+/// The least number of seeds between two progress lines when there is no bar. The interval is a
+/// tenth of all seeds if that is more. A search of fewer seeds prints no progress.
 const LINE_EVERY: u64 = 500;
 
-/// Progress on standard error, so that standard output holds only what a command prints.
+/// A display of a search's progress. It writes to standard error, so that standard output holds
+/// only the command's result.
 #[derive(Debug)]
 pub struct Progress {
     #[cfg(feature = "cli")]
@@ -20,7 +21,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns the progress of a search over this many seeds.
+    /// Creates the display for a search over `seeds` seeds.
     pub fn new(seeds: u64) -> Self {
         Self {
             #[cfg(feature = "cli")]
@@ -29,7 +30,7 @@ impl Progress {
         }
     }
 
-    /// Shows that this many of them are done.
+    /// Shows that `done` seeds have finished in total.
     pub fn done(&self, done: u64) {
         #[cfg(feature = "cli")]
         if let Some(bar) = &self.bar {
@@ -48,7 +49,7 @@ impl Progress {
         done.is_multiple_of(self.every)
     }
 
-    /// Shows that the search is over.
+    /// Removes the progress bar, if there is one, at the end of the search.
     pub fn end(&self) {
         #[cfg(feature = "cli")]
         if let Some(bar) = &self.bar {

@@ -1,8 +1,8 @@
-//! What happens next: events by time, and among equals by the order in which they were put in.
+//! The simulator's event queue. Events are ordered by time, and then by order of insertion.
 //!
-//! Two structures share one order. [`Queue`] holds what is under way; on a quiet network that is
-//! next to nothing. `Timers` hold one instant a node, which moves with nearly every input: in the
-//! queue each move would leave a stale entry behind, to be taken out later for nothing.
+//! Two structures share this order. [`Queue`] holds the events in flight, which are few on a quiet
+//! network. `Timers` holds one deadline per node. A deadline moves with nearly every input, and in
+//! the queue each move would leave a stale entry to remove later.
 
 #[cfg(feature = "lab")]
 mod timers;
@@ -13,7 +13,7 @@ use std::collections::BinaryHeap;
 #[cfg(feature = "lab")]
 pub use timers::Timers;
 
-/// A queue of events at instants of true time, in nanoseconds.
+/// A priority queue of events, ordered by their virtual time in nanoseconds.
 #[derive(Debug)]
 pub struct Queue<T> {
     heap: BinaryHeap<Reverse<(u64, u64, u32)>>,
@@ -29,13 +29,14 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// A place in the order, after all that were given before.
+    /// Returns a new sequence number, greater than all earlier ones. It orders events of the same
+    /// time.
     pub fn next_order(&mut self) -> u64 {
         self.count += 1;
         self.count
     }
 
-    /// Puts an event in.
+    /// Schedules `event` for the time `at`.
     pub fn push(&mut self, at: u64, event: T) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
@@ -46,12 +47,12 @@ impl<T> Queue<T> {
         self.heap.push(Reverse((at, order, slot)));
     }
 
-    /// When the next event is, and its place in the order.
+    /// Returns the time and the sequence number of the next event, without removing it.
     pub fn next(&self) -> Option<(u64, u64)> {
         self.heap.peek().map(|&Reverse((at, order, _))| (at, order))
     }
 
-    /// Takes the next event out, if it is not after `until`.
+    /// Removes and returns the next event with its time, unless it is later than `until`.
     pub fn pop(&mut self, until: u64) -> Option<(u64, T)> {
         let &Reverse((at, _, slot)) = self.heap.peek().filter(|next| next.0.0 <= until)?;
         self.heap.pop();

@@ -1,13 +1,13 @@
-//! Whether a seed is a run: two runs of one seed are compared, event by event.
+//! The determinism check: a seed is run twice, and the two traces are compared event by event.
 
 use std::ops::Range;
 
 use crate::base::trace::record::Record;
 
-/// One seed in so many is run twice, unless all are.
+/// The interval between the seeds that are run twice by default, to check determinism.
 const TWICE_EVERY: u64 = 16;
 
-/// What an author looks for when two runs of one seed differ.
+/// The advice that is printed when two runs of one seed differ. It lists the usual causes.
 pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. Look for: \
     the order of a HashMap or HashSet (take a BTreeMap, or a hasher with a fixed seed); \
     `tokio::select!` without `biased;`; \
@@ -19,10 +19,10 @@ pub(crate) const CAUSES: &str = "Something outside of the seed changes the run. 
     threads; timers and sockets of another runtime; addresses in memory; \
     a static or an Arc that keeps state from one run to the next.";
 
-/// The choice of seeds that are run twice.
+/// The selection of seeds that are run twice to check determinism.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Twice {
-    /// One seed in 16, the first of a range among them.
+    /// Every 16th seed, starting with the first of the range.
     #[default]
     Some,
     /// Every seed.
@@ -30,7 +30,7 @@ pub enum Twice {
 }
 
 impl Twice {
-    /// Whether the seed that is `number` places after the first one is run twice.
+    /// Returns whether the seed at offset `number` from the first seed is run twice.
     pub(crate) const fn holds(self, number: u64) -> bool {
         match self {
             Self::Some => number.is_multiple_of(TWICE_EVERY),
@@ -61,7 +61,8 @@ pub(crate) fn difference(one: &[Record], other: &[Record]) -> Option<String> {
     ))
 }
 
-/// Reads seeds such as `0..100`; `None` if that is no range, or an empty one.
+/// Parses a range of seeds such as `0..100`. Returns `None` if the text is no range, or the range
+/// is empty.
 pub fn parse_seeds(text: &str) -> Option<Range<u64>> {
     let (first, end) = text.split_once("..")?;
     let seeds = first.parse().ok()?..end.parse().ok()?;

@@ -1,11 +1,11 @@
-//! Spans of time as users write them.
+//! Parsing and formatting of durations such as `250ms`.
 
 use std::time::Duration;
 
-/// A span such as `120s`, `1.5s`, `250ms` or `2m`.
+/// Parses a duration such as `120s`, `1.5s`, `250ms` or `2m`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message for the user if `text` is not such a duration.
 pub fn span(text: &str) -> Result<Duration, String> {
     let wrong = || format!("`{text}` is not a span of time such as 120s, 250ms or 2m");
     let at = text.find(|letter: char| letter.is_ascii_alphabetic()).ok_or_else(wrong)?;
@@ -23,7 +23,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number * unit).map_err(|_| wrong())
 }
 
-/// A span as it is written: the largest unit that says it exactly.
+/// Formats `span` in the largest of the units s, ms, us and ns that gives a whole number.
 pub(crate) fn span_text(span: Duration) -> String {
     let count = span.as_nanos();
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];

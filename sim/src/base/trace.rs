@@ -1,5 +1,5 @@
-//! The trace of a run: a rolling hash over everything that happens, and the last lines of it in
-//! words.
+//! The traces of a simulated run: a rolling hash of all events, the last lines of its log, and the
+//! files for inspecting it.
 
 pub mod frames;
 pub mod record;
@@ -16,8 +16,8 @@ use chinwag_core::rng::mix;
 use self::record::{Record, write_lines};
 use self::timeline::{Heading, page};
 
-/// A rolling 128-bit hash over every event of a run, in order. Two runs with the same hash did the
-/// same.
+/// A rolling 128-bit hash of every event of a run, in order. Two runs with the same hash had the
+/// same events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TraceHash {
     lanes: [u64; 2],
@@ -25,7 +25,8 @@ pub struct TraceHash {
 }
 
 impl TraceHash {
-    /// Adds one event: when, what for and whom, and a digest of its contents.
+    /// Adds one event to the hash. `at` is its time, `what` encodes its kind and node, and
+    /// `contents` is a digest of its data.
     pub fn add(&mut self, at: u64, what: u64, contents: u64) {
         let word = mix(at ^ mix(what)).wrapping_add(contents);
         self.lanes[0] = mix(self.lanes[0] ^ word);
@@ -33,7 +34,7 @@ impl TraceHash {
         self.count += 1;
     }
 
-    /// Adds what the node with this index has come to believe of `member`.
+    /// Adds to the hash that the view of `node` now holds the record `member`.
     pub(crate) fn add_view(&mut self, at: u64, node: u32, member: &Member) {
         let life = mix(member.epoch.get() << 2 | member.state as u64);
         let claim = life ^ u64::from(member.incarnation.get()) ^ mix(member.id.get());
@@ -52,14 +53,15 @@ impl fmt::Display for TraceHash {
     }
 }
 
-/// A digest of bytes, eight at a time: the same on every platform, and not against an adversary.
+/// Returns a 64-bit hash of `bytes`, read eight at a time. It is the same on every platform, and is
+/// not cryptographic.
 pub fn digest(bytes: &[u8]) -> u64 {
     const fn add(hash: u64, word: &[u8; 8]) -> u64 {
         (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
     }
     let (words, rest) = bytes.as_chunks::<8>();
     let (rows, words) = words.as_chunks::<4>();
-    // Four side by side: each has to wait for its own last product alone.
+    // Four independent lanes let the CPU overlap the multiplications.
     let mut lanes = [1, 2, 3, 4];
     for row in rows {
         lanes = core::array::from_fn(|at| add(lanes[at], &row[at]));
@@ -71,13 +73,13 @@ pub fn digest(bytes: &[u8]) -> u64 {
     mix(hash ^ u64::from_le_bytes(last))
 }
 
-/// 32 bits of [`digest`].
+/// Returns the low 32 bits of [`digest`].
 pub(crate) fn short_digest(bytes: &[u8]) -> u32 {
     let [a, b, c, d, ..] = digest(bytes).to_le_bytes();
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// The last lines of a run in words, kept only if asked for: what a failure shows.
+/// A bounded buffer of the last log lines of a run, which a failure report shows.
 #[derive(Debug, Default)]
 pub struct Story {
     lines: VecDeque<String>,
@@ -85,12 +87,14 @@ pub struct Story {
 }
 
 impl Story {
-    /// Keeps the last `lines_max` lines; 0 keeps none and costs nothing.
+    /// Creates a buffer that keeps the last `lines_max` lines. With 0 it keeps none and costs
+    /// nothing.
     pub const fn of_last(lines_max: usize) -> Self {
         Self { lines: VecDeque::new(), lines_max }
     }
 
-    /// Adds a line, written only if lines are kept.
+    /// Adds a line, and drops the oldest if the buffer is full. Calls `line` only if lines are
+    /// kept.
     pub fn record(&mut self, line: impl FnOnce() -> String) {
         if self.lines_max == 0 {
             return;
@@ -101,30 +105,30 @@ impl Story {
         self.lines.push_back(line());
     }
 
-    /// Another name of [`Story::record`].
+    /// A deprecated alias of [`Story::record`].
     #[deprecated(note = "use `record`")]
     pub fn tell(&mut self, line: impl FnOnce() -> String) {
         self.record(line);
     }
 
-    /// The lines that are left.
+    /// Returns the kept lines, oldest first.
     pub fn into_lines(self) -> Vec<String> {
         self.lines.into()
     }
 }
 
-/// Writes a trace as JSON lines.
+/// Writes `records` to the file `path`, as one JSON object per line.
 ///
 /// # Errors
-/// Those of the file system.
+/// The I/O error if the file cannot be created or written.
 pub fn write_trace(records: &[Record], path: &Path) -> io::Result<()> {
     write_lines(records, &mut BufWriter::new(fs::File::create(path)?))
 }
 
-/// Writes a timeline.
+/// Writes `records` to the file `path`, as an HTML timeline.
 ///
 /// # Errors
-/// Those of the file system.
+/// The I/O error if the file cannot be created or written.
 pub fn write_timeline(heading: &Heading, records: &[Record], path: &Path) -> io::Result<()> {
     fs::write(path, page(heading, records))
 }

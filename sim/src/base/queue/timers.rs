@@ -1,8 +1,8 @@
-//! [`Timers`]: the one timer that each machine has.
+//! [`Timers`]: a priority queue with one timer for each node's state machine.
 
 const NOWHERE: u32 = u32::MAX;
-/// Children of one place in the heap: four are one or two lines of cache, and the heap is half as
-/// deep as with two.
+/// The number of children of each heap entry. Four fill one or two cache lines, and make the heap
+/// half as deep as a binary one.
 const CHILDREN: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -18,32 +18,32 @@ impl Timer {
     }
 }
 
-/// One timer a node, the next to fire first: a heap in which every node's place is known, so that a
-/// timer is moved where it stands.
+/// A min-heap with at most one timer per node. It tracks each node's position, so that a timer can
+/// be changed in place.
 #[derive(Debug)]
 pub struct Timers {
     heap: Vec<Timer>,
-    /// Where each node stands in the heap, or [`NOWHERE`].
+    /// The index in `heap` of each node's timer, or [`NOWHERE`] if the node has none.
     places: Vec<u32>,
 }
 
 impl Timers {
-    /// None of `nodes` nodes has a timer.
+    /// Creates an empty heap for `nodes` nodes.
     pub fn new(nodes: usize) -> Self {
         Self { heap: Vec::with_capacity(nodes), places: vec![NOWHERE; nodes] }
     }
 
-    /// When `node`'s timer fires, if it has one.
+    /// Returns the time at which the timer of `node` fires, or `None` if it has no timer.
     pub fn get(&self, node: u32) -> Option<u64> {
         self.heap.get(self.places[node as usize] as usize).map(|timer| timer.at)
     }
 
-    /// The next timer to fire: when, its place in the order, whose.
+    /// Returns the time, the sequence number and the node of the next timer to fire.
     pub fn next(&self) -> Option<(u64, u64, u32)> {
         self.heap.first().map(|timer| (timer.at, timer.order, timer.node))
     }
 
-    /// Sets or moves the timer of `node`.
+    /// Sets or moves the timer of `node` to the time `at`. `order` breaks ties between equal times.
     pub fn set(&mut self, node: u32, at: u64, order: u64) {
         let timer = Timer { at, order, node };
         let place = self.places[node as usize] as usize;
@@ -57,7 +57,7 @@ impl Timers {
         }
     }
 
-    /// Takes the timer of `node` away, if it has one.
+    /// Removes the timer of `node`, if it has one.
     pub fn clear(&mut self, node: u32) {
         let place = std::mem::replace(&mut self.places[node as usize], NOWHERE) as usize;
         if place >= self.heap.len() {
@@ -73,7 +73,7 @@ impl Timers {
         }
     }
 
-    /// Puts `timer` at `place` or nearer to the top.
+    /// Sifts `timer` up from the index `place` until the heap is ordered.
     fn rise(&mut self, mut place: usize, timer: Timer) {
         while place > 0 {
             let parent = (place - 1) / CHILDREN;
@@ -86,7 +86,7 @@ impl Timers {
         self.put(place, timer);
     }
 
-    /// Puts `timer` at `place` or further from the top.
+    /// Sifts `timer` down from the index `place` until the heap is ordered.
     fn sink(&mut self, mut place: usize, timer: Timer) {
         loop {
             let first = place * CHILDREN + 1;

@@ -1,5 +1,5 @@
-//! The RPC frames on a connection, read from its bytes for the trace (`docs/protocol.md` §5.1 to
-//! §5.3). It reads what was sent, whole or in pieces, and decides nothing.
+//! A decoder of the RPC frames on a connection, for the trace (`docs/protocol.md` §5.1 to §5.3). It
+//! reads the sent bytes in pieces of any size, and does not affect the run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,75 +8,78 @@ use chinwag_core::rpc::{Code, MAGIC};
 use chinwag_core::wire::Reader;
 use serde::Serialize;
 
-/// Headers of frames, and the prefix of a hello, are so long; everything is padded to it.
+/// The length of a frame header and of a hello's prefix, in bytes. All parts of a frame are padded
+/// to a multiple of it.
 const UNIT: usize = 16;
-/// A frame that names a method is no longer: the rest of a longer one is not kept.
+/// The most bytes that are buffered after the header of a frame that names a method. Further bytes
+/// are skipped.
 const NAMING_LEN_MAX: usize = 1_024;
-/// A message with this flag comes in fragments on a lane (§5.2.4).
+/// The header flag of a message whose body follows in fragments on a lane (§5.2.4).
 const MORE: u8 = 0x10;
-/// The bits of a call id that are its slot (§5.4.1).
+/// The mask that extracts the slot number from a call id (§5.4.1).
 const SLOT: u32 = 0x3fff;
-/// Of a `Data` or a `Credit`: the receiver is the caller (§5.2.4).
+/// The header flag of a `Data` or `Credit` frame that goes from the handler to the caller (§5.2.4).
 const FROM_CALLEE: u8 = 0x02;
 
 /// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// The hello of one side.
+    /// The first message that each side sends on a connection.
     Hello,
     /// A call's request.
     Request,
-    /// A message without an answer.
+    /// A one-way message, which gets no answer.
     OneWay,
     /// A call's answer.
     Answer,
-    /// The caller has given up.
+    /// The caller's cancellation of a call.
     Cancel,
-    /// The name of a method, before its first use.
+    /// The definition of a method's id (`Intern`), sent before the method's first use.
     Name,
     /// Membership messages.
     Gossip,
-    /// A sign of life is asked for.
+    /// A keepalive request.
     Ping,
-    /// A sign of life.
+    /// The reply to a keepalive request.
     Pong,
-    /// The side takes no more calls.
+    /// The notice that the sender takes no more calls on this connection.
     GoAway,
-    /// A chunk of a streaming call, or the end of its half.
+    /// A chunk of a streaming call, or the end of one direction of the stream.
     Chunk,
     /// A piece of a long message.
     Fragment,
-    /// Room for more bytes.
+    /// Flow-control credit, which lets the peer send more bytes.
     Credit,
-    /// What the side holds of its peer's requests, and which one-way messages have begun.
+    /// A report of how much of the peer's requests the sender holds, and of which one-way messages
+    /// it has begun to handle.
     Room,
-    /// A kind of a later version.
+    /// A kind that this decoder does not know, as from a later version.
     Unknown,
     /// Further bytes of a frame whose header came in an earlier payload.
     Rest,
 }
 
-/// A frame, listed with the payload in which its header ends.
+/// A summary of one RPC frame. The trace lists it with the payload in which its header ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Frame {
     /// The kind of the frame.
     pub frame: Kind,
-    /// `SERVICE.METHOD` of the call or message that it belongs to.
+    /// The method of the frame's call or message, as `SERVICE.METHOD`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
-    /// The call that it belongs to, as the caller numbers it on this connection.
+    /// The id that the caller gave the frame's call on this connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub call: Option<u32>,
     /// The index of the node that made the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub caller: Option<u32>,
-    /// The connection, numbered within the run.
+    /// The number of the connection, unique within the simulated run.
     pub connection: u64,
-    /// The code of an answer that is an error; none is success.
+    /// The status code if the frame is an error answer, and otherwise `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Bytes of the body.
+    /// The length of the body, in bytes.
     pub len: u32,
 }
 
@@ -96,27 +99,27 @@ impl fmt::Display for Frame {
     }
 }
 
-/// Frames in words, for a line of a trace.
+/// Formats `frames` as a comma-separated list, for a line of a trace.
 pub fn words(frames: &[Frame]) -> String {
     frames.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Reads the frames of one connection, both directions of it.
+/// A decoder of the RPC frames in both directions of one connection.
 #[derive(Debug)]
 pub struct Frames {
     connection: u64,
     sides: [Side; 2],
-    /// Methods of calls by the side of the caller and the call. Calls reuse their slots, so there
-    /// are at most as many as a side accepts, each with its last generation.
+    /// The id and method of the latest call in each slot, keyed by the caller's side and the slot.
+    /// Calls reuse slots, so the map is no larger than the number of calls that the sides accept.
     calls: BTreeMap<(usize, u32), (u32, String)>,
 }
 
-/// What one side has sent.
+/// The decoder's state for the bytes that one side of a connection sends.
 #[derive(Debug)]
 struct Side {
     host: u32,
     at: At,
-    /// Bytes of a header that is not whole yet.
+    /// The buffered bytes of an incomplete header.
     kept: Vec<u8>,
     methods: Vec<String>,
     lanes: [Option<Frame>; 4],
@@ -125,16 +128,17 @@ struct Side {
 #[derive(Debug)]
 enum At {
     Hello,
-    /// Between two frames.
+    /// The next bytes are a frame header.
     Frame,
-    /// So many bytes of this frame are to come.
+    /// The decoder is inside this frame, and this number of its bytes remains.
     Within(usize, Box<Frame>),
-    /// It speaks something else, or its bytes are sealed.
+    /// The bytes cannot be decoded, because they are encrypted or of another protocol.
     Lost,
 }
 
 impl Frames {
-    /// Of the connection with this number, which host `dialler` opened to `listener`.
+    /// Creates a decoder for the connection number `connection`, which the host `dialler` opened to
+    /// the host `listener`.
     pub fn new(connection: u64, dialler: u32, listener: u32) -> Self {
         let side = |host| Side {
             host,
@@ -146,8 +150,8 @@ impl Frames {
         Self { connection, sides: [side(dialler), side(listener)], calls: BTreeMap::new() }
     }
 
-    /// Takes bytes in the order in which side `side` sends them (0 dialled), and returns the frames
-    /// in them.
+    /// Decodes the next `bytes` that `side` sends, and returns the frames in them. Side 0 is the
+    /// dialler, and side 1 the listener.
     pub fn read(&mut self, side: usize, bytes: &[u8]) -> Vec<Frame> {
         let mut found = Vec::new();
         let mut bytes = bytes;
@@ -182,7 +186,8 @@ impl Frames {
         }
     }
 
-    /// Reads what [`Side::wanted`] asks for.
+    /// Decodes `whole`, the complete bytes that [`Side::wanted`] asks for, and prepares to skip the
+    /// rest of the frame. Returns `None` if the hello is not chinwag's.
     fn header(&mut self, side: usize, whole: &[u8]) -> Option<Frame> {
         let header: [u8; UNIT] = *whole.first_chunk()?;
         if matches!(self.sides[side].at, At::Hello) {
@@ -197,7 +202,7 @@ impl Frames {
         }
         let body = if is_in_fragments { 0 } else { padded(u32_at(&header, 0)) };
         let rest = padded(u32::from(u16_at(&header, 12))) + body;
-        // A name was read with its header.
+        // For a frame that names a method, `whole` already includes the body.
         let left = (UNIT + rest).saturating_sub(whole.len());
         self.sides[side].at =
             if left == 0 { At::Frame } else { At::Within(left, Box::new(frame.clone())) };
@@ -209,13 +214,14 @@ impl Frames {
             self.sides[side].at = At::Lost;
             return None;
         }
-        // Its length stands behind the magic.
+        // The hello's length follows the magic bytes.
         let frame = self.frame(Kind::Hello, u32_at(prefix, MAGIC.len()));
         self.sides[side].at = At::Within(padded(frame.len), Box::new(frame.clone()));
         Some(frame)
     }
 
-    /// A frame with the names of its method and its call.
+    /// Builds the summary of a frame, with its method and call. Remembers new methods and requests
+    /// for later frames.
     fn describe(&mut self, side: usize, kind: Kind, whole: &[u8], header: &[u8; UNIT]) -> Frame {
         let (len, call, flags) = (u32_at(header, 0), u32_at(header, 4), header[9]);
         let method = self.sides[side].methods.get(usize::from(u16_at(header, 10))).cloned();
@@ -264,7 +270,8 @@ impl Frames {
 }
 
 impl Side {
-    /// Bytes that are read at once: a header, and the whole of a frame that names a method.
+    /// Returns the number of bytes to buffer before decoding: a header, plus the body if the frame
+    /// names a method.
     fn wanted(&self) -> usize {
         match (&self.at, self.kept.first_chunk::<UNIT>()) {
             (At::Frame, Some(header)) if kind_of(header[8]) == Kind::Name => {
@@ -276,7 +283,8 @@ impl Side {
     }
 }
 
-/// `SERVICE.METHOD` of an `Intern` frame (§5.2.2).
+/// Returns the `SERVICE.METHOD` that an `Intern` frame defines (§5.2.2), or `None` if the frame is
+/// malformed.
 fn named(whole: &[u8]) -> Option<String> {
     let extension = padded(u32::from(u16_at(whole.first_chunk()?, 12)));
     let mut body = Reader::new(whole.get(UNIT + extension..)?);

@@ -1,8 +1,8 @@
-//! What happened in a run, one record an event: kept only if asked for, written as JSON lines,
-//! drawn as a timeline.
+//! The trace of a simulated run, with one record per event. Records are kept only on request, and
+//! can be written as JSON lines or drawn as a timeline.
 //!
-//! Nothing here knows what kind of world it was: the protocol level and the node level write the
-//! same records. `sim/REFERENCE.md` shows the lines; [`RecordKind`] is their schema.
+//! The protocol level and the node level write the same records. `sim/REFERENCE.md` describes the
+//! lines, and [`RecordKind`] is their schema.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -16,16 +16,17 @@ use super::frames::{Frame, words};
 use super::short_digest;
 use crate::base::clock::{HostClock, WALL_START};
 
-/// Records kept at most, the last ones: about 200 MB. A minute of 50 busy nodes is a tenth of it.
+/// The most records that a trace keeps, about 200 MB; older ones are dropped. One minute of 50 busy
+/// nodes produces a tenth of this.
 pub const RECORDS_MAX: usize = 2_000_000;
 
-/// One thing that happened.
+/// One event in the trace of a simulated run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Record {
-    /// Nanoseconds of true time since the run began; in JSON `t`, in seconds.
+    /// The virtual time since the run began, in nanoseconds. JSON has it as `t`, in seconds.
     #[serde(rename = "t", serialize_with = "as_seconds")]
     pub at: u64,
-    /// The node that it happened to, by index from 0; none for what happens to the network.
+    /// The index of the affected node, from 0, or `None` for an event of the network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<u32>,
     /// The kind of the record, with its details.
@@ -39,31 +40,31 @@ pub struct Record {
 pub enum Way {
     /// A datagram.
     Datagram,
-    /// A stretch of a stream.
+    /// A range of bytes on a stream.
     Stream,
 }
 
-/// What a node believes of another.
+/// The state of a member in another node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Belief {
-    /// The member answers.
+    /// The member is believed to be running.
     Alive,
-    /// Accused of being gone.
+    /// The member is suspected of having failed.
     Suspect,
     /// The member was declared dead.
     Dead,
-    /// Gone in good order.
+    /// The member left the cluster gracefully.
     Left,
 }
 
-/// Another name of [`RecordKind`].
+/// A deprecated alias of [`RecordKind`].
 #[doc(hidden)]
 #[deprecated(note = "use `RecordKind`")]
 pub type What = RecordKind;
 
-/// The kinds of records; in JSON the name stands under `kind`, in lower case, and its fields beside
-/// it.
+/// The kind of a trace record, with its details. JSON has the variant's name in lower case under
+/// `kind`, and its fields in the same object.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum RecordKind {
@@ -74,28 +75,29 @@ pub enum RecordKind {
     },
     /// The process ends.
     Stop {
-        /// `crash`, `left`, and the like.
+        /// The reason, such as `crash` or `left`.
         why: String,
     },
     /// The node sends a payload.
     Send {
         /// The index of the node that the payload was sent to.
         peer: u32,
-        /// Numbers the payload within the run.
+        /// The number of the payload, unique within the simulated run.
         id: u64,
         /// The transport that carries the payload.
         way: Way,
         /// The length of the payload, in bytes.
         len: u32,
-        /// A digest of its bytes, so that two runs can be compared.
+        /// A hash of the payload's bytes, so that two runs can be compared.
         digest: u32,
-        /// What is in it, in few words.
+        /// A short description of the payload's contents.
         says: String,
-        /// The RPC frames in a stretch of a stream.
+        /// The RPC frames in the payload, if it is part of a stream.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         frames: Vec<Frame>,
     },
-    /// A copy of the payload `id` reaches the process of the node; a second one is a duplicate.
+    /// The payload `id` reaches the node's process. A second record with the same id is a
+    /// duplicate.
     Arrive {
         /// The index of the sending node.
         peer: u32,
@@ -108,12 +110,12 @@ pub enum RecordKind {
         peer: u32,
         /// The id of the payload, as in `Send`.
         id: u64,
-        /// `loss`, `partition`, `nobody` and the like.
+        /// The reason for the loss, such as `loss`, `partition` or `nobody`.
         why: String,
     },
-    /// What the node believes of another changes.
+    /// The record of a member changes in the node's view.
     View {
-        /// The index of the member that the belief is about.
+        /// The index of the member whose record changes.
         peer: u32,
         /// The member's new state.
         state: Belief,
@@ -121,27 +123,27 @@ pub enum RecordKind {
         epoch: u64,
         /// The incarnation of the member.
         incarnation: u32,
-        /// Of one that is dead: the cause, and who saw it.
+        /// For a dead member, the cause of its death and the nodes that observed it.
         #[serde(skip_serializing_if = "Option::is_none")]
         why: Option<String>,
     },
-    /// The node's own clock runs so from here on: its wall clock shows true time plus `ahead_ns`,
-    /// and gains `drift_ppm`.
+    /// The node's clock changes. From now on its wall clock shows true (simulator) time plus
+    /// `ahead_ns`, and drifts by `drift_ppm`.
     Clock {
-        /// Nanoseconds ahead of true time.
+        /// The nanoseconds by which the wall clock is ahead of true time.
         ahead_ns: i64,
-        /// Parts per million fast.
+        /// The rate at which the clock runs fast, in parts per million.
         drift_ppm: i64,
     },
     /// A fault begins.
     Begin {
-        /// Numbers it within the run.
+        /// The number of the fault, unique within the simulated run.
         fault: u32,
         /// The name of the fault's family.
         family: String,
-        /// Whom it touches: the node, the senders, one side of a partition.
+        /// The affected nodes: a single node, the senders of a link, or one side of a partition.
         from: Vec<u32>,
-        /// Receivers, or the other side.
+        /// The receivers of a link, or the other side of a partition.
         to: Vec<u32>,
         /// A description of the fault.
         text: String,
@@ -151,7 +153,7 @@ pub enum RecordKind {
         /// The number of the fault, as in `Begin`.
         fault: u32,
     },
-    /// Something worth a line and a mark: a broadcast, a call, what a user's test notes.
+    /// A line of text that the timeline marks, such as a broadcast, a call, or a test's own note.
     Note {
         /// The text of the note.
         text: String,
@@ -166,13 +168,13 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
-    /// Returns the sending of a datagram, or of a payload of membership on a stream.
+    /// Returns the `Send` record for a datagram, or for a membership payload on a stream.
     pub(crate) fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
         let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
         Self::Send { peer, id, way, len, digest, says: says(bytes), frames: Vec::new() }
     }
 
-    /// Returns the sending of a stretch of a connection, in which these frames are.
+    /// Returns the `Send` record for `bytes` written to a connection, which contain `frames`.
     pub(crate) fn write(peer: u32, id: u64, bytes: &[u8], frames: Vec<Frame>) -> Self {
         let (len, digest) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), short_digest(bytes));
         Self::Send { peer, id, way: Way::Stream, len, digest, says: words(&frames), frames }
@@ -194,7 +196,8 @@ impl RecordKind {
         Self::View { peer, state, epoch, incarnation, why }
     }
 
-    /// Returns how `clock` runs from the true nanosecond `at` on.
+    /// Returns the `Clock` record with the offset and drift of `clock` at the virtual time `at`, in
+    /// nanoseconds.
     pub(crate) fn clock(clock: &HostClock, at: u64) -> Self {
         let wall = clock.read(at).wall.as_nanos();
         let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
@@ -202,7 +205,7 @@ impl RecordKind {
         Self::Clock { ahead_ns, drift_ppm: clock.drift_ppm() }
     }
 
-    /// Returns the beginning of the fault with this number, which touches these two sides.
+    /// Returns the `Begin` record for the fault `number`. `sides` holds its `from` and `to` nodes.
     pub(crate) fn begin(
         number: usize,
         family: &str,
@@ -222,7 +225,7 @@ fn as_seconds<S: Serializer>(at: &u64, serializer: S) -> Result<S::Ok, S::Error>
     serializer.serialize_f64(std::time::Duration::from_nanos(*at).as_secs_f64())
 }
 
-/// Keeps records, if it is asked to.
+/// A bounded buffer of a run's trace records, which can be switched off.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     is_on: bool,
@@ -230,17 +233,18 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Keeps records if `is_on`; else costs one branch a record.
+    /// Creates a trace that keeps records if `is_on`. Otherwise each record costs only one branch.
     pub const fn new(is_on: bool) -> Self {
         Self { is_on, records: VecDeque::new() }
     }
 
-    /// Whether records are kept.
+    /// Returns whether records are kept.
     pub const fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// Adds a record at true nanosecond `at`; `what` is only asked if records are kept.
+    /// Adds a record at the virtual time `at`, in nanoseconds. Calls `what` only if records are
+    /// kept.
     #[inline]
     pub fn record(
         &mut self,
@@ -253,7 +257,7 @@ impl Trace {
         }
     }
 
-    /// Another name of [`Trace::record`].
+    /// A deprecated alias of [`Trace::record`].
     #[deprecated(note = "use `record`")]
     pub fn tell(
         &mut self,
@@ -272,7 +276,7 @@ impl Trace {
         self.records.push_back(record);
     }
 
-    /// What was kept, in the order in which it happened.
+    /// Returns the kept records, oldest first.
     pub fn into_records(self) -> Vec<Record> {
         self.records.into()
     }
@@ -281,7 +285,7 @@ impl Trace {
 /// Writes records as JSON lines.
 ///
 /// # Errors
-/// Those of `out`.
+/// The I/O error if `out` cannot be written or flushed.
 pub fn write_lines(records: &[Record], out: &mut impl Write) -> io::Result<()> {
     for record in records {
         serde_json::to_writer(&mut *out, record)?;
@@ -290,8 +294,8 @@ pub fn write_lines(records: &[Record], out: &mut impl Write) -> io::Result<()> {
     out.flush()
 }
 
-/// The messages of a payload by name (`docs/protocol.md` §2.3): the first by itself, claims
-/// counted.
+/// Returns the names of the messages in a membership payload (`docs/protocol.md` §2.3), such as
+/// `ping, 2 claims`. Claims are counted, and other messages are listed.
 pub(crate) fn says(bytes: &[u8]) -> String {
     const NAMES: [&str; 16] = [
         "ping",

@@ -1,5 +1,5 @@
-//! A trace as one HTML page that needs nothing else: a lane per node, what it believes, what it
-//! sends, what befalls it.
+//! Renders a trace as one self-contained HTML page. Each node has a lane that shows its view, its
+//! traffic and its faults.
 
 use std::collections::BTreeMap;
 
@@ -9,59 +9,61 @@ use super::frames::Frame;
 use super::record::{Belief, Record, RecordKind, Way};
 
 const PAGE: &str = include_str!("timeline.html");
-/// Where the data goes into the page.
+/// The placeholder in the HTML template that the trace's data replaces.
 const DATA_AT: &str = "/*DATA*/null";
-/// Where the title goes.
+/// The placeholder in the HTML template that the title replaces.
 const TITLE_AT: &str = "TITLE";
 
 /// The heading of a timeline.
 #[derive(Clone, Debug, Default)]
 pub struct Heading {
-    /// One line: what was run.
+    /// A one-line description of the run.
     pub title: String,
-    /// The lanes, from the top.
+    /// The labels of the nodes' lanes, from top to bottom.
     pub nodes: Vec<String>,
     /// The command that repeats the run, if there is one.
     pub replay: Option<String>,
 }
 
-/// The page that shows `records`.
+/// Returns the HTML page that shows `records` as a timeline.
 pub fn page(heading: &Heading, records: &[Record]) -> String {
     let data = data(heading, records).to_string();
-    // No text in the data can end the script that it stands in.
+    // Escape the data, so that no text in it can end the enclosing script element.
     let data =
         data.replace('<', "\\u003c").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029");
     let title = heading.title.replace('&', "&amp;").replace('<', "&lt;");
     PAGE.replace(TITLE_AT, &title).replace(DATA_AT, &data)
 }
 
-/// Microseconds, which is as exact as a picture needs.
+/// Returns the time of `record` in microseconds, which is precise enough for drawing.
 fn at(record: &Record) -> Value {
     json!(record.at / 1_000)
 }
 
-/// The tables of the page, as its script reads them.
+/// The data of the timeline, in the form that the page's script reads. Times are microseconds.
 #[derive(Default)]
 struct Tables {
-    /// `[sent, from, to, arrived or null, fate, way, length, words, frames]`; fate: 0 arrived, 1
-    /// lost, 2 a copy, 3 under way at the end. A frame is `[kind, place in methods or -1, call,
-    /// caller, connection, error or null]`, without those at the end that it does not have.
+    /// One row per payload: `[sent, from, to, arrived or null, fate, way, length, text, frames]`.
+    /// The fate is 0 if it arrived, 1 if it was lost, 2 for a duplicate, and 3 if it was in flight
+    /// at the end. A frame is `[kind, index in methods or -1, call, caller, connection, error or
+    /// null]`, without the trailing fields that it lacks.
     sends: Vec<Value>,
-    /// `SERVICE.METHOD`.
+    /// The names of the methods that frames refer to, as `SERVICE.METHOD`.
     methods: Vec<String>,
-    /// Where in `sends` a payload stands, and whether a copy of it has arrived.
+    /// For each payload id, its index in `sends` and whether a copy has arrived.
     by_id: BTreeMap<u64, (usize, bool)>,
-    /// `[at, observer, subject, state, epoch, incarnation, why or null]`.
+    /// One row per change of a view: `[at, observer, subject, state, epoch, incarnation, cause of
+    /// death or null]`.
     views: Vec<Value>,
-    /// `[from, until or null, node, why it ended]`.
+    /// One row per process: `[start, end or null, node, why it ended]`.
     lives: Vec<Value>,
     running: BTreeMap<u32, usize>,
-    /// `[at, node, microseconds ahead, parts per million]`.
+    /// One row per change of a clock: `[at, node, microseconds ahead, drift in parts per million]`.
     clocks: Vec<Value>,
-    /// `[from, until or null, family, senders, receivers, words]`.
+    /// One row per fault: `[start, end or null, family, senders, receivers, text]`.
     faults: Vec<Value>,
     by_fault: BTreeMap<u32, usize>,
-    /// `[at, node or null, words]`.
+    /// One row per note: `[at, node or null, text]`.
     notes: Vec<Value>,
     fail: Option<Value>,
 }
