@@ -1,4 +1,5 @@
-//! An attacker on the network, who reads every datagram and sends any bytes from any address.
+//! A simulated attacker on the network, which can read every datagram and send any bytes from any
+//! address.
 
 use super::World;
 use crate::node::Captured;
@@ -13,8 +14,8 @@ impl World {
         self.engine().state().wiretap.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Delivers a datagram after 10 µs, whatever faults the network has. The oracles excuse nothing
-    /// because of it: the test fails if a node believes a forgery.
+    /// Delivers `datagram` after 10 µs, regardless of network faults. The oracles (invariant
+    /// checks) stay strict, so the test fails if a node accepts a forgery.
     ///
     /// # Panics
     /// Before [`World::cluster`].

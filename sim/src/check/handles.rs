@@ -1,4 +1,4 @@
-//! [`Handles`]: what the nodes of a story's cluster hold beside services.
+//! [`Handles`]: the values that a test's `boot` function returns on each host.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,9 +9,9 @@ use super::world::World;
 use crate::base::pool::lock;
 use crate::node::Hook;
 
-/// What `boot` has returned on each host, for the process that runs there now; see
-/// [`World::cluster_of`]. A value is dropped when its process ends, so the next process finds free
-/// what it held. Cheap to clone; every clone holds the same.
+/// The value that `boot` returned on each host, for the process that currently runs there; see
+/// [`World::cluster_of`]. A value is dropped when its process ends, which frees its resources for
+/// the next process. Clones are cheap, and share the values.
 pub struct Handles<T> {
     world: World,
     by_host: Arc<Mutex<BTreeMap<u32, (Epoch, T)>>>,
@@ -30,7 +30,7 @@ impl<T> Handles<T> {
 
     pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
         let old = lock(&self.by_host).insert(host, (node.epoch(), handle));
-        // Users' code runs as it is dropped, so not under the lock.
+        // Dropping the old value runs user code, so do it after releasing the lock.
         drop(old);
     }
 
@@ -38,8 +38,8 @@ impl<T> Handles<T> {
         lock(&self.by_host).contains_key(&host)
     }
 
-    /// Takes the handle of a host away, and so drops what only it holds alive; `None` as in
-    /// [`Handles::get`].
+    /// Removes and returns the handle of `host`, so that the caller can drop it. Returns `None` in
+    /// the same cases as [`Handles::get`].
     pub fn take(&self, host: u32) -> Option<T> {
         let epoch = self.world.node(host)?.epoch();
         let mut handles = lock(&self.by_host);
@@ -60,8 +60,8 @@ impl<T: Send + 'static> Handles<T> {
 }
 
 impl<T: Clone> Handles<T> {
-    /// Returns the handle of the node that runs on a host; `None` while none runs there, while
-    /// its `boot` is not done, and once its handle was taken.
+    /// Returns a clone of the handle of the node on `host`. Returns `None` if no node runs there,
+    /// its `boot` has not finished, or its handle was taken.
     pub fn get(&self, host: u32) -> Option<T> {
         let epoch = self.world.node(host)?.epoch();
         let handles = lock(&self.by_host);

@@ -1,4 +1,4 @@
-//! Single hosts of a [`World`]: spare ones, their starts, their deaths and their disks.
+//! Control of single hosts of a [`World`]: spare hosts, starts, crashes and disks.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
 
 impl World {
-    /// Gives the world `count` more hosts than its cluster has nodes. They have the next indices,
-    /// and stay empty until [`World::start`].
+    /// Adds `count` hosts beyond those of the cluster's nodes. They have the next indices, and run
+    /// no process until [`World::start`].
     ///
     /// # Panics
     /// After [`World::cluster`].
@@ -21,9 +21,9 @@ impl World {
         self.orders(|orders| orders.spare_hosts += count);
     }
 
-    /// Starts a node on host `index`, and returns it once `boot` was called on it. The host is a
-    /// spare one, or one whose node has crashed, left or was shut down. Other faults go on. If a
-    /// node runs there, it is returned.
+    /// Starts a node on host `index`, and returns it once `boot` has been called on it. The host is
+    /// a spare one, or one whose node has crashed, left or shut down. Other faults continue. If a
+    /// node already runs there, returns that node.
     ///
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
@@ -40,8 +40,9 @@ impl World {
         self.start_host(index, true).await
     }
 
-    /// Returns the disk of host `index`, as the process that runs there sees it, or the next one if
-    /// the host has crashed. The handle fails once that process has crashed: ask again then.
+    /// Returns the disk of host `index`, for the process that runs there, or for the next process
+    /// if the host has crashed. The handle fails once that process has crashed; call this again for
+    /// a new one.
     ///
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
@@ -61,15 +62,16 @@ impl World {
     }
 
     /// Calls `hook` with the index of each host whose process crashes, before its tasks and
-    /// services are dropped. A test with a storage of its own discards unsynced data there, and
-    /// refuses what `Drop` writes afterwards. A [`Disk`] does both by itself.
+    /// services are dropped. A test with its own storage uses the hook to discard unsynced data,
+    /// and to refuse later writes from `Drop`. A [`Disk`] does both by itself.
     pub fn on_crash(&self, hook: impl Fn(u32) + Send + Sync + 'static) {
         self.orders(|orders| orders.on_crash.push(Arc::new(hook)));
     }
 
     async fn start_host(&self, index: u32, restarts: bool) -> Node {
         self.require_host(index);
-        // What was asked for until now happens first, and the new run gets an epoch of its own.
+        // Let 1 ms pass, so that earlier requests take effect first and the new process gets a new
+        // epoch.
         self.run_for(millis(1)).await;
         self.orders(|orders| orders.starts.push((index, restarts)));
         poll_fn(|cx| {
@@ -98,24 +100,26 @@ pub(super) fn no_host(index: u32, hosts: usize) -> String {
 }
 
 impl At {
-    /// The process dies as by `kill -9`: see [`HostFault::Kill`]. It starts again when the time
-    /// that this lasts is over; without one it stays dead until [`World::start`].
+    /// Kills the process of `node` as by `kill -9`: see [`HostFault::Kill`]. It restarts after the
+    /// time given to `lasting`, and otherwise stays dead until [`World::start`].
     pub fn kill(self, node: u32) {
         self.host_fault(node, HostFault::Kill);
     }
 
-    /// The host loses power: see [`HostFault::PowerOff`]. It comes back as after [`At::kill`].
+    /// Cuts the power of the host `node`: see [`HostFault::PowerOff`]. It restarts as after
+    /// [`At::kill`].
     pub fn power_off(self, node: u32) {
         self.host_fault(node, HostFault::PowerOff);
     }
 
-    /// The host loses power in the middle of its next work on the disk: see
-    /// [`HostFault::PowerOffInWrite`]. This finds what a crash between a write and its sync breaks.
+    /// Cuts the power of the host `node` in the middle of its next disk work: see
+    /// [`HostFault::PowerOffInWrite`]. This finds bugs that a crash between a write and its sync
+    /// exposes.
     pub fn power_off_in_write(self, node: u32) {
         self.host_fault(node, HostFault::PowerOffInWrite);
     }
 
-    /// The disk of the host is full, slow or failing: see [`DiskFault`].
+    /// Makes the disk of the host `node` full, slow or failing: see [`DiskFault`].
     pub fn disk(self, node: u32, fault: DiskFault) {
         self.host_fault(node, HostFault::Disk(fault));
     }

@@ -1,4 +1,5 @@
-//! Tests of users' own services: a story in a virtual world, run under many seeds.
+//! The test harness for your own services. It runs a *story* (an async test function) in a *world*
+//! (a simulated cluster), once for each of many seeds.
 //!
 //! ```
 //! use chinwag::{AddServiceError, Node};
@@ -14,9 +15,9 @@
 //! });
 //! ```
 //!
-//! Variables of the environment override the arguments: `SIM_SEEDS=A..B` chooses the seeds,
-//! `SIM_JOBS=N` the number of threads, `SIM_TWICE=all` runs every seed twice to see that its runs
-//! are the same, and `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
+//! Environment variables override the arguments. `SIM_SEEDS=A..B` chooses the seeds, and
+//! `SIM_JOBS=N` the number of threads. `SIM_TWICE=all` runs every seed twice to check that it is
+//! deterministic. `SIM_REPLAY=TOKEN` repeats one failing run from the token that it printed.
 
 mod attacker;
 mod handles;

@@ -1,4 +1,5 @@
-//! Panics of stories: where they were, and none shown of those that a search meets again and again.
+//! Catches the panics of a test, records their locations, and suppresses their messages while a
+//! search repeats them.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -11,27 +12,27 @@ thread_local! {
     static HIDDEN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// A panic that was caught: what it said, and its file, line and column, if it began on this
-/// thread.
+/// A caught panic: its payload, and its file, line and column if it began on this thread.
 pub(super) struct Caught {
     pub(super) payload: Box<dyn Any + Send>,
     pub(super) place: Option<String>,
 }
 
-/// Runs `work`, which may panic.
+/// Runs `work`, and returns its result, or its panic with the location.
 pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Caught> {
     watch();
     PLACE.take();
     catch_unwind(AssertUnwindSafe(work)).map_err(|payload| Caught { payload, place: PLACE.take() })
 }
 
-/// Where the last panic on this thread was that somebody caught within [`caught`]: one of a task.
+/// Takes the location of the last panic on this thread that other code caught inside [`caught`],
+/// such as the panic of a task.
 pub(super) fn place() -> Option<String> {
     PLACE.take()
 }
 
-/// Runs `work` without a message for every panic on this thread: a search reports the failure that
-/// it has found once.
+/// Runs `work` with panic messages suppressed on this thread, so that a search reports its failure
+/// only once.
 pub(super) fn quietly<T>(work: impl FnOnce() -> T) -> T {
     watch();
     let was_quiet = IS_QUIET.replace(true);
@@ -40,7 +41,7 @@ pub(super) fn quietly<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// The first panic that [`quietly`] has kept off the screen since the last call, in words.
+/// Takes the message of the first panic that [`quietly`] has suppressed since the last call.
 pub(super) fn take_hidden() -> Option<String> {
     HIDDEN.take()
 }
@@ -55,8 +56,8 @@ fn watch() {
         let shown = take_hook();
         set_hook(Box::new(move |panic| {
             let before = PLACE.replace(panic.location().map(ToString::to_string));
-            // A second one while the first unwinds ends the process: then this is all there is to
-            // read.
+            // Always show a second panic. If the first is still unwinding, the process aborts, and
+            // this message is the only output.
             if !IS_QUIET.get() || before.is_some() {
                 shown(panic);
             } else {

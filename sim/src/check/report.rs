@@ -1,4 +1,4 @@
-//! What a failing seed leaves: a report, a trace, and a timeline.
+//! The output for a failing seed: a report, a trace and a timeline.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -16,52 +16,55 @@ use crate::base::trace::{short_digest, write_timeline, write_trace};
 
 const TAKES_ALL: &str = "strings take all";
 
-/// Which test this is, and how it is run again.
+/// The running test: its name, the arguments that rerun it, and the folder for its failure files.
 pub(super) struct Test {
     name: String,
-    /// The arguments of `cargo test` that choose the test's program.
+    /// The arguments of `cargo test` that select the test's binary.
     target: String,
     folder: PathBuf,
 }
 
 impl Test {
-    /// Reads the name of the test off its thread, where the harness has written it.
+    /// Identifies the running test from its executable and from the thread's name, which the test
+    /// harness sets to the test's name.
     pub(super) fn here() -> Self {
         let thread = std::thread::current();
         let name = thread.name().filter(|name| *name != "main").unwrap_or("story");
         let program = std::env::current_exe().unwrap_or_default();
-        // It lies in `target/PROFILE/deps`, unless it is a test of the documentation.
+        // The executable is in `target/PROFILE/deps`, unless this is a doctest.
         let is_built_by_cargo = program.parent().is_some_and(|folder| folder.ends_with("deps"));
         let target = program.ancestors().nth(3).filter(|_| is_built_by_cargo);
         let target = target.unwrap_or(Path::new("target"));
-        // Tests of two programs may have one name.
+        // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
         Self { name: name.to_owned(), target: target_of(&program), folder }
     }
 
-    /// Says that a seed has failed, before it is repeated and made small, which may take long. It
-    /// writes past the harness, which would hold the lines back until the test has ended.
+    /// Prints that `seed` has failed, before the reruns and the shrinking, which may take long. It
+    /// bypasses the harness's output capture, which would delay the lines until the test ends.
     pub(super) fn announce(&self, seed: u64, failed: &Failed) {
         let what = failed.violation.to_string();
-        // No command: scripts take the first `SIM_REPLAY=` for the token of the small run.
+        // Print no full command here: scripts read the first `SIM_REPLAY=` as the shrunk run's
+        // token.
         let text = format!(
             "chinwag-sim: {}: found at seed {seed}: {}\n  making it small; meanwhile, SIM_REPLAY \
              repeats it with the token {seed}\n",
             self.name,
             what.lines().next().unwrap_or_default()
         );
-        // The full report follows either way.
+        // Ignore a write error, because the full report follows anyway.
         _ = std::io::stderr().write_all(text.as_bytes());
     }
 
-    /// Leaves the timeline of a run that was chosen by these bytes, and returns a line about it.
+    /// Writes the trace and the timeline of the run for the fuzzer input `bytes`, and returns a
+    /// line with the timeline's path.
     pub(super) fn leave_input(&self, bytes: &[u8], outcome: &StoryOutcome, what: &str) -> String {
         let run = ("input", format!("{:08x}", short_digest(bytes)));
         self.leave(outcome, what, None, run)
     }
 
-    /// Reports a failure that its seed repeats, and panics. `may_prove_nothing`: faults were taken
-    /// away that the test may expect.
+    /// Reports a reproducible failure, and panics. With `may_prove_nothing`, the report warns that
+    /// shrinking has removed faults that the test may rely on.
     pub(super) fn report(
         &self,
         input: &RunInput,
@@ -89,7 +92,7 @@ impl Test {
         if !chance.is_empty() {
             writeln!(text, "  by chance it needs: {}", chance.join(", ")).expect(TAKES_ALL);
         }
-        // A run that does not fail says so, and tests that pass are not shown.
+        // `--nocapture` shows the message of a replay that passes, which the harness would hide.
         let replay = self.command(&format!("SIM_REPLAY={}", input.token.text()), "--nocapture");
         writeln!(text, "  repeat it with: {replay}").expect(TAKES_ALL);
         let seed = input.token.seed;
@@ -104,8 +107,8 @@ impl Test {
         self.leave_and_fail(text, outcome, failed, (replay, &note), seed);
     }
 
-    /// Reports a seed whose runs are not all alike, and panics. `first` is the failure as it was
-    /// first seen; `again` are repetitions of the seed.
+    /// Reports a nondeterministic seed, and panics. `first` is the original failure, and `again`
+    /// holds the results of the seed's reruns.
     pub(super) fn report_once(
         &self,
         seed: u64,
@@ -156,7 +159,8 @@ impl Test {
         fail(text);
     }
 
-    /// Writes the trace and the timeline of a run, and returns a line that says where they are.
+    /// Writes the trace and the timeline of a run. Returns a line with the timeline's path, or with
+    /// the I/O error.
     fn leave(
         &self,
         outcome: &StoryOutcome,
@@ -182,8 +186,9 @@ impl Test {
         }
     }
 
-    /// The command that runs this test with these variables, and with `option` for the harness. The
-    /// features that the test was built with are its author's to add: a program cannot know them.
+    /// Returns the shell command that runs this test with the environment `variables` and the
+    /// harness `option`. The user must add any `--features`, because a test binary cannot know
+    /// them.
     fn command(&self, variables: &str, option: &str) -> String {
         let name =
             if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
@@ -199,7 +204,7 @@ fn lines_of(text: &mut String, outcome: &StoryOutcome) {
     }
 }
 
-/// Writes one line for the author of a test.
+/// Prints `text` to standard error, with the prefix `chinwag-sim:`.
 pub(super) fn say(text: &str) {
     #[expect(clippy::print_stderr, reason = "a test speaks to its author")]
     {
@@ -209,26 +214,27 @@ pub(super) fn say(text: &str) {
 
 fn fail(text: String) {
     say(&text);
-    // Not `panic!`, whose backtrace would be of this function.
+    // Unlike `panic!`, this prints no backtrace, which would only show this function.
     resume_unwind(Box::new(text));
 }
 
-/// Writes a file beside `path` and then gives it that name. The same test may run in several
-/// processes at once, and whoever reads the file finds all of one version.
+/// Replaces the file at `path` atomically: `write` fills a temporary file, which is then renamed.
+/// Several processes may run the same test at once, and a reader must see one complete version.
 fn replace(path: &Path, write: impl FnOnce(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
-    /// Makes names of one process differ.
+    /// A counter that makes the temporary file names of this process unique.
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let new = path.with_extension(format!("{}.{number}.new", std::process::id()));
     let written = write(&new).and_then(|()| std::fs::rename(&new, path));
     if written.is_err() {
-        // The first error is the one to report.
+        // Ignore an error of the cleanup, and report the original one.
         _ = std::fs::remove_file(&new);
     }
     written
 }
 
-/// The arguments of `cargo test` that choose `program`, as far as the program can know them.
+/// Returns the arguments of `cargo test` that select the test binary `program`, as far as its path
+/// and Cargo's environment variables reveal them.
 fn target_of(program: &Path) -> String {
     let Some(package) = variable("CARGO_PKG_NAME") else { return String::new() };
     let mut arguments = format!(" -p {package}");
@@ -246,7 +252,7 @@ fn target_of(program: &Path) -> String {
     arguments
 }
 
-/// The name of a test program without the hash that cargo appends.
+/// Returns the name of a test binary without the hash that Cargo appends.
 fn name_of(program: &Path) -> &str {
     let stem = program.file_stem().and_then(|stem| stem.to_str()).unwrap_or("tests");
     match stem.rsplit_once('-') {

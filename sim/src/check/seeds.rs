@@ -1,4 +1,4 @@
-//! Many seeds of one story, on several threads.
+//! Runs one story (a user's async test function) under many seeds, on several threads.
 
 use std::future::Future;
 use std::ops::{ControlFlow, Range};
@@ -17,30 +17,29 @@ use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
 
-/// So many times a failing seed is repeated, each time with the same trace and the same failure,
-/// before it is made small.
+/// The number of reruns of a failing seed that must give the same trace and the same failure before
+/// the seed is shrunk.
 const REPEATS: usize = 2;
-/// So many times at most, to find two runs of it that are not the same.
+/// The most reruns of a nondeterministic seed in the search for two runs that differ.
 const REPEATS_MAX: usize = 6;
 
-/// Runs `story` in a world of its own under every seed, and panics if a seed fails, with what
-/// failed and how to repeat it. Of several failing seeds the lowest is reported. It is made small
-/// first: the report names the faults that the failure needs, as short and weak as it needs them,
-/// and the kinds of chance.
+/// Runs the test function `story` once per seed, each time in a new simulated world. Panics if a
+/// seed fails, with the failure and a command that repeats it. Of several failing seeds the lowest
+/// is reported. Its run is shrunk first: the report names only the faults and the sources of
+/// randomness that the failure needs, with each fault as short and weak as possible.
 ///
-/// A seed must always give the same run. One seed in 16, at least one, is therefore run twice, and
-/// the two runs are compared; with `SIM_TWICE=all` in the environment, every seed is. A failure
-/// that does not come again when its seed is repeated is reported too, with what to look for.
+/// A seed must always give the same run. So one seed in 16, and at least one, is run twice, and the
+/// two runs are compared. With `SIM_TWICE=all` in the environment, every seed is. A failure that
+/// does not recur when its seed is repeated is reported too, with a list of likely causes.
 ///
-/// Each run has a thread of its own that has entered no other runtime, also when `check` is called
-/// from inside of one. Its log lines reach the caller's `tracing` subscriber, with the seed, host
-/// and virtual time ([`Moment`](super::Moment)). `SIM_SEEDS`, `SIM_JOBS`, `SIM_TWICE` and
-/// `SIM_REPLAY` in the environment override the arguments.
+/// Runs execute on separate threads outside any async runtime, even if `check` is called inside
+/// one. Their log lines reach the caller's `tracing` subscriber, with the seed, host and virtual
+/// time ([`Moment`](super::Moment)). `SIM_SEEDS`, `SIM_JOBS`, `SIM_TWICE` and `SIM_REPLAY` in the
+/// environment override the arguments.
 ///
 /// # Panics
-/// If a seed fails: an invariant does not hold, or the story panics, or waits for what does not
-/// happen, or depends on something outside of its seed. If there is no seed, or a variable makes no
-/// sense.
+/// If a seed fails: an invariant is violated, or the story panics, waits for ever, or depends on
+/// something other than its seed. Also if `seeds` is empty, or an environment variable is invalid.
 pub fn check<F, S>(seeds: Range<u64>, story: F)
 where
     F: Fn(World) -> S + Sync,
@@ -81,8 +80,8 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
     }
 }
 
-/// Repeats a seed that has failed, and panics with what that shows. `first` is kept whatever the
-/// repetitions do: a failure that was seen is never taken back.
+/// Reruns a failed seed, shrinks it if it is deterministic, and panics with the report. The
+/// original failure `first` is reported even if the reruns pass.
 fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
     let traced = |input: &RunInput| {
         let input = RunInput { traces: true, ..input.clone() };
@@ -113,21 +112,22 @@ fn examine(test: &Test, seed: u64, first: &Failed, story: &BoxedStory<'_>) {
     }
 }
 
-/// Runs `story` once in a world in which everything that is left to chance is read from `bytes`
-/// ([`choices::Bytes`](crate::choices::Bytes)); past their end all is calm. It is the body of a
-/// fuzz target for one's own services (`docs/simulation.md`): a fuzzer that sees which code an
-/// input has reached finds the schedules that seeds meet by luck.
+/// Runs the test function `story` once, and reads every random choice from `bytes`
+/// ([`choices::Bytes`](crate::choices::Bytes)). After their end, each choice is "no fault". Use it
+/// as the body of a fuzz target for your services (`docs/simulation.md`): a coverage-guided fuzzer
+/// finds schedules that seeds reach only by luck.
 ///
 /// # Panics
-/// If an invariant does not hold, or the story panics, or waits for what does not happen. The
-/// message names a timeline of the run.
+/// If an invariant is violated, or the story panics or waits for ever. The message gives the path
+/// of the run's timeline.
 pub fn check_bytes<F, S>(bytes: &[u8], story: F)
 where
     F: FnOnce(World) -> S,
     S: Future<Output = ()>,
 {
     let input = RunInput { traces: true, ..RunInput::of(0) };
-    // A fuzzer ends the process at the first panic that it sees: the timeline comes before that.
+    // A fuzzer aborts at the first panic that it sees, so hide panics until the timeline is
+    // written.
     take_hidden();
     let outcome = quietly(|| run_story_with(&input, Box::new(Bytes::new(bytes)), story));
     let fail = |what: &str, text: &dyn std::fmt::Display| {
@@ -136,13 +136,15 @@ where
     };
     match (&outcome.failed, take_hidden()) {
         (Some(failed), _) => fail(failed.violation.oracle, failed),
-        // One that was caught, as in a handler, fails no run. A fuzzer is to see it all the same.
+        // A panic that was caught, as in a handler, does not fail the run. Raise it again so that a
+        // fuzzer still sees it.
         (None, Some(panic)) => _ = catch_unwind(AssertUnwindSafe(|| fail("panic", &panic))),
         (None, None) => {}
     }
 }
 
-/// The lowest seed that fails, as far as the threads have come, and how it failed.
+/// Runs `seeds` on `jobs` threads until one fails. Returns the lowest failing seed among those that
+/// ran, with its failure.
 fn first_failing(
     seeds: &Range<u64>,
     jobs: usize,

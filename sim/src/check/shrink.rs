@@ -1,9 +1,9 @@
-//! Making a failing seed small, without taking away what the test expects.
+//! Shrinks the run of a failing seed, without removing faults that the test relies on.
 //!
-//! A test may assert what a fault does: `crash(4)`, and then that four are left. If that fails, it
-//! fails in the same place without the crash, for another reason. So a fault that the story asks
-//! for by name is taken away, or made less, only if a seed that passes does not fail in that place
-//! without it.
+//! A test may assert the effect of a fault: it calls `crash(4)`, and then asserts that four nodes
+//! are left. That assertion also fails without the crash, but for another reason. So a fault that
+//! the test schedules itself is dropped or weakened only if the same change does not make a passing
+//! seed fail at that assertion.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,25 +14,25 @@ use super::token::{Chance, KeptFault, Token};
 use crate::base::minimise::{Parts, minimise};
 use crate::fault::Scheduled;
 
-/// Runs that making a failing seed small takes at most: some seconds. Those of the seed that passes
-/// come on top, at most one for each.
+/// The most runs spent on shrinking a failing seed, which take some seconds. Each may need one more
+/// run of the passing control seed.
 const RUNS_MAX: usize = 150;
-/// Seeds on either side of the failing one that are tried to find one that passes.
+/// The number of seeds on each side of the failing one that are tried to find one that passes.
 const NEIGHBOURS: u64 = 4;
 
-/// What is left of a failing run.
+/// The result of shrinking a failing run.
 pub(super) struct Shrunk {
     pub(super) input: RunInput,
-    /// Faults were taken away that the test may expect: no seed passes, so nothing can be
-    /// concluded.
+    /// Whether shrinking dropped or weakened the test's own faults without a passing seed as a
+    /// control. The shrunk run may then fail only because the test relies on those faults.
     pub(super) may_prove_nothing: bool,
 }
 
-/// Leaves out every fault and every kind of chance that the failure does not need, and takes as
-/// little as it needs of the rest.
+/// Shrinks a failing run: drops each fault and source of randomness that the failure does not need,
+/// and shortens and weakens the remaining faults.
 pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let outcome = run_story(input, story);
-    // Another assertion of the story is another failure.
+    // A candidate counts only if it fails at the same assertion or oracle.
     let what = outcome.failed.map(Failed::what);
     let kept = outcome.faults.keys().map(|&number| KeptFault::all_of(number)).collect();
     let all =
@@ -49,24 +49,25 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     Shrunk { input: small, may_prove_nothing }
 }
 
-/// What is kept of the faults that the story asks for by name.
+/// Returns the kept faults of `token` that the test schedules itself, without those of a swarm.
 fn named(token: &Token) -> Vec<KeptFault> {
     let kept = token.kept.iter().flatten();
     kept.filter(|kept| kept.number < SWARM_FIRST).cloned().collect()
 }
 
-/// A seed that passes, to see what the test expects.
+/// A passing seed, used as a control. If a shrinking step makes it fail in the same way, the test
+/// relies on the removed fault.
 struct Control<'a, 's> {
     token: Token,
     story: &'a BoxedStory<'s>,
-    /// How the other seed fails.
+    /// The failure of the seed that is being shrunk.
     what: Option<&'a FailureKey>,
-    /// What was tried already, and whether it passed.
+    /// A cache of the tokens already run, and whether each passed.
     tried: RefCell<Vec<(Token, bool)>>,
 }
 
 impl<'a, 's> Control<'a, 's> {
-    /// The nearest one before `seed`, else after it.
+    /// Returns the nearest passing seed below `seed`, or else above it, within `NEIGHBOURS` seeds.
     fn find(seed: u64, what: Option<&'a FailureKey>, story: &'a BoxedStory<'s>) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
@@ -79,8 +80,9 @@ impl<'a, 's> Control<'a, 's> {
         })
     }
 
-    /// Whether this seed does not fail like the other one with as much as `of` has of the faults
-    /// that the story names, and of chance. What its own swarm draws is left as it is.
+    /// Returns whether the control seed avoids the failure when it is shrunk like `of`: with the
+    /// same faults of the test, and the same randomness switched off. Its own swarm faults are
+    /// unchanged.
     fn passes(&self, of: &Token) -> bool {
         let own = self.token.kept.iter().flatten().filter(|kept| kept.number >= SWARM_FIRST);
         let kept = named(of).into_iter().chain(own.cloned()).collect();
@@ -99,7 +101,7 @@ impl<'a, 's> Control<'a, 's> {
 }
 
 impl Parts for RunInput {
-    /// The faults that are left, as they are.
+    /// The faults that the run scheduled, by number, after shortening and weakening.
     type Outcome = BTreeMap<usize, Scheduled>;
     const GROUPS: &'static [&'static str] = &["faults", "chance"];
 
@@ -125,7 +127,8 @@ impl Parts for RunInput {
         let mut simpler = Vec::new();
         let kept = self.token.kept.as_deref().unwrap_or_default();
         for (at, kept) in kept.iter().enumerate() {
-            // One that the failure came before is dropped, and not made less.
+            // The run failed before this fault was scheduled, so it can be dropped but not
+            // weakened.
             let Some(applied) = faults.get(&kept.number) else { continue };
             for less in kept.less(applied) {
                 let mut simple = self.clone();

@@ -1,4 +1,4 @@
-//! One story under one seed.
+//! Runs one story (a user's async test function) under one seed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,64 +20,66 @@ use crate::fault::swarm;
 use crate::fault::{Fault, Plan, Scheduled, Timed};
 use crate::node::{Cluster, Setup, Unended, message};
 
-/// A story that waits for something waits in vain if nothing has woken it for so long: an hour of
-/// virtual time.
+/// The virtual time after which a test that nothing has woken fails as stuck: one hour, in
+/// nanoseconds.
 const WAIT_MAX: u64 = 3_600_000_000_000;
-/// The number of the first fault that a swarm draws: those that the story asks for by name have the
-/// same numbers at every seed.
+/// The number of the first fault that a swarm (random plan) draws. The faults that the test
+/// schedules itself count from 0, so their numbers are the same for every seed.
 pub(super) const SWARM_FIRST: usize = 1_000;
-/// Nanoseconds between one node's start and the next's.
+/// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
-/// Lines of what happened that a failing seed shows.
+/// The number of last log lines that the report of a failing seed shows.
 const LINES: usize = 30;
 
-/// A story without its type, so that the harness is compiled once and not for every test.
+/// A type-erased story (test function), so that the harness is compiled once and not for every
+/// test.
 pub(super) type BoxedStory<'a> =
     dyn Fn(World) -> Pin<Box<dyn Future<Output = ()> + 'a>> + Sync + 'a;
 
-/// See [`Failed::what`].
+/// The identity of a failure, by which two failing runs are compared. See [`Failed::what`].
 pub(super) type FailureKey = (&'static str, Option<String>);
 
-/// Which run of a story, and what is kept of it.
+/// The parameters of one run of a test: its replay token, and whether to trace it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RunInput {
     pub(super) token: Token,
-    /// Whether its trace and its last lines are kept.
+    /// Whether the run keeps its trace and its last log lines.
     pub(super) traces: bool,
 }
 
 impl RunInput {
-    /// Returns the whole run of this seed, of which nothing is kept.
+    /// Returns the parameters that run `seed` with all its faults and without a trace.
     pub(super) const fn of(seed: u64) -> Self {
         Self { token: Token::of(seed), traces: false }
     }
 }
 
-/// How a run of a story failed.
+/// The failure of one run of a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failed {
-    /// The oracle that bit, or the test itself.
+    /// The violated oracle, or the oracle name `test` if the test itself failed.
     pub(super) violation: Violation,
-    /// Where the story panicked, if it did: file, line and column.
+    /// The file, line and column of the panic, if the failure is one.
     pub(super) place: Option<String>,
-    /// At which true nanosecond.
+    /// The virtual time of the failure, in nanoseconds.
     pub(super) at: u64,
 }
 
 impl Failed {
-    /// Two runs of one seed were not the same; the first ended at this true nanosecond.
+    /// Returns the failure for two runs of one seed that differ. `at` is the virtual time at which
+    /// the first ended, in nanoseconds.
     pub(super) fn of_two_runs(at: u64) -> Self {
         let detail = "two runs of this seed were not the same".into();
         Self { violation: Violation { oracle: "determinism", detail }, place: None, at }
     }
 
-    /// Whether two runs of one seed were not the same, and nothing else failed.
+    /// Returns whether the failure is only that two runs of one seed differed.
     pub(super) fn is_of_two_runs(&self) -> bool {
         self.violation.oracle == "determinism"
     }
 
-    /// What two runs have in common that fail alike: the oracle, and where the panic was, or for
-    /// what the story waited in vain.
+    /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
+    /// panic's location or the description of the wait that timed out.
     pub(super) fn what(self) -> FailureKey {
         let Violation { oracle, detail } = self.violation;
         let waits = || detail.split(':').next().filter(|_| oracle == "test").map(str::to_owned);
@@ -93,26 +95,26 @@ impl fmt::Display for Failed {
     }
 }
 
-/// What a run of a story came to.
+/// The result of one run of a test.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoryOutcome {
     /// The failure, if there was one.
     pub(super) failed: Option<Failed>,
-    /// The hash of everything that happened.
+    /// The hash of all events of the run.
     pub(super) hash: TraceHash,
-    /// The faults that the story asked for, by number; those that were left out are not in it.
+    /// The faults that were scheduled, by number. Those that the replay token omits are absent.
     pub(super) faults: BTreeMap<usize, Scheduled>,
-    /// What happened, if a trace was asked for.
+    /// The records of the run, or none if it was not traced.
     pub(super) trace: Vec<Record>,
-    /// The last lines of what happened.
+    /// The last lines of the run's log.
     pub(super) lines: Vec<String>,
-    /// How many nodes there were.
+    /// The number of hosts, including spare ones.
     pub(super) nodes: usize,
-    /// The true nanosecond at which the run ended.
+    /// The virtual time at which the run ended, in nanoseconds.
     pub(super) ended_at: u64,
 }
 
-/// Runs `story` once, under its seed.
+/// Runs the test function `story` once, with the random choices of the seed in `input`.
 pub(super) fn run_story<F: Future<Output = ()>>(
     input: &RunInput,
     story: impl FnOnce(World) -> F,
@@ -121,7 +123,7 @@ pub(super) fn run_story<F: Future<Output = ()>>(
     run_story_with(input, Box::new(choices), story)
 }
 
-/// Runs `story` once, with other choices than those of its seed.
+/// Runs the test function `story` once, with `choices` instead of the random choices of its seed.
 pub(super) fn run_story_with<F: Future<Output = ()>>(
     input: &RunInput,
     choices: Box<dyn Choices>,
@@ -148,11 +150,11 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
     let ended = story_run.run_to_its_end(story.as_mut());
     let (place, at) = (story_run.place.take(), story_run.cluster.engine.now());
     let failed = ended.err().map(|violation| Failed { violation, place, at });
-    // Its handles of nodes go before the nodes do.
+    // Drop the test's `Node` handles before the nodes themselves.
     let ended = caught(|| drop(story));
     let tasks = story_run.cluster.engine.tasks_of_users();
     let mut outcome = story_run.outcome(failed, nodes);
-    // Each by itself: a second panic while the first one unwinds would end the process.
+    // Drop each value separately: a second panic while the first unwinds would abort the process.
     let mut ended = ended.and(caught(|| drop(story_run)));
     let mut orders = world.orders(std::mem::take);
     for (_, node) in std::mem::take(&mut orders.nodes) {
@@ -164,7 +166,8 @@ pub(super) fn run_story_with<F: Future<Output = ()>>(
             Failed { violation: panic_of(&panic), place: panic.place, at: outcome.ended_at };
         outcome.failed.get_or_insert(failed);
     }
-    // Everything of the world is gone. Who still holds a waker of a task is not of the world.
+    // The whole world has been dropped, so any remaining waker of a task is held outside the
+    // simulation.
     if outcome.failed.is_none()
         && let Some(detail) = tasks.iter().find_map(Unended::waits_outside)
     {
@@ -186,10 +189,11 @@ struct StoryRun<'a> {
     input: &'a RunInput,
     world: &'a World,
     cluster: Cluster,
-    /// Faults asked for so far, those left out included: by the story itself, and by its swarms.
+    /// The next fault number for the test's own faults, and for those of its swarms. Faults that
+    /// the replay token omits use up a number too.
     asked: [usize; 2],
     faults: BTreeMap<usize, Scheduled>,
-    /// Where the story panicked.
+    /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
 }
 
@@ -238,7 +242,8 @@ impl<'a> StoryRun<'a> {
             if self.cluster.engine.is_story_woken() {
                 until = self.cluster.engine.now() + WAIT_MAX;
             }
-            // Users' code runs in the story, in what starts a node, and where a node is dropped.
+            // User code can panic in the test function, in a node's `boot`, and when a node is
+            // dropped.
             match caught(|| self.turn(story.as_mut(), until)) {
                 Ok(Ok(false)) => {}
                 Ok(ended) => {
@@ -256,7 +261,8 @@ impl<'a> StoryRun<'a> {
         }
     }
 
-    /// Lets the story go on, and then the next one of its world. Returns whether it has ended.
+    /// Polls the test if it was woken, carries out its requests, and runs one step of the
+    /// simulation. Returns whether the test has finished.
     fn turn(
         &mut self,
         story: Pin<&mut (dyn Future<Output = ()> + '_)>,
@@ -275,7 +281,8 @@ impl<'a> StoryRun<'a> {
         Ok(false)
     }
 
-    /// Does what the story asked for in its last turn.
+    /// Carries out the requests that the test has queued in `Orders`: faults, starts, shutdowns and
+    /// convergence checks.
     fn obey(&mut self) -> Check {
         let (faults, swarm, is_calm, looks, shut_down) = self.world.orders(|orders| {
             self.cluster.on_crash.append(&mut orders.on_crash);
@@ -291,7 +298,8 @@ impl<'a> StoryRun<'a> {
         shut_down.into_iter().for_each(|host| self.cluster.shut_down(host));
         for fault in faults {
             let (hosts, (from, to)) = (self.cluster.setup.nodes, fault.timed.fault.sides());
-            // A side of a cut may name hosts that are not there: nothing crosses to them anyway.
+            // A fault between nodes may name hosts that do not exist, because no traffic goes to
+            // them anyway.
             let named =
                 from.into_iter().chain(to).filter(|_| !fault.timed.fault.is_between_nodes());
             if let Some(host) = named.max().filter(|&host| host as usize >= hosts) {
@@ -309,11 +317,11 @@ impl<'a> StoryRun<'a> {
             let draw = if is_odd { swarm::odd } else { swarm::plan };
             let plan =
                 self.cluster.engine.with(|state| draw(&mut *state.choices, nodes, nanos(span)));
-            // Drawn as if the world began now.
+            // The plan's times count from 0, so shift them to start now.
             let later = |at: u64| if at == u64::MAX { at } else { at.saturating_add(now) };
             for Timed { at, until, fault } in plan.faults {
-                // An address is of the whole run, which has begun. A twin would share what users
-                // keep by the id of a node, as a disk.
+                // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which
+                // would share the state that users keep per node id, such as a disk.
                 if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
                     self.add(Timed { at: later(at), until: later(until), fault }.into(), true);
                 }
@@ -387,7 +395,8 @@ mod tests {
     use crate::check::secs;
     use crate::fault::{FAMILIES, ODD_FAMILIES};
 
-    /// Also none that has to be there from before the start of the world.
+    /// Checks that each swarm draws its own families, and no `Ipv6` fault, which must be set before
+    /// the world starts.
     #[test]
     fn each_swarm_has_its_own_faults() {
         let drawn = |seed, is_odd| {

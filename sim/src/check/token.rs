@@ -1,20 +1,21 @@
-//! Which run of a story: its seed, and how much of what the story asks for and of chance is left in
-//! it.
+//! Replay tokens. A token identifies one run of a test by its seed, the faults that shrinking has
+//! kept, and the sources of randomness that it has switched off.
 
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::fault::{Scheduled, weaker};
 
-/// A fault whose span is no longer than this is not made shorter, nanoseconds.
+/// The duration at or below which shrinking does not shorten a fault, in nanoseconds.
 const SHORTEST: u64 = 20_000_000;
 
-/// A fault that is kept, by its number in the order in which the story asks, and how much less of
-/// it.
+/// A fault that shrinking has kept: its number in the order of scheduling, and the steps that
+/// shorten and weaken it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeptFault {
     pub(super) number: usize,
-    /// How often its span is halved.
+    /// The number of times that the fault's duration is halved.
     pub(super) halvings: u32,
-    /// Which of the weaker forms of it is taken, again and again.
+    /// The weakening steps, in order. Each is an index into the variants that `weaker` returns for
+    /// the result of the previous step.
     pub(super) weaker: Vec<usize>,
 }
 
@@ -23,7 +24,7 @@ impl KeptFault {
         Self { number, ..Self::default() }
     }
 
-    /// What is left of `fault`.
+    /// Returns `fault` after applying the halvings and the weakening steps.
     pub(super) fn applied(&self, mut fault: Scheduled) -> Scheduled {
         let timed = &mut fault.timed;
         if timed.until != u64::MAX {
@@ -38,7 +39,8 @@ impl KeptFault {
         fault
     }
 
-    /// Less of it, each in another way; `applied` is what is left of it so far.
+    /// Returns the candidates that shorten or weaken this fault by one more step. `applied` is the
+    /// fault after the steps so far.
     pub(super) fn less(&self, applied: &Scheduled) -> Vec<Self> {
         let applied = &applied.timed;
         let mut less = Vec::new();
@@ -74,19 +76,19 @@ impl KeptFault {
     }
 }
 
-/// A kind of chance that a run can do without: all its choices are 0 then.
+/// A source of randomness that shrinking can switch off, so that all its choices are 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Chance {
-    /// What the network does to payloads: jitter, and what faults of links leave to chance.
+    /// The network's treatment of payloads: jitter, and the random effects of link faults.
     Network,
-    /// In which order tasks run that were woken.
+    /// The order in which woken tasks run.
     Tasks,
-    /// How much a read or a write takes.
+    /// The number of bytes that each read or write transfers.
     Splits,
-    /// Early wake-ups, what is read first after a pause, whether a host dies with its process,
-    /// and what its disk loses.
+    /// Random events on a host: early wake-ups, the order of reads and timers after a pause,
+    /// whether a crash is a power cut, and the data that a disk loses.
     Nodes,
-    /// What the story itself chooses.
+    /// The test's own calls of `World::choose`.
     Story,
 }
 
@@ -104,7 +106,8 @@ impl Chance {
         }
     }
 
-    /// The kind of a site; none for what draws the swarm, whose faults are left out one by one.
+    /// Returns the source of randomness that `site` belongs to. Returns `None` for the sites that
+    /// draw the fault plan, because shrinking drops those faults one by one.
     const fn of(site: Site) -> Option<Self> {
         match site {
             Site::Family | Site::Plan | Site::Order => None,
@@ -117,7 +120,8 @@ impl Chance {
     }
 }
 
-/// Another source's choices, less some kinds.
+/// A source of choices that answers 0 for the kinds of randomness in `calm`, and otherwise forwards
+/// to `source`.
 pub(super) struct Without<C> {
     pub(super) source: C,
     pub(super) calm: Vec<Chance>,
@@ -130,13 +134,14 @@ impl<C: Choices> Choices for Without<C> {
     }
 }
 
-/// What a run of a story follows from, and what a failing one prints to be repeated.
+/// The inputs that determine one run of a test. A failing run prints them, so that `SIM_REPLAY` can
+/// repeat it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Token {
     pub(super) seed: u64,
-    /// Of the faults that the story asks for, these; all of them, if `None`.
+    /// The scheduled faults that the run keeps, or `None` for all of them.
     pub(super) kept: Option<Vec<KeptFault>>,
-    /// Kinds of chance that are left out.
+    /// The sources of randomness that are switched off.
     pub(super) calm: Vec<Chance>,
 }
 
@@ -145,7 +150,7 @@ impl Token {
         Self { seed, kept: None, calm: Vec::new() }
     }
 
-    /// `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`.
+    /// Formats the token as `SEED`, `SEED.FAULTS` or `SEED.FAULTS.calm-KINDS`.
     pub(super) fn text(&self) -> String {
         let mut text = self.seed.to_string();
         let kept =

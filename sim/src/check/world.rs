@@ -1,4 +1,4 @@
-//! [`World`]: what a user's test sees of the simulator.
+//! [`World`]: the interface through which a test controls the simulator.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -20,11 +20,11 @@ use crate::base::trace::record::RecordKind;
 use crate::fault::{Fault, HostFault, Quality, Scheduled, Timed};
 use crate::node::{Boot, Configure, Hook, Inner, Virtual, VirtualTimer};
 
-/// How often a calm looks whether the cluster has converged.
+/// The interval at which a waiting test checks whether the cluster has started or converged.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A node that was shut down is gone by then, whatever it did.
+/// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = secs(2);
-/// Chooses for the story, which is on no host.
+/// The value of `Key::who` for the test's own random choices, which belong to no host.
 const STORY: u32 = u32::MAX;
 
 /// Returns a duration of `count` seconds.
@@ -37,11 +37,11 @@ pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// A virtual world: hosts, a network between them, and true time. Cheap to clone; every clone is
-/// the same world.
+/// A simulated cluster: hosts, the network between them, and virtual time. It is cheap to clone,
+/// and all clones refer to the same world.
 ///
-/// Nodes are named by their index from 0; node 0 has the id 1. The world's time stands still while
-/// a test does not wait for anything in it.
+/// Nodes are named by their index from 0; node 0 has the id 1. Virtual time advances only while the
+/// test awaits something in the world.
 #[derive(Clone)]
 pub struct World {
     pub(super) shared: Arc<Shared>,
@@ -53,32 +53,33 @@ pub(super) struct Shared {
     pub(super) orders: Mutex<Orders>,
 }
 
-/// What the story wants of the world, and what it got.
+/// The requests that the test has queued for the simulator's loop, and the loop's results.
 #[derive(Default)]
 pub(super) struct Orders {
     pub(super) cluster: Option<ClusterOrder>,
     pub(super) faults: Vec<Scheduled>,
-    /// For how long, and whether it is the odd one.
+    /// The duration of a requested swarm (random fault plan), and whether it draws the rare faults.
     pub(super) swarm: Option<(Duration, bool)>,
-    /// All faults are to end.
+    /// Whether the test has asked to end all faults.
     pub(super) calm: bool,
     pub(super) look: Option<Look>,
-    /// Hosts whose nodes are to be shut down.
+    /// The hosts whose nodes the test has asked to shut down.
     pub(super) shut_down: Vec<u32>,
-    /// The node on each host now.
+    /// The node that currently runs on each host, by host index.
     pub(super) nodes: BTreeMap<u32, Node>,
-    /// Woken when `nodes` has changed, or `starts` were obeyed.
+    /// The wakers to call when `nodes` changes, or an entry of `starts` has been carried out.
     pub(super) node_waiters: Vec<Waker>,
     pub(super) spare_hosts: usize,
-    /// Hosts that are to start, and whether a process that runs there is killed for it.
+    /// The hosts to start, each with a flag that says whether to kill a running process first.
     pub(super) starts: Vec<(u32, bool)>,
-    /// Hooks that the cluster has yet to take.
+    /// The crash hooks that the test has registered and the cluster has not yet installed.
     pub(super) on_crash: Vec<Hook>,
-    /// Called for a host whose process has ended, in whatever way.
+    /// The hook that is called with a host's index when its process ends, for any reason.
     pub(super) on_end: Option<Hook>,
 }
 
-/// How many, how configured, and what runs on each.
+/// A test's request to start a cluster: the number of nodes, their configuration, and the code that
+/// runs at each start of a node.
 pub(super) struct ClusterOrder {
     pub(super) count: usize,
     pub(super) config: Config,
@@ -88,7 +89,8 @@ pub(super) struct ClusterOrder {
 
 pub(super) enum Look {
     Wanted,
-    /// Why the views are not the truth, if they are not.
+    /// The result of the convergence check: why the views are still wrong, or `None` if they are
+    /// correct.
     Done(Option<String>),
 }
 
@@ -103,18 +105,18 @@ impl World {
         debug_assert!(was_new.is_ok(), "a world is made once");
     }
 
-    /// The seed of this run.
+    /// Returns the seed of this run.
     pub fn seed(&self) -> u64 {
         self.shared.seed
     }
 
-    /// Starts `count` nodes, one on each host, and waits until they all see each other. `boot`
-    /// runs on each node as it starts, at every start of its process: it adds services, and
-    /// spawns what else the process does.
+    /// Starts `count` nodes, one on each host, and returns them once they all see each other.
+    /// `boot` runs at every start of a node's process, also after a crash. Use it to add services
+    /// and to spawn the process's other tasks.
     ///
     /// # Panics
-    /// The second time: a world has one cluster. The test fails if the nodes do not see each other
-    /// within a minute.
+    /// If called twice, because a world has one cluster. The test fails if the nodes do not see
+    /// each other within a minute.
     pub async fn cluster<E: Display>(
         &self,
         count: usize,
@@ -123,8 +125,9 @@ impl World {
         self.cluster_with(count, Config::lan(), |builder, _| builder, boot).await
     }
 
-    /// [`World::cluster`] with an async `boot`, and what it returns on each node: the handles of
-    /// extensions. Returns once every node sees every other one and `boot` is done on each.
+    /// Starts a cluster like [`World::cluster`], but with an async `boot`. Returns the nodes, and
+    /// the value that `boot` returned on each, such as the handle of an extension. Waits until all
+    /// nodes see each other and every `boot` has finished.
     ///
     /// ```
     /// use chinwag::{ClusterExtension, Node};
@@ -190,7 +193,8 @@ impl World {
         (nodes, handles)
     }
 
-    /// [`World::cluster`], with a configuration, and with a last word on each node's builder.
+    /// Starts a cluster like [`World::cluster`], but with `config`. `configure` receives each
+    /// node's builder and host index, and can make final changes to the builder.
     ///
     /// # Panics
     /// As [`World::cluster`].
@@ -210,7 +214,7 @@ impl World {
         assert!(!self.has_cluster(), "a world has one cluster");
         let count = order.count;
         self.orders(|orders| orders.cluster = Some(order));
-        // The world is made between two polls.
+        // The simulator's loop creates the cluster after this poll returns.
         poll_fn(
             |_| if self.shared.engine.get().is_some() { Poll::Ready(()) } else { Poll::Pending },
         )
@@ -222,13 +226,13 @@ impl World {
         self.orders(|orders| orders.nodes.values().cloned().collect())
     }
 
-    /// The node that runs on host `index` now; `None` while none does.
+    /// Returns the node that currently runs on host `index`, or `None` if none does.
     pub fn node(&self, index: u32) -> Option<Node> {
         self.orders(|orders| orders.nodes.get(&index).cloned())
     }
 
-    /// The runtime of the process that runs on host `index` now: for a [`Guest`] beside its
-    /// node, which ends when that process does.
+    /// Returns the runtime of the process that currently runs on host `index`. Use it to run a
+    /// [`Guest`] beside the node. The guest ends when that process does.
     ///
     /// ```
     /// use chinwag::{AddServiceError, Guest, Node};
@@ -256,7 +260,7 @@ impl World {
         Virtual::new(self.engine().clone(), index, process)
     }
 
-    /// True time since the world began.
+    /// Returns the virtual time since the world began.
     ///
     /// # Panics
     /// Before [`World::cluster`].
@@ -264,7 +268,7 @@ impl World {
         Duration::from_nanos(self.engine().state().now)
     }
 
-    /// Lets so much time pass. Invariants hold at every step of it, or the test fails.
+    /// Advances virtual time by `time`. The test fails if an invariant is violated at any step.
     pub async fn run_for(&self, time: Duration) {
         let mut timer = VirtualTimer::new(self.engine(), None);
         let until = Instant::ZERO + self.now() + time;
@@ -272,14 +276,14 @@ impl World {
         timer.await;
     }
 
-    /// A number in `0..count`, chosen by the seed; 0 if there is nothing to choose from.
+    /// Returns a random number in `0..count` that the seed determines, or 0 if `count` is 0.
     pub fn choose(&self, count: u32) -> u32 {
         let odds = Odds::up_to(count.saturating_sub(1));
         if count < 2 { 0 } else { self.engine().state().choose(Site::Call, STORY, 0, odds) }
     }
 
-    /// Something goes wrong when so much time has passed since the world began: say what. It lasts
-    /// until the calm, unless it is given a duration.
+    /// Returns a builder for a fault that begins at `time` after the start of the world. The fault
+    /// lasts until `calm` is called, unless `lasting` gives it a duration.
     pub fn at(&self, time: Duration) -> At {
         At { world: self.clone(), at: nanos(time), lasts: None }
     }
@@ -289,20 +293,20 @@ impl World {
         self.at(self.now())
     }
 
-    /// Whatever the seed draws goes wrong from now on and for so long, at least four seconds: every
-    /// family of faults but the odd ones, and nodes do not leave.
+    /// Injects random faults, drawn from the seed, from now on for `time` (at least four seconds).
+    /// They come from all families except the rare ones of `odd_swarm`. No node leaves.
     pub fn swarm(&self, time: Duration) {
         self.orders(|orders| orders.swarm = Some((time, false)));
     }
 
-    /// [`World::swarm`] of the odd faults: of names, addresses, connections and identity, with
-    /// crashes among them.
+    /// Injects random faults like [`World::swarm`], but rare ones: of DNS, addresses, connections
+    /// and identity, mixed with crashes.
     pub fn odd_swarm(&self, time: Duration) {
         self.orders(|orders| orders.swarm = Some((time, true)));
     }
 
-    /// Every fault ends now, and the hosts that a swarm has crashed start again. A host stays down
-    /// if the story itself has crashed it without [`At::lasting`], or if its node has left.
+    /// Ends every fault now, and restarts the hosts that a swarm has crashed. A host stays down if
+    /// the test itself has crashed it without [`At::lasting`], or if its node has left.
     pub fn calm(&self) -> Calm {
         self.orders(|orders| orders.calm = true);
         Calm { world: self.clone() }
@@ -312,9 +316,9 @@ impl World {
     /// empty. Does nothing if no node runs there.
     ///
     /// # Panics
-    /// The test fails if the node does not end within two seconds, or if a task or a socket of the
-    /// node or its extensions is left then; that is not looked at where [`World::runtime`] was
-    /// asked for.
+    /// The test fails if the node does not end within two seconds, or if the node or its extensions
+    /// leave a task or a socket behind. The check for leaks is skipped on a host for which
+    /// [`World::runtime`] was called.
     pub async fn shut_down(&self, index: u32) {
         self.orders(|orders| orders.shut_down.push(index));
         let until = self.now() + ENDS_WITHIN;
@@ -359,7 +363,7 @@ impl World {
             .await;
             let Some(reason) = reason else { return };
             if self.now() >= until {
-                // Not `panic!`: there is nothing to see in a backtrace.
+                // Unlike `panic!`, this prints no backtrace, which would show nothing useful.
                 resume_unwind(Box::new(format!("waited {time:?} for {what}: {reason}")));
             }
             self.run_for(LOOK_EVERY).await;
@@ -374,39 +378,40 @@ pub struct Calm {
 }
 
 impl Calm {
-    /// Waits until every node that is well sees every other one as it is, with no help; the test
-    /// fails if that takes longer than `time`.
+    /// Waits until every healthy node has a correct view of all others. The test fails if that
+    /// takes longer than `time`.
     pub async fn converges_within(self, time: Duration) {
-        // One turn of the world, in which the faults end.
+        // Let the simulator take one step, in which it ends the faults.
         self.world.run_for(Duration::from_nanos(1)).await;
         self.world.converges_within(time, "all views to be the truth after the faults").await;
     }
 
-    /// Only waits so long.
+    /// Waits for `time`, without checking convergence.
     pub async fn lasts(self, time: Duration) {
         self.world.run_for(time).await;
     }
 }
 
-/// How a wall clock is changed, and how fast it runs then.
+/// A change to a host's clock: a step of its wall clock, and a drift rate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockChange {
     step_ms: i64,
     drift_ppm: i64,
 }
 
-/// The wall clock is set forward.
+/// Returns a change that steps the wall clock forward by `by`.
 pub fn step(by: Duration) -> ClockChange {
     ClockChange { step_ms: i64::try_from(by.as_millis()).unwrap_or(i64::MAX), drift_ppm: 0 }
 }
 
-/// The wall clock is set back.
+/// Returns a change that steps the wall clock back by `by`.
 pub fn step_back(by: Duration) -> ClockChange {
     ClockChange { step_ms: -step(by).step_ms, drift_ppm: 0 }
 }
 
 impl ClockChange {
-    /// And it runs so many parts per million fast, at most 100,000 either way.
+    /// Makes the clock also run `ppm` parts per million fast, or slow if `ppm` is negative. The
+    /// rate is clamped to ±100,000.
     #[must_use]
     pub const fn drift_ppm(mut self, ppm: i64) -> Self {
         self.drift_ppm = ppm;
@@ -414,7 +419,7 @@ impl ClockChange {
     }
 }
 
-/// A moment of a world at which something goes wrong.
+/// A builder that schedules one fault at a given virtual time.
 pub struct At {
     world: World,
     at: u64,
@@ -422,14 +427,14 @@ pub struct At {
 }
 
 impl At {
-    /// It lasts so long, and not until the calm.
+    /// Makes the fault end after `time`, instead of at `World::calm`.
     #[must_use]
     pub fn lasting(mut self, time: Duration) -> Self {
         self.lasts = Some(nanos(time));
         self
     }
 
-    /// Nothing crosses between the two groups of nodes.
+    /// Blocks all traffic between the two groups of nodes, in both directions.
     pub fn partition(
         self,
         one: impl IntoIterator<Item = u32>,
@@ -438,50 +443,52 @@ impl At {
         self.fault(Fault::Cut { from: sorted(one), to: sorted(other), one_way: false });
     }
 
-    /// Nothing gets from the first group to the second; the other way it does.
+    /// Blocks all traffic from the nodes in `from` to the nodes in `to`. The other direction still
+    /// works.
     pub fn one_way(self, from: impl IntoIterator<Item = u32>, to: impl IntoIterator<Item = u32>) {
         self.fault(Fault::Cut { from: sorted(from), to: sorted(to), one_way: true });
     }
 
-    /// Everywhere, this share of datagrams is lost, and segments of streams are late; 0 to 1.
+    /// Makes all links lose the fraction `share` of their packets, from 0 to 1. Datagrams vanish,
+    /// and stream segments arrive late.
     pub fn loss(self, share: f64) {
         self.links(Quality::losing(share));
     }
 
-    /// Everywhere, payloads take so much longer, and by chance up to `jitter` more.
+    /// Adds `delay`, and a random time of up to `jitter`, to the latency of all links.
     pub fn delay(self, delay: Duration, jitter: Duration) {
         self.links(Quality { delay, jitter, ..Quality::default() });
     }
 
-    /// All links are as bad as this.
+    /// Applies the loss, delay and damage in `quality` to all links.
     pub fn links(self, quality: Quality) {
         self.fault(Fault::Link { from: Vec::new(), to: Vec::new(), quality });
     }
 
-    /// The process stands still: no timer, no task, no I/O.
+    /// Pauses the process of `node`, so that it runs no timer, task or I/O.
     pub fn pause(self, node: u32) {
         self.fault(Fault::FullPause(node));
     }
 
-    /// Timers and tasks run; what is sent and received waits.
+    /// Blocks the network I/O of `node`. Its timers and tasks run, but its sends and receives wait.
     pub fn block_io(self, node: u32) {
         self.fault(Fault::IoBlock(node));
     }
 
-    /// The process dies, by a [kill](At::kill) or a [power cut](At::power_off) as the seed chooses.
-    /// It starts again when the time that this lasts is over; without one it stays dead.
+    /// Crashes the process of `node`, by a [kill](At::kill) or a [power cut](At::power_off) as the
+    /// seed chooses. It restarts after the time given to `lasting`, and otherwise stays dead.
     pub fn crash(self, node: u32) {
         self.fault(Fault::Crash { node, moves: false, keeps_clock: false });
     }
 
-    /// The clock of a node is changed.
+    /// Applies the step and the drift in `change` to the clock of `node`.
     pub fn clock(self, node: u32, change: ClockChange) {
         let ClockChange { step_ms, drift_ppm } = change;
         self.fault(Fault::Clock { node, step_ms, drift_ppm });
     }
 
-    /// The node says goodbye, and its process ends. It starts again when the time that this lasts
-    /// is over, as in a rolling restart; without one it stays away.
+    /// Makes `node` leave the cluster gracefully, and ends its process. It restarts after the time
+    /// given to `lasting`, as in a rolling restart, and otherwise stays away.
     pub fn leave(self, node: u32) {
         self.fault(Fault::Leave(node));
     }
