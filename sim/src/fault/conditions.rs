@@ -1,14 +1,15 @@
-//! [`Conditions`]: the faults under way on one host. Both levels of the simulator use it, as both
-//! use [`Network`](crate::network::Network) for the faults between hosts.
+//! [`Conditions`]: the active faults of one host. Both levels of the simulator use it, as both use
+//! [`Network`](crate::network::Network) for the faults between hosts.
 
 use crate::base::choices::Odds;
 use crate::base::clock::{HostClock, nanos};
 use crate::fault::{Answers, Fault};
 
-/// The odds that a process that crashes takes its host with it, which then says nothing.
+/// The probability that a crash is a power cut, after which the host neither resets nor refuses
+/// connections.
 pub(crate) const POWER_CUT: Odds = Odds::chance(300_000);
 
-/// What is wrong with a host at present. Faults may overlap, so each kind is counted or listed.
+/// The active faults of one host. Faults may overlap, so each kind has a count or a list.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Conditions {
     pauses: u32,
@@ -16,15 +17,16 @@ pub(crate) struct Conditions {
     early_timers: u32,
     failing_lookups: u32,
     answers: Vec<Answers>,
-    /// Nanoseconds between two reads, for each fault that makes the host read slowly.
+    /// The time between two reads for each active `SlowReader` fault, in nanoseconds.
     read_intervals: Vec<u64>,
-    /// Look-ups that the host has begun, by which changing answers go.
+    /// The number of DNS lookups that the host has begun. `Answers::Changing` rotates its answers
+    /// by this number.
     pub(crate) lookups: u32,
 }
 
 impl Conditions {
-    /// Applies `fault` to the host and its clock at the true nanosecond `now`. Returns whether the
-    /// clock has changed, so that timers have to be set again.
+    /// Applies `fault` to the host and its clock at the virtual time `now`, in nanoseconds. Returns
+    /// whether the clock has changed, so that timers have to be set again.
     pub(crate) fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
         if let Some(count) = self.count_of(fault) {
             *count += 1;
@@ -67,17 +69,17 @@ impl Conditions {
         }
     }
 
-    /// Whether the process stands still.
+    /// Returns whether the process is paused or its host is suspended.
     pub(crate) const fn is_paused(&self) -> bool {
         self.pauses > 0
     }
 
-    /// Whether the process can neither send nor receive.
+    /// Returns whether an `IoBlock` fault keeps the process from sending and receiving.
     pub(crate) const fn is_blocked(&self) -> bool {
         self.io_blocks > 0
     }
 
-    /// Whether the process runs and can receive.
+    /// Returns whether the process is neither paused nor blocked, and so can receive.
     pub(crate) const fn can_read(&self) -> bool {
         !self.is_paused() && !self.is_blocked()
     }
@@ -90,12 +92,13 @@ impl Conditions {
         self.failing_lookups > 0
     }
 
-    /// Returns how look-ups are answered, if oddly. The latest fault counts.
+    /// Returns the active fault of the host's DNS answers, if any. Of several, the latest applies.
     pub(crate) fn answers(&self) -> Option<Answers> {
         self.answers.last().copied()
     }
 
-    /// Returns the nanoseconds between two reads, if the host is slow. The worst fault counts.
+    /// Returns the nanoseconds between two reads, if a `SlowReader` fault is active. Of several,
+    /// the slowest applies.
     pub(crate) fn read_interval(&self) -> Option<u64> {
         self.read_intervals.iter().max().copied()
     }

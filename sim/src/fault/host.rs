@@ -1,12 +1,13 @@
-//! Faults of one host that only stories ask for. No swarm draws them, so they change no seed.
+//! Faults of one host that only a test can request. No swarm (random plan) draws them, so they do
+//! not change the plan of any seed.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::{Fault, Timed};
 
-/// A way in which a host dies, or its disk goes wrong. [`At`](crate::check::At) has a method for
-/// each. A host that has died starts again at the end of the fault.
+/// A way in which a host dies, or its disk fails. [`At`](crate::check::At) has a method for each. A
+/// host that has died starts again at the end of the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostFault {
@@ -15,10 +16,10 @@ pub enum HostFault {
     Kill,
     /// The host loses power. It falls silent, and its disk loses or tears what was not synced.
     PowerOff,
-    /// [`HostFault::PowerOff`] in the middle of the process's work on its disk: instead of one of
-    /// its next 16 writes and syncs, or after a second without that one.
+    /// A [`HostFault::PowerOff`] in the middle of the process's disk work. It replaces one of the
+    /// next 16 writes and syncs, or happens after a second if that operation does not come.
     PowerOffInWrite,
-    /// The disk goes wrong, for this process and the next ones.
+    /// The disk has a fault, which also affects later processes of the host.
     Disk(DiskFault),
 }
 
@@ -26,11 +27,11 @@ pub enum HostFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiskFault {
-    /// Files grow by a few more bytes, and then writes that need room fail with
+    /// The disk accepts a few more bytes, and then writes that need space fail with
     /// [`StorageFull`](std::io::ErrorKind::StorageFull). So do writes into a hole that `set_len`
-    /// has made. A removed file makes room once it is closed.
+    /// has made. A removed file frees its space once it is closed.
     Full,
-    /// Each operation takes so long. It blocks the whole process, unless it runs in
+    /// Each operation takes this time. It blocks the whole process, unless it runs in
     /// [`Disk::unblock`](crate::disk::Disk::unblock).
     Slow(Duration),
     /// Each operation fails. A failed sync has the [effect](crate::disk#a-failed-sync) that it has
@@ -55,10 +56,11 @@ impl fmt::Display for HostFault {
     }
 }
 
-/// A fault of either type, with its span.
+/// A `Fault` or a `HostFault`, with its start and end times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Scheduled {
-    /// For a [`HostFault`], the nearest [`Fault`], which is what the oracles know it as.
+    /// The fault and its times. For a [`HostFault`], this holds the most similar [`Fault`], which
+    /// the oracles see instead.
     pub(crate) timed: Timed,
     pub(crate) of_host: Option<HostFault>,
 }
@@ -66,7 +68,8 @@ pub(crate) struct Scheduled {
 impl Scheduled {
     pub(crate) fn of_host(at: u64, until: u64, node: u32, of_host: HostFault) -> Self {
         let fault = match of_host {
-            // A process that waits for its disk stands still, and one whose disk fails may give up.
+            // The oracles treat a disk fault as a pause: a process stalls while it waits for its
+            // disk, and may give up if the disk fails.
             HostFault::Disk(_) => Fault::FullPause(node),
             _ => Fault::Crash { node, moves: false, keeps_clock: false },
         };

@@ -1,5 +1,5 @@
-//! Faults as data: a plan is a list of them, and what a run is made small by. Plans are written and
-//! read as JSON (`sim/REFERENCE.md`).
+//! Faults as data. A plan is a list of timed faults, and shrinking drops or weakens its entries.
+//! Plans are written and read as JSON (`sim/REFERENCE.md`).
 
 pub(crate) mod conditions;
 mod host;
@@ -27,18 +27,20 @@ pub use quality::{HALF_OPEN_FOR, QUEUE_MAX, Quality};
 pub use watched::watched_by;
 pub(crate) use weaker::weaker;
 
-/// The longest pause of one process that every preset forgives, whatever mild faults are beside it.
+/// The longest pause of one process that causes no death under any preset, even together with other
+/// mild faults.
 #[doc(hidden)]
 pub const MILD_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Nodes by their index, rising.
+/// A list of node indices, in ascending order.
 pub type Nodes = Vec<u32>;
 
-/// One thing that goes wrong, or that a user does.
+/// A fault, or a user operation, that the simulator can apply to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
-    /// What goes from one of `from` to one of `to` fares badly. Empty means all.
+    /// The links from the nodes in `from` to the nodes in `to` lose, delay or damage payloads. An
+    /// empty list means all nodes.
     Link {
         /// The sending nodes.
         #[serde(default)]
@@ -49,37 +51,37 @@ pub enum Fault {
         /// The quality of the links during the fault.
         quality: Quality,
     },
-    /// Nothing crosses from `from` to `to`, nor back unless one-way.
+    /// A partition: no payload passes between `from` and `to`.
     Cut {
         /// The nodes on one side.
         from: Nodes,
         /// The nodes on the other side.
         to: Nodes,
-        /// Only from the first to the second.
+        /// Whether only the direction from `from` to `to` is blocked.
         #[serde(default)]
         one_way: bool,
     },
-    /// A cut that comes and goes: on for `every`, off for `every`, by turns.
+    /// A partition that alternates: it is on for `every`, and then off for `every`.
     Flap {
         /// The nodes on one side.
         from: Nodes,
         /// The nodes on the other side.
         to: Nodes,
-        /// Only from the first to the second.
+        /// Whether only the direction from `from` to `to` is blocked.
         #[serde(default)]
         one_way: bool,
-        /// Half of its period; at least 1 ms.
+        /// The length of each on phase and each off phase, at least 1 ms.
         #[serde(with = "text::span")]
         every: Duration,
     },
-    /// The process stands still: no timer, no I/O (SIGSTOP, a long collection, a suspended
-    /// host).
+    /// The node's process is paused, and runs no timers or I/O, as under SIGSTOP, a long garbage
+    /// collection, or a suspended host.
     FullPause(u32),
-    /// Timers run; what the node sends and receives waits until the end (`IoBlock` of the Lifeguard
-    /// experiment).
+    /// The node's timers run, but its sends and receives wait until the fault ends (`IoBlock` of
+    /// the Lifeguard experiment).
     IoBlock(u32),
-    /// The node takes in one payload in `every` at most; others wait in its sockets, whose buffers
-    /// overflow.
+    /// The node reads at most one payload per `every`. Other payloads wait in its sockets, whose
+    /// buffers can overflow.
     SlowReader {
         /// The index of the node that reads slowly.
         node: u32,
@@ -87,94 +89,95 @@ pub enum Fault {
         #[serde(with = "text::span")]
         every: Duration,
     },
-    /// The process dies at the begin and starts again at the end, under its id.
+    /// The process dies when the fault begins, and restarts with the same id when the fault ends.
     Crash {
         /// The index of the node that crashes.
         node: u32,
-        /// It comes back on another port.
+        /// Whether the node restarts on another port.
         #[serde(default)]
         moves: bool,
-        /// It wrote down its clock's bounds (`docs/protocol.md` §3.9).
+        /// Whether the node has persisted its clock's bound, so that its timestamps keep rising
+        /// after the restart (`docs/protocol.md` §3.9).
         #[serde(default)]
         keeps_clock: bool,
     },
-    /// The process dies at the begin. At the end a process of its id starts on another port, on a
-    /// wall clock that is set back, and nothing of the run before was written down.
+    /// The process dies when the fault begins. When the fault ends, the node restarts on another
+    /// port, with its wall clock set back and no persisted state.
     RestartBehind {
         /// The index of the node that restarts.
         node: u32,
-        /// By how much the clock is set back.
+        /// The time by which the wall clock is set back.
         #[serde(with = "text::span")]
         behind: Duration,
     },
-    /// The process dies, and until the end another one runs in its place that has the id of another
-    /// node, as with a copied configuration: two live nodes have one id.
+    /// The process dies, and until the fault ends its host runs a process with another node's id,
+    /// as with a copied configuration. So two live nodes have one id.
     Twin {
         /// The index of the node whose process dies.
         node: u32,
-        /// The node whose id the other process has.
+        /// The index of the node whose id the replacement process uses.
         of: u32,
     },
-    /// The process dies, and until the end a node of another cluster runs at its address, with its
-    /// id and its seeds.
+    /// The process dies, and until the fault ends a node of another cluster runs with the same
+    /// address, id and seeds.
     Foreign(u32),
-    /// The wall clock is stepped, and the clock drifts until the end.
+    /// The node's wall clock steps once, and its clocks drift until the fault ends.
     Clock {
         /// The index of the node whose clock is affected.
         node: u32,
-        /// Milliseconds forward, or back.
+        /// The step of the wall clock, in milliseconds. Negative means back.
         #[serde(default)]
         step_ms: i64,
-        /// Parts per million fast.
+        /// The rate at which the clocks run fast, in parts per million. Negative means slow.
         #[serde(default)]
         drift_ppm: i64,
     },
-    /// The wall clock is wrong from before the start of the run on, for ever; its time span counts
-    /// for nothing.
+    /// The node's wall clock is offset for the whole simulation. The fault's start and end times
+    /// are ignored.
     Offset {
         /// The index of the node whose clock is affected.
         node: u32,
-        /// Milliseconds ahead, or behind.
+        /// The offset of the wall clock, in milliseconds. Negative means behind.
         ms: i64,
     },
-    /// The names of the seeds cannot be looked up.
+    /// The node's DNS lookups of its seeds fail.
     LookupFails(u32),
-    /// The process has no file descriptor left: it can neither open nor accept a connection. Its
-    /// kernel still completes the handshakes of others.
+    /// The process has no file descriptor left, so it can neither open nor accept a connection. Its
+    /// kernel still completes incoming handshakes.
     NoDescriptors(u32),
-    /// The names of the seeds are answered oddly.
+    /// The node's DNS lookups of its seeds get wrong, late or no answers.
     Names {
         /// The index of the node whose lookups are affected.
         node: u32,
         /// The way in which lookups are answered.
         answers: Answers,
     },
-    /// The address of a node is odd.
+    /// The node's traffic uses another address than the advertised one, as behind NAT.
     Addresses {
         /// The index of the node whose addresses are affected.
         node: u32,
         /// The way in which the addresses are unusual.
         odd: Addresses,
     },
-    /// What is sent to the address of one node reaches another one.
+    /// Traffic for the address of `node` reaches the node `by` instead.
     TakeOver {
         /// The index of the node whose address is taken over.
         node: u32,
-        /// The node that it reaches.
+        /// The index of the node that receives the traffic.
         by: u32,
     },
-    /// The node has an IPv6 address from before the start of the run on, for ever; its time span
-    /// counts for nothing.
+    /// The node has an IPv6 address for the whole simulation. The fault's start and end times are
+    /// ignored.
     Ipv6(u32),
     /// The host is suspended: nothing runs, and its monotonic clock stands still.
     Suspend {
         /// The index of the node that is suspended.
         node: u32,
-        /// Its wall clock stands still, too.
+        /// Whether the host's wall clock stops too.
         #[serde(default)]
         wall_stops: bool,
     },
-    /// The node says goodbye, and its process ends.
+    /// The node leaves the cluster gracefully, and its process ends.
     Leave(u32),
     /// The node replaces its metadata.
     Metadata(u32),
@@ -184,7 +187,8 @@ pub enum Fault {
     EarlyTimers(u32),
 }
 
-/// The families that the swarm draws, as reports name them; [`ODD_FAMILIES`] are the others.
+/// The names of the fault families that the ordinary swarm (random fault plan) draws.
+/// [`ODD_FAMILIES`] has the others.
 pub const FAMILIES: [&str; 25] = [
     "loss",
     "burst",
@@ -214,8 +218,8 @@ pub const FAMILIES: [&str; 25] = [
 ];
 
 impl Fault {
-    /// The name of its family in [`FAMILIES`] or [`ODD_FAMILIES`]; a link with several ills goes by
-    /// the first.
+    /// Returns the name of the fault's family in [`FAMILIES`] or [`ODD_FAMILIES`]. A link fault
+    /// with several effects gets the first family that matches.
     pub fn family(&self) -> &'static str {
         match self {
             Self::Link { quality, .. } => match quality {
@@ -262,9 +266,8 @@ impl Fault {
         }
     }
 
-    /// Whether two live members may come to think ill of each other because of it: what excuses a
-    /// death of the living. Up to a twentieth of loss, jitter, duplicates and clocks that step
-    /// excuse none.
+    /// Returns whether this fault can explain that a running member is declared dead. Up to 5 %
+    /// loss, small delays, duplicates and clock steps cannot.
     #[doc(hidden)]
     pub fn excuses_deaths(&self) -> bool {
         match self {
@@ -276,26 +279,28 @@ impl Fault {
             }
             Self::Cut { .. } | Self::Flap { .. } => true,
             Self::Crash { .. } | Self::RestartBehind { .. } => true,
-            // Of the process that dies: the other node of the id keeps its place.
+            // This excuses the death of the replaced process. The node whose id is copied stays a
+            // member.
             Self::Twin { .. } | Self::Foreign(_) => true,
             Self::FullPause(_) | Self::IoBlock(_) | Self::SlowReader { .. } => true,
             Self::Clock { drift_ppm, .. } => drift_ppm.abs() > 1_000,
             Self::Leave(_) | Self::Metadata(_) | Self::Broadcast(_) | Self::EarlyTimers(_) => false,
             Self::Offset { .. } | Self::LookupFails(_) | Self::Names { .. } => false,
             Self::TakeOver { .. } | Self::Suspend { .. } => true,
-            // Whoever is heard from elsewhere than where it says it is can be reached all the same.
+            // A node that sends from another address is still reachable at its advertised one,
+            // unless it has moved.
             Self::Addresses { odd, .. } => matches!(odd, Addresses::Moves),
             Self::Ipv6(_) | Self::NoDescriptors(_) => false,
         }
     }
 
-    /// Whether it is a fault of the network between nodes, and not of one host.
+    /// Returns whether this is a fault of the network between nodes, rather than of one host.
     #[doc(hidden)]
     pub const fn is_between_nodes(&self) -> bool {
         matches!(self, Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. })
     }
 
-    /// The one node that it is about, if it is about one.
+    /// Returns the index of the affected node, or `None` for a fault of the network between nodes.
     #[doc(hidden)]
     pub fn node(&self) -> Option<u32> {
         match self {
@@ -323,19 +328,21 @@ impl Fault {
         }
     }
 
-    /// Returns the record of its beginning, as the fault with this number.
+    /// Returns the trace record for the start of this fault, whose number in the plan is `number`.
     pub(crate) fn record(&self, number: usize) -> RecordKind {
         RecordKind::begin(number, self.family(), self.sides(), self.to_string())
     }
 
-    /// What users do, as against what befalls them.
+    /// Returns whether this is a user operation (leave, metadata change or broadcast) rather than a
+    /// failure.
     #[doc(hidden)]
     pub const fn is_operation(&self) -> bool {
         matches!(self, Self::Leave(_) | Self::Metadata(_) | Self::Broadcast(_))
     }
 
-    /// Whom it is about, as two sides: senders and receivers, the halves of a cut, or the one node.
-    /// Empty means all, or nobody.
+    /// Returns the affected nodes as two lists: senders and receivers, the sides of a cut, or the
+    /// affected node and the second node involved, if any. An empty list means all nodes for a link
+    /// fault, and otherwise none.
     #[doc(hidden)]
     pub fn sides(&self) -> (Nodes, Nodes) {
         match self {
@@ -349,7 +356,8 @@ impl Fault {
         }
     }
 
-    /// The same fault as far as it is about nodes for which `stays`; none if nothing is left of it.
+    /// Returns this fault restricted to the nodes for which `stays` is true, or `None` if it needs
+    /// a node or a side that is gone.
     #[must_use]
     #[doc(hidden)]
     pub fn among(&self, stays: impl Fn(u32) -> bool) -> Option<Self> {
@@ -384,19 +392,20 @@ impl Fault {
     }
 }
 
-/// A fault and its span, in nanoseconds of true time.
+/// A fault with its start and end, in nanoseconds of virtual time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "text::TimedText", into = "text::TimedText")]
 pub struct Timed {
     /// The time at which the fault begins, in nanoseconds.
     pub at: u64,
-    /// When it ends; `u64::MAX` for never: such nodes stay outside the healthy core.
+    /// The time at which the fault ends, in nanoseconds. `u64::MAX` means never, and then the
+    /// affected nodes need not converge.
     pub until: u64,
     /// The fault to apply.
     pub fault: Fault,
 }
 
-/// What goes wrong in a run.
+/// The faults of one simulated run, each with its start and end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {

@@ -1,5 +1,5 @@
-//! Faults of names, addresses and suspended hosts: what a tidy network does not have, and a real
-//! one does.
+//! Rare faults that real networks have: wrong DNS answers, changing addresses, impostors and
+//! suspended hosts.
 
 use std::time::Duration;
 
@@ -7,44 +7,44 @@ use serde::{Deserialize, Serialize};
 
 use super::{Fault, text};
 
-/// How the look-ups of one node are answered.
+/// A way in which the DNS lookups of one node go wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Answers {
-    /// Every second name is not found. Which ones differs by node: those for which the index of the
-    /// node and that of the name add up to an odd number.
+    /// Every second name is not found: each name whose index, added to the node's index, gives an
+    /// odd number.
     Partial,
-    /// Every name is answered with the address of the next seed, and with another one the next
-    /// time.
+    /// Each name resolves to the address of one of the seeds, and to the next seed at each new
+    /// lookup.
     Changing,
-    /// Every name is answered with the node's own address and with one where nobody is.
+    /// Each name resolves to the node's own address and to an address without a host.
     Foreign,
-    /// The answer comes after this time.
+    /// Each answer is delayed by this time.
     Slow(#[serde(with = "text::span")] Duration),
-    /// A look-up that begins during the fault is never answered, also not after its end.
+    /// A lookup that begins during the fault is never answered, even after the fault ends.
     Never,
 }
 
-/// What is odd about the address of one node.
+/// A way in which a node's traffic uses other addresses than the advertised ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Addresses {
-    /// A translator gives what the node sends another source address. The address changes every so
-    /// often. What is sent to the present one or the one before reaches the node.
+    /// NAT rewrites the node's source address, and changes that address at this interval. Traffic
+    /// to the current or the previous address reaches the node.
     Nat(#[serde(with = "text::span")] Duration),
-    /// The host has two addresses and sends from the one that the node does not advertise. Both
-    /// reach it.
+    /// The host has two addresses, and sends from the one that the node does not advertise. Both
+    /// addresses reach the node.
     Other,
     /// The node sees the IPv4 sources of datagrams and connections as IPv4-mapped IPv6 addresses,
-    /// as a socket for both does.
+    /// as on a dual-stack socket.
     Mapped,
-    /// The host has another address until the end, while its process goes on. Nothing that is sent
-    /// to the address before arrives, and its connections fall silent.
+    /// The host has a new address until the fault ends, while its process keeps running. Traffic to
+    /// the old address is lost, and the host's connections fall silent.
     Moves,
 }
 
-/// The families that only the odd swarm draws ([`swarm::odd`](crate::swarm::odd)), as reports name
-/// them.
+/// The names of the fault families that only the odd swarm draws
+/// ([`swarm::odd`](crate::swarm::odd)).
 pub const ODD_FAMILIES: [&str; 21] = [
     "no_streams",
     "opens_lost",
@@ -70,7 +70,7 @@ pub const ODD_FAMILIES: [&str; 21] = [
 ];
 
 impl Answers {
-    /// The name of its family in [`ODD_FAMILIES`].
+    /// Returns the name of this fault's family in [`ODD_FAMILIES`].
     pub const fn family(self) -> &'static str {
         match self {
             Self::Partial => "names_partial",
@@ -83,7 +83,7 @@ impl Answers {
 }
 
 impl Addresses {
-    /// The name of its family in [`ODD_FAMILIES`].
+    /// Returns the name of this fault's family in [`ODD_FAMILIES`].
     pub const fn family(self) -> &'static str {
         match self {
             Self::Nat(_) => "nat",
@@ -94,31 +94,31 @@ impl Addresses {
     }
 }
 
-/// How a process comes back that has died.
+/// The way in which a node restarts after a fault has killed its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Return {
-    /// On another port.
+    /// Whether the node restarts on another port.
     pub(crate) moves: bool,
-    /// With the bound of its clock that it wrote down.
+    /// Whether the node's clock resumes from its persisted bound.
     pub(crate) keeps_clock: bool,
-    /// On a wall clock that was set back by so many milliseconds.
+    /// The milliseconds by which the wall clock is set back at the restart.
     pub(crate) behind_ms: i64,
 }
 
-/// Who runs in the place of a node whose process has died.
+/// A process that runs on a node's host after a fault has killed the node's own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impostor {
-    /// A second node with the id of this one.
+    /// A second process with the id of the node that has this index.
     Twin(u32),
     /// A node of another cluster.
     Foreign,
 }
 
 impl Impostor {
-    /// The name of the other cluster.
+    /// The cluster name that a `Foreign` impostor uses.
     pub(crate) const CLUSTER: &'static str = "another cluster";
 
-    /// The node whose id it has, if it runs in the place of `node`.
+    /// Returns the index of the node whose id the impostor uses when it replaces `node`.
     pub(crate) const fn id_of(self, node: u32) -> u32 {
         match self {
             Self::Twin(of) => of,
@@ -128,7 +128,8 @@ impl Impostor {
 }
 
 impl Fault {
-    /// Who runs until its end in the place of the process that dies of it, if somebody does.
+    /// Returns the impostor that replaces the killed process until this fault ends, if there is
+    /// one.
     pub(crate) const fn puts_in(&self) -> Option<Impostor> {
         match *self {
             Self::Twin { of, .. } => Some(Impostor::Twin(of)),
@@ -137,7 +138,8 @@ impl Fault {
         }
     }
 
-    /// Whether it counts as having taken effect as soon as it begins, if a process runs there.
+    /// Returns whether this fault counts as having taken effect as soon as it begins, provided that
+    /// the host runs a process.
     pub(crate) fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
         stops
@@ -145,7 +147,7 @@ impl Fault {
             || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
     }
 
-    /// How the process that dies of it comes back at its end, if one does.
+    /// Returns how the node restarts when this fault ends, or `None` if the fault kills no process.
     pub(crate) fn comes_back(&self) -> Option<Return> {
         match *self {
             Self::Crash { moves, keeps_clock, .. } => {
@@ -161,12 +163,14 @@ impl Fault {
         }
     }
 
-    /// Whether what is sent to the advertised address of a node reaches nobody, or another node.
+    /// Returns whether this fault makes traffic for a node's advertised address reach no host, or
+    /// another node.
     pub(super) const fn strays(&self) -> bool {
         matches!(self, Self::TakeOver { .. } | Self::Addresses { odd: Addresses::Moves, .. })
     }
 
-    /// Whether nothing is sent on streams because of it, or no connection is opened.
+    /// Returns whether this fault blocks all stream traffic, or all new connections, of the
+    /// affected nodes.
     pub(super) const fn stops_streams(&self) -> bool {
         match self {
             Self::Link { quality, .. } => {
@@ -177,7 +181,7 @@ impl Fault {
         }
     }
 
-    /// What is wrong with its numbers, if something is.
+    /// Returns an error message if the parameters of a NAT, take-over or twin fault are invalid.
     pub(super) fn wrong(&self) -> Option<&'static str> {
         match self {
             Self::Addresses { odd: Addresses::Nat(every), .. }

@@ -1,4 +1,4 @@
-//! What is true of a whole plan of faults.
+//! Building, validating and classifying a plan of faults.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ impl Timed {
 }
 
 impl Plan {
-    /// Adds a fault that lasts from `at` for `span`.
+    /// Adds a fault that begins at `at` and lasts for `span`.
     #[must_use]
     pub fn with(mut self, at: Duration, span: Duration, fault: Fault) -> Self {
         let at = nanos(at);
@@ -24,16 +24,16 @@ impl Plan {
         self
     }
 
-    /// Whether forged bytes may reach a machine that has no key: what identity then means is
-    /// undefined (§4.9).
+    /// Returns whether the plan corrupts datagrams. A node without a key can then accept forged
+    /// claims, so the rules of identity do not hold (§4.9).
     #[doc(hidden)]
     pub fn forges(&self) -> bool {
         self.faults.iter().any(|timed| timed.fault.family() == "corrupt")
     }
 
-    /// Whether nothing in it excuses a death of the living: loss of up to a twentieth, short
-    /// delays, duplicates, reordering, clocks that step, and at most one pause of up to
-    /// [`MILD_PAUSE_MAX`].
+    /// Returns whether no fault of the plan can explain the death of a running member. A mild plan
+    /// may have up to 5 % loss, short delays, duplicates, reordering, clock steps, and one pause of
+    /// up to [`MILD_PAUSE_MAX`].
     #[doc(hidden)]
     pub fn is_mild(&self) -> bool {
         let mut pauses = 0;
@@ -46,14 +46,15 @@ impl Plan {
         })
     }
 
-    /// Whether a fault never ends for which nodes that are well may suspect each other at any time.
+    /// Returns whether the plan has an endless fault that may make healthy nodes suspect each other
+    /// at any time.
     #[doc(hidden)]
     pub fn disturbs_for_ever(&self) -> bool {
         self.parts_for_ever() || self.faults.iter().any(|timed| timed.is_endless_between_nodes())
     }
 
-    /// Whether a fault never ends that may keep nodes apart which are well: no view need ever
-    /// become the truth, and no call need ever end by itself.
+    /// Returns whether the plan has an endless fault that may keep healthy nodes apart. If so,
+    /// views need not converge, and calls need not complete.
     #[doc(hidden)]
     pub fn parts_for_ever(&self) -> bool {
         self.faults.iter().any(|timed| {
@@ -64,7 +65,8 @@ impl Plan {
         })
     }
 
-    /// Whether a fault never ends that may keep calls from ending, or connections from being made.
+    /// Returns whether the plan has an endless fault that may keep calls from completing, or
+    /// connections from opening.
     #[doc(hidden)]
     pub fn breaks_calls_for_ever(&self) -> bool {
         let breaks_streams = |fault: &Fault| match fault {
@@ -78,10 +80,10 @@ impl Plan {
             || faults.any(|timed| timed.is_endless() && breaks_streams(&timed.fault))
     }
 
-    /// A plan written as JSON, for a cluster of `nodes`.
+    /// Parses and validates a plan in JSON, for a cluster of `nodes` nodes.
     ///
     /// # Errors
-    /// What is wrong with it, and where.
+    /// A message that says what is wrong with the plan, and where.
     pub fn parse(json: &str, nodes: usize) -> Result<Self, String> {
         let json = json.trim_start_matches('\u{feff}');
         let mut plan: Self = serde_json::from_str(json).map_err(|error| error.to_string())?;
@@ -89,10 +91,12 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Sorts the lists of nodes, as the rest of the crate expects them.
+    /// Validates the plan for a cluster of `nodes` nodes. Sorts and deduplicates its lists of
+    /// nodes, as the rest of the crate expects.
     ///
     /// # Errors
-    /// A node that is not there, a cut without sides, a period of nothing.
+    /// A message that names the first invalid fault, such as one with an unknown node, a cut with
+    /// an empty side, or a period below 1 ms.
     #[doc(hidden)]
     pub fn settle(&mut self, nodes: usize) -> Result<(), String> {
         for (number, timed) in self.faults.iter_mut().enumerate() {

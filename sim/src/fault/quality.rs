@@ -1,4 +1,4 @@
-//! [`Quality`]: how a link treats what crosses it.
+//! [`Quality`]: the loss, delay and damage that a link applies to payloads.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::text;
 
-/// What a link does to what crosses it. Chances are in millionths a payload.
+/// The loss, delay and damage that a link applies to payloads. Probabilities are in millionths per
+/// payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[expect(
@@ -14,84 +15,87 @@ use super::text;
     reason = "each is a way of its own in which a link is ill"
 )]
 pub struct Quality {
-    /// Lost, each by itself.
+    /// The probability that a payload is lost, independently of others, in millionths.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub loss: u32,
-    /// Chance to enter a burst, chance to leave it, chance of loss within it (Gilbert and
-    /// Elliott).
+    /// The probabilities of entering a burst of losses, of leaving it, and of loss within it, in
+    /// millionths (the Gilbert-Elliott model).
     #[serde(with = "text::shares", skip_serializing_if = "text::is_default")]
     pub burst: Option<[u32; 3]>,
-    /// Added to the time that a payload takes.
+    /// The fixed extra latency of each payload.
     #[serde(with = "text::span", skip_serializing_if = "text::is_default")]
     pub delay: Duration,
-    /// At most this much is added, by chance.
+    /// The upper limit of the random extra latency of each payload.
     #[serde(with = "text::span", skip_serializing_if = "text::is_default")]
     pub jitter: Duration,
-    /// Datagrams that come twice.
+    /// The probability that a datagram arrives twice, in millionths.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub duplicate: u32,
-    /// Datagrams that come up to 200 ms late, after later ones.
+    /// The probability that a datagram is up to 200 ms late, so that later ones overtake it, in
+    /// millionths.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub reorder: u32,
-    /// Datagrams with one bit flipped, past UDP's checksum. Only a key (§2.6)
-    /// distinguishes them from true ones.
+    /// The probability that one bit of a datagram is flipped and UDP's checksum misses it, in
+    /// millionths. Only a key (§2.6) distinguishes such a datagram from a true one.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub corrupt: u32,
-    /// Datagrams that lose their end.
+    /// The probability that the end of a datagram is cut off, in millionths.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub truncate: u32,
-    /// Datagrams longer than this vanish.
+    /// The length of the longest datagram that passes, in bytes. Longer ones are dropped silently.
     #[serde(skip_serializing_if = "text::is_default")]
     pub mtu: Option<usize>,
-    /// No datagram crosses; streams do.
+    /// Whether all datagrams are dropped. Streams still work.
     #[serde(skip_serializing_if = "text::is_default")]
     pub no_datagrams: bool,
-    /// No stream crosses; datagrams do. What is under way on one waits.
+    /// Whether streams are blocked, so that their data in flight waits. Datagrams still pass.
     #[serde(skip_serializing_if = "text::is_default")]
     pub no_streams: bool,
-    /// Attempts to open a connection vanish; connections that are open go on. At the protocol
-    /// level, which has no connections, as `no_streams`.
+    /// Whether attempts to open a connection are dropped silently. Open connections still work. The
+    /// protocol level has no connections, and treats this as `no_streams`.
     #[serde(skip_serializing_if = "text::is_default")]
     pub opens_lost: bool,
-    /// Attempts to open a connection are refused at once, as by a firewall's `REJECT`. At the
-    /// protocol level every stream payload is.
+    /// Whether attempts to open a connection are refused at once, as by a firewall's `REJECT`. The
+    /// protocol level refuses every stream payload.
     #[serde(skip_serializing_if = "text::is_default")]
     pub opens_refused: bool,
-    /// A proxy on the way accepts connections for a host that is down, and resets them as soon as
-    /// something is sent on them.
+    /// Whether a proxy accepts connections for a host that is down, and resets them as soon as data
+    /// is sent on them.
     #[serde(skip_serializing_if = "text::is_default")]
     pub proxy: bool,
-    /// Bytes a second that it carries; what waits longer than [`QUEUE_MAX`] to enter is dropped,
-    /// on streams late.
+    /// The link's capacity, in bytes per second. If its queue is longer than [`QUEUE_MAX`],
+    /// datagrams are dropped and stream data is delayed.
     #[serde(skip_serializing_if = "text::is_default")]
     pub bandwidth: Option<u32>,
-    /// Chance that a stream falls silent: what is sent on it vanishes, and its sender learns of it
-    /// [`HALF_OPEN_FOR`] later.
+    /// The probability that a stream becomes half-open, in millionths. Its data then vanishes, and
+    /// the sender gets an error [`HALF_OPEN_FOR`] later.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub half_open: u32,
-    /// Chance that a stream is reset: what is under way on it, either way, is lost, and its
-    /// senders are notified.
+    /// The probability that a stream is reset, in millionths. Its data in flight is lost in both
+    /// directions, and the senders get an error.
     #[serde(with = "text::share", skip_serializing_if = "text::is_default")]
     pub reset: u32,
 }
 
-/// The longest wait before a link of limited bandwidth: a home router's buffer, much of which is
-/// too much.
+/// The longest time that a payload queues for a link of limited bandwidth. It models the oversized
+/// buffer of a home router.
 #[doc(hidden)]
 pub const QUEUE_MAX: Duration = Duration::from_millis(500);
-/// A half-open stream is noticed after this time, as by keepalives or an unanswered retransmission.
+/// The time after which a sender detects a half-open stream, as by keepalives or an unanswered
+/// retransmission.
 #[doc(hidden)]
 pub const HALF_OPEN_FOR: Duration = Duration::from_secs(8);
 
 impl Quality {
-    /// Returns a link that loses this share of datagrams, 0 to 1.
+    /// Returns the quality of a link that loses the fraction `share` of its datagrams, from 0 to 1.
     #[doc(hidden)]
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to a million")]
     pub fn losing(share: f64) -> Self {
         Self { loss: (share.clamp(0.0, 1.0) * 1_000_000.0) as u32, ..Self::default() }
     }
 
-    /// Both at once: the worse of each.
+    /// Combines two qualities of one link. Delays are added, and every other field takes the worse
+    /// value.
     #[must_use]
     #[doc(hidden)]
     pub fn worse(self, other: &Self) -> Self {

@@ -1,4 +1,5 @@
-//! The plan of a seed: a random subset of fault families, each with intensities of its own.
+//! The swarm: a fault plan drawn from a seed. It has a random subset of the fault families, each
+//! with a random intensity.
 
 mod odd;
 
@@ -14,13 +15,13 @@ use crate::fault::{Fault, MILD_PAUSE_MAX, Nodes, Plan, Quality, Timed};
 
 const SECOND: u64 = 1_000_000_000;
 const MILLI: u64 = 1_000_000;
-/// Before this nothing goes wrong: the cluster may form.
+/// The time before which most faults do not begin, so that the cluster can form, in nanoseconds.
 const QUIET_START: u64 = 2 * SECOND;
-/// A cluster keeps at least so many nodes that come back.
+/// The least number of nodes that a plan must not remove for ever.
 const STAYING_MIN: usize = 2;
 
-/// Draws the faults of a run over `nodes` nodes that end by `span` nanoseconds, apart from those
-/// that never end.
+/// Draws a random fault plan for `nodes` nodes. Each fault ends within `span` nanoseconds, or
+/// never.
 pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, 0);
     draw.links();
@@ -34,8 +35,8 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     Plan { faults: draw.faults }
 }
 
-/// Draws mild faults alone: what a healthy network and healthy hosts do now and then. None of them
-/// excuses a death, and none keeps a view from the truth ([`Plan::is_mild`]).
+/// Draws a plan of only mild faults, which also occur on healthy networks and hosts. None of them
+/// excuses a death or prevents convergence ([`Plan::is_mild`]).
 pub fn mild(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, 0);
     draw.mild_links();
@@ -49,19 +50,20 @@ struct Draw<'a> {
     span: u64,
     family: u32,
     nth: u32,
-    /// Nodes that do not come back.
+    /// The nodes that the plan removes for ever, by a leave or an endless fault.
     gone: Vec<u32>,
     faults: Vec<Timed>,
 }
 
 impl<'a> Draw<'a> {
-    /// `family` is the number before that of the first family.
+    /// Starts an empty plan. The fault families that it draws are numbered from `family + 1`.
     fn new(choices: &'a mut dyn Choices, nodes: usize, span: u64, family: u32) -> Self {
         let span = span.max(4 * SECOND);
         Self { choices, nodes, span, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
     }
 
-    /// Whether the next family is in this plan, and how many faults of it: 0 is none.
+    /// Advances to the next fault family, and draws its number of faults: from 1 to `most` with a
+    /// probability of `per_million` millionths, and otherwise 0.
     fn family(&mut self, per_million: u32, most: u32) -> u32 {
         self.family += 1;
         self.nth = 0;
@@ -69,17 +71,18 @@ impl<'a> Draw<'a> {
         self.choices.choose(key, Odds { per_million, most })
     }
 
-    /// Uniform in `least..=most`.
+    /// Draws a number uniformly from `least..=most`.
     fn number(&mut self, least: u64, most: u64) -> u64 {
         self.nth += 1;
         let key = Key { site: Site::Plan, who: self.family, whom: 0, nth: self.nth };
-        // Exact where the range is small; a grid of so many points where it is large.
+        // A small range is drawn exactly, and a large one on a grid of 2^20 steps.
         let grid = (most - least).min(1 << 20);
         let step = self.choices.choose(key, Odds::up_to(u32::try_from(grid).unwrap_or(1 << 20)));
         least + (most - least) / grid.max(1) * u64::from(step)
     }
 
-    /// Between `least` and `most`, all magnitudes alike.
+    /// Draws a number between `least` and `most` on a logarithmic scale, so that each power of two
+    /// is equally likely.
     fn scale(&mut self, least: u64, most: u64) -> u64 {
         let doublings = u64::from((most / least.max(1)).max(1).ilog2());
         let shift = self.number(0, doublings);
@@ -95,7 +98,7 @@ impl<'a> Draw<'a> {
         Duration::from_nanos(self.scale(least, most))
     }
 
-    /// Between 1 and `most`, either way.
+    /// Draws a number with a magnitude from 1 to `most`, and a random sign.
     fn signed(&mut self, most: u64) -> i64 {
         let size = i64::try_from(self.scale(1, most)).unwrap_or(0);
         if self.one_in(2) { size } else { -size }
@@ -110,7 +113,8 @@ impl<'a> Draw<'a> {
         u32::try_from(self.number(0, last)).unwrap_or(0)
     }
 
-    /// Some nodes, at least one and not all.
+    /// Draws a sorted, non-empty subset of the nodes. It omits at least one node if there are
+    /// several.
     fn some(&mut self) -> Nodes {
         let count = self.number(1, (self.nodes as u64 - 1).max(1));
         let mut nodes: Nodes = (0..count).map(|_| self.node()).collect();
@@ -127,13 +131,15 @@ impl<'a> Draw<'a> {
     fn push(&mut self, shortest: u64, longest: u64, fault: Fault) {
         let at = self.number(QUIET_START, self.span * 8 / 10);
         let lasts = self.scale(shortest, longest);
-        // A third lasts until the calm begins, so that the calm has something to heal.
+        // A third of the faults last until the calm (recovery phase), so that it has damage to
+        // repair.
         let until =
             if self.one_in(3) { self.span } else { at.saturating_add(lasts).min(self.span) };
         self.faults.push(Timed { at, until, fault });
     }
 
-    /// Begins and never ends: the node stays outside the healthy core. Not if too few would stay.
+    /// Adds an endless `fault` that removes `node` from the healthy nodes. Does nothing if the node
+    /// is already removed, or if fewer than `STAYING_MIN` nodes would remain.
     fn push_for_ever(&mut self, node: u32, fault: Fault) {
         if self.gone.contains(&node) || self.nodes - self.gone.len() <= STAYING_MIN {
             return;
@@ -143,7 +149,8 @@ impl<'a> Draw<'a> {
         self.faults.push(Timed { at, until: u64::MAX, fault });
     }
 
-    /// Half of the time from before the cluster has formed.
+    /// Adds `fault`. With a probability of one half it begins at time 0, before the cluster has
+    /// formed.
     fn push_maybe_early(&mut self, fault: Fault) {
         if self.one_in(2) {
             let until = self.scale(100 * MILLI, self.span);
@@ -153,7 +160,8 @@ impl<'a> Draw<'a> {
         }
     }
 
-    /// The next family is of links, each of which `spoil` makes worse than a sound one.
+    /// Draws the next family as up to `most` link faults, with a probability of `per_million`
+    /// millionths. `spoil` sets the bad quality of each link.
     fn link(&mut self, per_million: u32, most: u32, spoil: impl Fn(&mut Self, &mut Quality)) {
         for _ in 0..self.family(per_million, most) {
             let mut quality = Quality::default();
@@ -177,7 +185,8 @@ impl<'a> Draw<'a> {
         });
         self.link(300_000, 1, |draw, link| link.duplicate = draw.parts(1_000, 400_000));
         self.link(300_000, 1, |draw, link| link.reorder = draw.parts(1_000, 400_000));
-        // Rare, for it switches the oracles of identity off: without a key a flipped bit is a lie.
+        // Corruption is rare, because it switches off the oracles of identity: without a key, a
+        // flipped bit can forge a claim.
         self.link(60_000, 1, |draw, link| link.corrupt = draw.parts(1_000, 100_000));
         self.link(200_000, 1, |draw, link| link.truncate = draw.parts(1_000, 200_000));
         self.link(150_000, 1, |draw, link| link.mtu = Some(draw.parts(60, 1_400) as usize));
@@ -280,8 +289,8 @@ impl<'a> Draw<'a> {
         }
     }
 
-    /// After the families above, so that the plans of seeds kept from before them keep their
-    /// numbers.
+    /// Draws faults of bandwidth and streams, flapping partitions and slow readers. It must run
+    /// after the families above, so that saved seeds keep their family numbers.
     fn streams(&mut self) {
         self.link(200_000, 1, |draw, link| link.bandwidth = Some(draw.parts(2_000, 200_000)));
         self.link(200_000, 1, |draw, link| link.half_open = draw.parts(10_000, 500_000));

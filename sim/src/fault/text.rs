@@ -1,5 +1,5 @@
-//! How plans stand in JSON: spans such as `"250ms"`, chances as shares of 1, faults under `at`,
-//! `for` and `fault`.
+//! The JSON form of plans: durations such as `"250ms"`, probabilities from 0 to 1, and faults with
+//! the keys `at`, `for` and `fault`.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::{Fault, Timed};
 use crate::base::clock::nanos;
 
-/// Whether a field need not be written.
+/// Returns whether `value` is the default, so that its field can be omitted from the JSON.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A fault and its span, as written; without `for` it never ends.
+/// The JSON form of a fault with its start and duration. Without `for`, the fault never ends.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TimedText {

@@ -1,7 +1,7 @@
-//! Which oracles would see that a fault is not borne.
+//! The oracles that would detect a wrong reaction to each family of faults.
 
-/// The oracles that watch a family of faults most closely.
-/// Every other one looks, too, unless the fault excuses what it is about.
+/// Returns the names of the oracles that are most likely to fail if the cluster mishandles a fault
+/// of `family`. All other oracles run too, unless the fault excuses what they check.
 #[doc(hidden)]
 pub fn watched_by(family: &str) -> &'static [&'static str] {
     match family {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::{Addresses, Answers, Fault, Quality};
 
-/// The same fault, less of it.
+/// Returns weaker variants of `fault`, such as with less loss, a smaller clock step or fewer nodes.
+/// Some may equal `fault`.
 pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
     let mut weaker = Vec::new();
     match fault {
@@ -48,7 +49,7 @@ pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
         }
         other => weaker.extend(plainer_restarts(other)),
     }
-    // One node fewer on either side.
+    // Also try the fault without each of its nodes.
     let (from, to) = fault.sides();
     if from.len() + to.len() > 1 {
         weaker.extend(from.iter().filter_map(|&gone| fault.among(|node| node != gone)));
@@ -61,7 +62,8 @@ pub(crate) fn weaker(fault: &Fault) -> Vec<Fault> {
     weaker
 }
 
-/// A restart on a clock that is less behind, and one with nothing odd about it.
+/// Returns weaker variants of a restart with a clock set back, or of an impostor fault: a plain
+/// crash and, for the former, a restart with half the clock error.
 fn plainer_restarts(fault: &Fault) -> Vec<Fault> {
     let plain = |node, moves| Fault::Crash { node, moves, keeps_clock: false };
     match *fault {

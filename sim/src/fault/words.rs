@@ -1,11 +1,11 @@
-//! Faults in few words, for people.
+//! Short descriptions of faults, for reports and timelines.
 
 use std::fmt;
 
 use super::{Addresses, Answers, Fault, Nodes};
 use crate::base::span::span_text;
 
-/// Nodes as people write them: 0-3,7; all if there are none.
+/// Formats node indices as ranges, such as `0-3,7`. An empty list gives `all`.
 fn side(nodes: &Nodes) -> String {
     let mut text = String::new();
     for stretch in nodes.chunk_by(|a, b| a + 1 == *b) {
@@ -19,7 +19,7 @@ fn side(nodes: &Nodes) -> String {
     if text.is_empty() { "all".into() } else { text }
 }
 
-/// In few words, for a person.
+/// Formats the fault as a short description, such as `node 3 paused`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = |one_way: &bool| if *one_way { "→" } else { "|" };
@@ -90,7 +90,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// What a node finds, after its name.
+/// Formats the DNS fault as a phrase that follows the node's name, such as `finds every second
+/// name`.
 impl fmt::Display for Answers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -103,7 +104,8 @@ impl fmt::Display for Answers {
     }
 }
 
-/// What is odd, after the name of the node.
+/// Formats the address fault as a phrase that follows the node's name, such as `has another
+/// address`.
 impl fmt::Display for Addresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

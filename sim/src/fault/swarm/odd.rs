@@ -1,5 +1,5 @@
-//! The odd swarm: names, addresses, planes and clocks as a tidy network does not have them, with
-//! crashes and users among them.
+//! The odd swarm: a random plan of rare faults of DNS, addresses, transports and clocks, mixed with
+//! crashes and user operations.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use super::{Draw, MILLI, SECOND};
 use crate::base::choices::Choices;
 use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Timed};
 
-/// The number of the first family that only this swarm has.
+/// The offset of this swarm's family numbers, which keeps them apart from the ordinary swarm's.
 const FAMILY_FIRST: u32 = 100;
-/// Families that are not drawn: none.
+/// The families that no swarm draws. The list is empty.
 #[deprecated = "every family is drawn"]
 pub const NOT_DRAWN: [&str; 0] = [];
 
-/// Draws the faults of a run over `nodes` nodes that end by `span` nanoseconds, apart from those
-/// that never end.
+/// Draws a random plan of rare faults for `nodes` nodes. Each fault ends within `span` nanoseconds,
+/// or never.
 pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, FAMILY_FIRST);
     draw.planes();
@@ -29,7 +29,7 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
     Plan { faults: draw.faults }
 }
 
-/// The families of which the odd swarm draws faults.
+/// Returns the names of the fault families that only the odd swarm draws.
 pub fn odd_families() -> Vec<&'static str> {
     ODD_FAMILIES.to_vec()
 }
@@ -85,7 +85,8 @@ impl Draw<'_> {
         }
     }
 
-    /// After the families above, so that the plans of seeds kept from before keep their numbers.
+    /// Draws restarts with a clock that is set back. It must run after the families above, so that
+    /// saved seeds keep their family numbers.
     fn restarts_behind(&mut self) {
         for _ in 0..self.family(300_000, 2) {
             let node = self.node();
@@ -94,7 +95,8 @@ impl Draw<'_> {
         }
     }
 
-    /// After the families above, as those after the ones before them.
+    /// Draws `Twin` and `Foreign` faults. It must run after the families above, so that saved seeds
+    /// keep their family numbers.
     fn impostors(&mut self) {
         for _ in 0..self.family(250_000, 1) {
             let (node, of) = (self.node(), self.node());
