@@ -1,5 +1,5 @@
-//! What clients asked and what they were answered, and whether one order of all of it explains
-//! every answer.
+//! A linearizability checker. It records the operations and answers that clients saw, and searches
+//! for one sequential order that explains every answer.
 //!
 //! ```
 //! use chinwag_sim::history::{History, Register, RegisterOp::{Read, Write}};
@@ -14,10 +14,10 @@
 //! history.check().expect("linearizable");
 //! ```
 //!
-//! The search is that of Wing and Gong, with Lowe's memory of what was tried; its cost grows with
-//! the operations that overlap, so it is for short histories of few clients: hundreds of
-//! operations, a dozen open at once. A model that names independent parts ([`Model::part`]: the
-//! keys of a store) is searched part by part.
+//! The search is that of Wing and Gong, with Lowe's cache of visited states. Its cost grows with
+//! the number of overlapping operations, so it suits short histories of few clients: hundreds of
+//! operations, with a dozen open at once. If a model has independent parts ([`Model::part`]), such
+//! as the keys of a store, each part is searched separately.
 
 mod models;
 mod search;
@@ -30,7 +30,7 @@ pub use models::{KeyValue, KeyValueOp, Register, RegisterOp};
 
 use crate::base::pool::lock;
 
-/// What the operations mean, one at a time.
+/// The sequential specification of a service: the effect and the answer of each operation.
 pub trait Model: 'static {
     /// The state that operations work on.
     type State: Clone + Eq + Hash + Default;
@@ -39,18 +39,18 @@ pub trait Model: 'static {
     /// The answer to an operation.
     type Answer: Clone + Eq + fmt::Debug;
 
-    /// Does `op`, and gives the answer to it.
+    /// Applies `op` to `state`, and returns the correct answer.
     fn apply(state: &mut Self::State, op: &Self::Op) -> Self::Answer;
 
-    /// The part of the state that `op` is about. Operations on different parts have nothing to do
-    /// with each other.
+    /// Returns the number of the part of the state that `op` uses, such as the hash of a key.
+    /// Operations on different parts must not affect each other.
     fn part(op: &Self::Op) -> u64 {
         let _one_whole = op;
         0
     }
 }
 
-/// Another name of [`Completion`].
+/// A deprecated alias of [`Completion`].
 #[doc(hidden)]
 #[deprecated(note = "use `Completion`")]
 pub type Outcome<A> = Completion<A>;
@@ -60,9 +60,9 @@ pub type Outcome<A> = Completion<A>;
 pub enum Completion<A> {
     /// The operation succeeded with this answer.
     Ok(A),
-    /// It certainly took no effect, and never will.
+    /// The operation certainly had no effect, and never will.
     Fail,
-    /// Nobody knows: it may have taken effect, or may still, or not.
+    /// The outcome is unknown: the operation may have taken effect, may do so later, or may never.
     Unknown,
 }
 
@@ -72,9 +72,10 @@ pub struct Operation<M: Model> {
     pub op: M::Op,
     /// The way in which the operation ended.
     pub outcome: Completion<M::Answer>,
-    /// When it was asked, and when it ended, as places in the order of all of these.
+    /// The position of the operation's start in the sequence of all starts and ends.
     pub called: usize,
-    /// See `called`; `None` if it never did.
+    /// The position of the operation's end in the same sequence as `called`, or `None` if its
+    /// outcome is unknown.
     pub ended: Option<usize>,
 }
 
@@ -85,7 +86,7 @@ impl<M: Model> Clone for Operation<M> {
     }
 }
 
-/// Records operations; clones record into the same history.
+/// A log of client operations and their outcomes. Clones record into the same log.
 pub struct History<M: Model> {
     book: Arc<Mutex<Book<M>>>,
 }
@@ -108,7 +109,7 @@ impl<M: Model> Clone for History<M> {
 }
 
 impl<M: Model> History<M> {
-    /// A client asks for `op` now.
+    /// Records that a client starts `op` now. Returns the handle that records its outcome.
     pub fn begin(&self, op: M::Op) -> Pending<M> {
         let mut book = lock(&self.book);
         let called = book.moment();
@@ -116,16 +117,16 @@ impl<M: Model> History<M> {
         Pending { history: self.clone(), at: book.operations.len() - 1 }
     }
 
-    /// What was recorded, in the order in which it was asked.
+    /// Returns the recorded operations, in the order in which they began.
     pub fn operations(&self) -> Vec<Operation<M>> {
         lock(&self.book).operations.clone()
     }
 
-    /// Whether there is an order of all operations, each at one moment between its call and its
-    /// end, in which every answer is right.
+    /// Checks that the history is linearizable: each operation can take effect at one moment
+    /// between its start and its end, so that every answer matches the model.
     ///
     /// # Errors
-    /// [`NotLinearizable`], with the part of the history for which there is none.
+    /// [`NotLinearizable`], with the part of the history that has no such order.
     pub fn check(&self) -> Result<(), NotLinearizable> {
         search::check::<M>(&self.operations())
     }
@@ -138,7 +139,7 @@ impl<M: Model> Book<M> {
     }
 }
 
-/// An operation that has been asked for. Dropped, nobody knows how it ended.
+/// An operation that has begun and not yet ended. Dropping it leaves its outcome unknown.
 #[must_use = "say how the operation ends"]
 pub struct Pending<M: Model> {
     history: History<M>,
@@ -146,17 +147,18 @@ pub struct Pending<M: Model> {
 }
 
 impl<M: Model> Pending<M> {
-    /// It ends with this answer.
+    /// Records that the operation succeeded with `answer`.
     pub fn ok(self, answer: M::Answer) {
         self.end(Completion::Ok(answer));
     }
 
-    /// It took no effect and never will.
+    /// Records that the operation had no effect, and never will.
     pub fn fail(self) {
         self.end(Completion::Fail);
     }
 
-    /// It ends, and may have taken effect. So does dropping this.
+    /// Leaves the outcome unknown: the operation may take effect at any later time, or never.
+    /// Dropping the handle does the same.
     pub fn unknown(self) {}
 
     fn end(self, outcome: Completion<M::Answer>) {
@@ -167,7 +169,7 @@ impl<M: Model> Pending<M> {
     }
 }
 
-/// No order of these operations explains their answers.
+/// The error for a history in which no order of the operations explains their answers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no order explains these operations, at best {explained} of {}:\n  {}\n",
@@ -175,9 +177,9 @@ impl<M: Model> Pending<M> {
     operations.join("\n  ")
 )]
 pub struct NotLinearizable {
-    /// The operations, one a line, in the order in which they were asked.
+    /// One line of text for each operation of the failing part.
     pub operations: Vec<String>,
-    /// The most of them that could be put in an order.
+    /// The largest number of completed operations that the search could put in a valid order.
     pub explained: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Models that many services are.
+//! Ready-made models for common services: a register and a key-value store.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,15 @@ use super::Model;
 /// The model of a register that holds one value.
 pub enum Register {}
 
-/// What is asked of a [`Register`].
+/// An operation on a [`Register`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegisterOp {
-    /// Answered with the value, if there is one.
+    /// A read. Its answer is the current value, if there is one.
     Read,
     /// A write of this value. Its answer is empty.
     Write(u64),
-    /// Writes the second if the value is the first; answered with the value before.
+    /// A write of the second number if the current value equals the first. Its answer is the
+    /// previous value.
     CompareAndSet(u64, u64),
 }
 
@@ -43,17 +44,17 @@ impl Model for Register {
     }
 }
 
-/// Values by key, each key a register of its own.
+/// The model of a key-value store, in which each key is an independent register.
 pub enum KeyValue {}
 
-/// What is asked of a [`KeyValue`].
+/// An operation on a [`KeyValue`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyValueOp {
-    /// Answered with the key's value, if it has one.
+    /// A read of a key. Its answer is the key's value, if it has one.
     Get(String),
-    /// Answered with the value before.
+    /// A write of a key and its value. Its answer is the previous value.
     Put(String, String),
-    /// Answered with the value before.
+    /// The removal of a key. Its answer is the previous value.
     Delete(String),
 }
 

@@ -1,16 +1,17 @@
-//! The search for an order (Wing and Gong, "Testing and verifying concurrent objects", 1993; Lowe,
-//! "Testing for linearizability", 2017).
+//! The search for a linearization (Wing and Gong, "Testing and verifying concurrent objects", 1993;
+//! Lowe, "Testing for linearizability", 2017).
 //!
-//! An order is built from its front. The next operation is one that was called before any other
-//! that is left had ended. What was tried is remembered as the set of operations put in order and
-//! the state they lead to: two ways to the same pair go on alike.
+//! The search builds an order from the front, and backtracks. An operation may come next if it
+//! began before any remaining operation ended. The search caches each pair of placed operations and
+//! resulting state, because two paths to the same pair have the same continuations.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 
 use super::{Completion, Model, NotLinearizable, Operation};
 
-/// A hasher with no seed: whether a pair was tried does not depend on it, and nothing iterates.
+/// The visited pairs of a bit set of placed operations and the resulting state. The hasher needs no
+/// seed: lookups do not depend on it, and the set is never iterated.
 type Tried<S> = hashbrown::HashSet<(Vec<u64>, S), BuildHasherDefault<DefaultHasher>>;
 
 pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLinearizable> {
@@ -21,14 +22,14 @@ pub(super) fn check<M: Model>(operations: &[Operation<M>]) -> Result<(), NotLine
         parts.entry(M::part(&operation.op)).or_default().push(operation);
     }
     parts.into_values().try_for_each(|mut part| {
-        // Those that nobody knows of come last: most of them never happened, and trying them first
-        // would try every set of them.
+        // Try operations with an unknown outcome last. Most of them never took effect, and trying
+        // them first would try every subset of them.
         part.sort_by_key(|operation| (operation.ended.is_none(), operation.called));
         check_part(&part)
     })
 }
 
-/// A step of the search: an operation put next, and where the search went on from.
+/// An entry of the backtracking stack: the index of a placed operation, and the state before it.
 struct Step<S> {
     operation: usize,
     before: S,
@@ -68,7 +69,8 @@ fn check_part<M: Model>(operations: &[&Operation<M>]) -> Result<(), NotLineariza
     }
 }
 
-/// The next operation that may come here, from `from` on, and the state after it.
+/// Returns the index of the first operation, from the index `from` on, that may be placed next, and
+/// the state after it. Skips operations that lead to a pair in `tried`.
 fn next<M: Model>(
     operations: &[&Operation<M>],
     placed: &[u64],
