@@ -1,36 +1,38 @@
-//! [`AddressBook`]: which host has which address at present, and where others see it.
+//! [`AddressBook`]: the current addresses of each host, and the source addresses that its peers
+//! see.
 //!
-//! | block | whose |
+//! | block | use |
 //! |---|---|
 //! | `10.0.0.0/8`, `fd00::/64` | the address that the node advertises |
-//! | `11.0.0.0/8` | the host's other address |
-//! | `12.0.0.0/8` | where a host is that has moved |
-//! | `172.16.0.0/12` | what a translator shows: 16 addresses for each host, in turn |
+//! | `11.0.0.0/8` | the host's second address |
+//! | `12.0.0.0/8` | the new address of a host that has moved |
+//! | `172.16.0.0/12` | NAT's public addresses: 16 for each host, used in rotation |
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::base::clock::nanos;
 use crate::fault::{Addresses, Fault};
 
-/// Addresses that a translator gives one host, in turn.
+/// The number of public addresses through which NAT rotates for one host.
 const NAT_ADDRESSES: u64 = 16;
-/// A translator has so many hosts behind it at most.
+/// The number of hosts, counted from host 0, that can be behind NAT.
 const NAT_HOSTS: u32 = 1 << 16;
 
 /// The mapping between addresses and hosts.
 #[derive(Clone, Debug)]
 pub struct AddressBook {
     hosts: u32,
-    /// Hosts whose node has an IPv6 address, rising.
+    /// The hosts whose node has an IPv6 address, in ascending order.
     v6: Vec<u32>,
-    /// What is odd at present, with the number of its fault.
+    /// The active address faults, each as the fault's number, the host and the kind of fault.
     odd: Vec<(usize, u32, Addresses)>,
-    /// Whose address reaches whom.
+    /// The active take-overs, each as the fault's number, the address's owner and the host that
+    /// receives its traffic.
     taken: Vec<(usize, u32, u32)>,
 }
 
 impl AddressBook {
-    /// Every host has the address that its node advertises.
+    /// Creates the mapping for `hosts` hosts, each reachable at its advertised IPv4 address.
     pub fn new(hosts: usize) -> Self {
         let hosts = u32::try_from(hosts).unwrap_or(u32::MAX);
         Self { hosts, v6: Vec::new(), odd: Vec::new(), taken: Vec::new() }
@@ -49,14 +51,14 @@ impl AddressBook {
         self.taken.retain(|taken| taken.0 != number);
     }
 
-    /// The node of `host` has an IPv6 address in this run.
+    /// Gives the node of `host` an IPv6 address for the whole simulation.
     pub(crate) fn is_v6(&mut self, host: u32) {
         if let Err(place) = self.v6.binary_search(&host) {
             self.v6.insert(place, host);
         }
     }
 
-    /// The address that the node of `host` advertises on `port`.
+    /// Returns the address that the node of `host` advertises when it listens on `port`.
     pub fn home(&self, host: u32, port: u16) -> SocketAddr {
         if self.v6.binary_search(&host).is_err() {
             return addr(host, port);
@@ -65,7 +67,8 @@ impl AddressBook {
         SocketAddr::new(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, high, low).into(), port)
     }
 
-    /// The host whose advertised address this is, whether it is reached there or not.
+    /// Returns the host that advertises the IP address of `of`, even if a fault diverts its
+    /// traffic.
     pub fn owner(&self, of: SocketAddr) -> Option<u32> {
         let host = match of.ip().to_canonical() {
             ip @ IpAddr::V4(_) => node_at(SocketAddr::new(ip, 0)),
@@ -77,7 +80,8 @@ impl AddressBook {
         host.filter(|&host| host < self.hosts && self.home(host, 0).ip() == of.ip().to_canonical())
     }
 
-    /// The host that is reached at this address now, in true nanoseconds.
+    /// Returns the host that receives traffic for the address `to` at the virtual time `now`, in
+    /// nanoseconds.
     pub fn host_at(&self, now: u64, to: SocketAddr) -> Option<u32> {
         if let Some(owner) = self.owner(to) {
             if let Some(&(.., by)) = self.taken.iter().find(|(_, node, _)| *node == owner) {
@@ -103,7 +107,8 @@ impl AddressBook {
         found.filter(|&host| host < self.hosts)
     }
 
-    /// Where others see what `host` sends from `bound`, and the family that changed it, if one did.
+    /// Returns the source address that peers see when `host` sends from `bound`, and the fault
+    /// family that changed the address, if any.
     pub fn source(
         &self,
         now: u64,
@@ -130,7 +135,8 @@ impl AddressBook {
         (bound, None)
     }
 
-    /// How `host` sees the address of somebody that it hears, and whether that is odd.
+    /// Returns the source address `from` as `host` sees it, and whether a fault has made it
+    /// IPv4-mapped.
     pub fn seen_by(&self, host: u32, from: SocketAddr) -> (SocketAddr, bool) {
         let is_mapped = self.is_odd(host, |odd| matches!(odd, Addresses::Mapped));
         match from.ip() {
@@ -141,7 +147,7 @@ impl AddressBook {
         }
     }
 
-    /// Whether some host is not reached at the address that its node advertises.
+    /// Returns whether a fault makes any host unreachable at its advertised address.
     pub fn has_strays(&self) -> bool {
         !self.taken.is_empty() || self.odd.iter().any(|(.., odd)| *odd == Addresses::Moves)
     }
@@ -154,7 +160,8 @@ impl AddressBook {
         self.odd.iter().any(|(_, node, odd)| *node == host && which(odd))
     }
 
-    /// How often the translator before `host` has changed its address, if there is one.
+    /// Returns how often the NAT in front of `host` has changed its address by the time `now`, or
+    /// `None` if the host is not behind NAT.
     fn turn(&self, now: u64, host: u32) -> Option<u64> {
         self.odd.iter().find_map(|&(_, node, odd)| match odd {
             Addresses::Nat(every) if node == host && host < NAT_HOSTS => {
@@ -165,13 +172,14 @@ impl AddressBook {
     }
 }
 
-/// Where node `node` is while it uses `port`.
+/// Returns the IPv4 address of the node with index `node`, in `10.0.0.0/8`, with `port`.
 pub(crate) fn addr(node: u32, port: u16) -> SocketAddr {
     let [_, high, middle, low] = node.to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), port)
 }
 
-/// Which node has this address, if one could.
+/// Returns the node index that `addr` encodes, or `None` if it is outside `10.0.0.0/8`. The node
+/// need not exist.
 pub(crate) fn node_at(addr: SocketAddr) -> Option<u32> {
     match addr.ip() {
         IpAddr::V4(ip) => {

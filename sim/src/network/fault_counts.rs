@@ -1,49 +1,51 @@
-//! [`FaultCounts`]: how often the network did something to a payload.
+//! [`FaultCounts`]: the number of payloads that each network fault has affected.
 
-/// How often each family has affected a payload.
+/// The number of payloads that each family of network faults has affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
-    /// Lost, each by itself or in a burst.
+    /// The number of datagrams lost at random, including those lost in bursts.
     pub lost: u64,
-    /// Lost in a burst.
+    /// The number of datagrams lost in bursts.
     pub burst: u64,
     /// The number of payloads that arrived twice.
     pub duplicated: u64,
     /// The number of payloads that arrived late.
     pub reordered: u64,
-    /// Came with a bit flipped.
+    /// The number of datagrams that arrived with a flipped bit.
     pub corrupted: u64,
     /// The number of payloads that were truncated.
     pub truncated: u64,
-    /// Too long for the link.
+    /// The number of datagrams dropped for exceeding the link's MTU.
     pub too_long: u64,
-    /// On a link that carries no datagrams.
+    /// The number of datagrams dropped by a link that blocks all datagrams.
     pub silenced: u64,
-    /// Crossed a link that is slower than a sound one.
+    /// The number of datagrams that crossed a link with extra delay.
     pub delayed: u64,
-    /// Stopped by a cut: a whole one, a one-way one, one that comes and goes.
+    /// The number of payloads stopped by a partition, by kind: two-way, one-way, flapping.
     pub cut: [u64; 3],
-    /// Waited for, or dropped before, a link of limited bandwidth.
+    /// The number of payloads that queued for a link of limited bandwidth, or were dropped there.
     pub queued: u64,
-    /// Segments of streams sent again.
+    /// The number of stream segments that were retransmitted.
     pub retransmitted: u64,
-    /// Vanished on a half-open stream.
+    /// The number of payloads that vanished on a half-open stream.
     pub half_open: u64,
     /// The number of streams that were reset.
     pub reset: u64,
-    /// Stopped where only one plane is open, by kind: streams, openings that vanish, openings
-    /// refused, and openings that a proxy accepts.
+    /// The counts of faults that affect only streams: blocked payloads, dropped connection
+    /// attempts, refused attempts, and attempts that a proxy accepted.
     pub planes: [u64; 4],
 }
 
 impl FaultCounts {
-    /// The family that has taken effect since, if one has: why a payload was lost.
+    /// Returns the name of a fault family whose count has risen since `before`, or `"lost"` if none
+    /// has. The trace gives it as the reason for a lost payload.
     pub(crate) fn since(&self, before: &Self) -> &'static str {
         let pairs = self.by_family().into_iter().zip(before.by_family());
         pairs.filter(|(now, was)| now.1 > was.1).map(|(now, _)| now.0).next_back().unwrap_or("lost")
     }
 
-    /// How often each family has taken effect, by its name in [`FAMILIES`](crate::fault::FAMILIES).
+    /// Returns how often each family has taken effect, with its name in
+    /// [`FAMILIES`](crate::fault::FAMILIES) or `ODD_FAMILIES`.
     pub fn by_family(&self) -> [(&'static str, u64); 19] {
         [
             ("loss", self.lost - self.burst + self.retransmitted),

@@ -1,4 +1,4 @@
-//! The virtual network: what becomes of each payload on its way.
+//! The virtual network, which decides whether, when and in what condition each payload arrives.
 
 mod addresses;
 mod fault_counts;
@@ -19,41 +19,40 @@ pub(crate) use addresses::node_at;
 pub use fault_counts::FaultCounts;
 pub(crate) use names::SEEDS;
 
-/// Bytes of datagrams that wait for a process at most; more are dropped, as by Linux's default
-/// receive buffer.
+/// The most bytes of datagrams that can wait for a process to read them. Further datagrams are
+/// dropped, as with Linux's default receive buffer.
 pub(crate) const INBOX_LEN_MAX: usize = 208 * 1024;
-/// The port that a node has at first.
+/// The port on which each node listens until a fault restarts it on another one.
 pub(crate) const FIRST_PORT: u16 = 7_000;
-/// The least time that a payload takes on a sound link, and what is added to it at most by chance:
-/// one local network.
+/// The minimum latency of a link without faults, as on a local network.
 pub const LATENCY_MIN: Duration = Duration::from_micros(250);
 /// The largest random delay added to [`LATENCY_MIN`].
 pub const LATENCY_JITTER: Duration = Duration::from_micros(250);
-/// A segment of a stream that is lost is sent again after this time, doubled each time (TCP's usual
-/// least).
+/// The delay before a lost stream segment is retransmitted (TCP's usual minimum). It doubles with
+/// each further loss.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
-/// Tables of links are exact up to this many links; beyond, links share cells, which changes only
-/// which chance they meet.
+/// The most entries in a per-link table. In a larger network, links share entries, which changes
+/// only the random choices that they get.
 const LINKS_MAX: usize = 1 << 22;
 
-/// Another name of [`FaultCounts`].
+/// A deprecated alias of [`FaultCounts`].
 #[doc(hidden)]
 #[deprecated(note = "use `FaultCounts`")]
 pub type Struck = FaultCounts;
 
-/// What becomes of one copy of a datagram.
+/// The delay and damage that the network applies to one copy of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {
-    /// Nanoseconds that it takes.
+    /// The time until the copy arrives, in nanoseconds.
     pub takes: u64,
-    /// A bit that is flipped.
+    /// The index of the bit that is flipped, if any.
     pub flips: Option<u32>,
-    /// The length that is left of it.
+    /// The length to which the copy is truncated, in bytes, if it is truncated.
     pub cut_to: Option<usize>,
 }
 
 impl Fate {
-    /// Does to the bytes of the copy what the network does.
+    /// Applies the bit flip and the truncation, if any, to the `bytes` of the datagram.
     pub(crate) fn damage(&self, bytes: &mut Vec<u8>) {
         if let Some(bit) = self.flips {
             bytes[bit as usize / 8] ^= 1 << (bit % 8);
@@ -62,45 +61,47 @@ impl Fate {
     }
 }
 
-/// What becomes of a stretch of a stream.
+/// The network's decision for one payload on a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamFate {
-    /// It arrives at this true nanosecond, unless the stream is reset before.
+    /// The payload arrives at this virtual time, in nanoseconds, unless the stream is reset first.
     Arrives(u64),
-    /// It vanishes; its sender learns of it then.
+    /// The payload is lost, and its sender gets an error at this virtual time, in nanoseconds.
     Vanishes(u64),
 }
 
-/// What becomes of a segment of one connection.
+/// The network's decision for one segment of a TCP connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentFate {
-    /// Nanoseconds that it takes.
+    /// The time until the segment arrives, in nanoseconds.
     pub takes: u64,
-    /// The connection falls silent: nothing on it arrives any more, and nobody is notified.
+    /// Whether the connection becomes half-open: no more data arrives, and neither end is notified.
     pub falls_silent: bool,
-    /// The connection is reset, and both ends are notified.
+    /// Whether the connection is reset, which notifies both ends.
     pub is_reset: bool,
 }
 
-/// What is wrong with one direction between two nodes, kept only where something is.
+/// The state of the bandwidth and stream faults on one direction between two nodes. Only affected
+/// links have one. Times are nanoseconds of virtual time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Trouble {
-    /// The link carries what was sent before until then.
+    /// The time until which the link is busy with earlier payloads.
     busy_until: u64,
-    /// The stream is half-open until then.
+    /// The time until which the stream is half-open, and loses all data.
     void_until: u64,
-    /// What was sent on the stream before is lost.
+    /// The time of the stream's last reset, or 0. Data sent until then is lost.
     reset_at: u64,
 }
 
-/// What is kept of each link, apart, since a quiet network touches nothing but the first: a
-/// thousand nodes have a million links.
+/// The state of every directed link, with one vector per field. A thousand nodes have a million
+/// links, and a quiet network touches only `sent`.
 #[derive(Debug)]
 struct Links {
-    /// Payloads sent so far.
+    /// The number of payloads sent on each link so far.
     sent: Vec<u32>,
     is_bursting: Vec<bool>,
-    /// When the last payload of the stream arrives: the next may not overtake it.
+    /// For each link, the arrival time of its last stream payload, which the next must not
+    /// overtake.
     stream_at: Vec<u64>,
 }
 
@@ -118,31 +119,32 @@ struct Cut {
     from: Nodes,
     to: Nodes,
     one_way: bool,
-    /// Where it is counted in [`FaultCounts::cut`].
+    /// The index of this cut's counter in [`FaultCounts::cut`].
     kind: usize,
     is_on: bool,
 }
 
-/// The network between `nodes` nodes.
+/// The simulated network between all nodes, with its active faults.
 #[derive(Debug)]
 pub struct Network {
     nodes: usize,
     links: Links,
     ills: Vec<Ill>,
     cuts: Vec<Cut>,
-    /// Nodes without descriptors, by the number of the fault.
+    /// The nodes that have no file descriptors left, keyed by the number of the fault.
     exhausted: BTreeMap<usize, u32>,
     troubles: BTreeMap<(u32, u32), Trouble>,
     /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
-    /// How often each family has taken effect.
+    /// The number of payloads that each fault family has affected.
     pub applied: FaultCounts,
-    /// The same for the families that change something else than a payload.
+    /// The number of times that each other fault family has taken effect: those that affect a
+    /// process, a clock, an address or a lookup.
     applied_elsewhere: BTreeMap<&'static str, u64>,
 }
 
 impl Network {
-    /// A sound network.
+    /// Creates a network of `nodes` nodes without faults.
     pub fn new(nodes: usize) -> Self {
         let links = (nodes * nodes).min(LINKS_MAX).next_power_of_two();
         Self {
@@ -162,12 +164,13 @@ impl Network {
         }
     }
 
-    /// A fault of this family did something to a process, a clock, an address or a look-up.
+    /// Counts one effect of a fault of `family` on a process, a clock, an address or a lookup.
     pub(crate) fn count_fault(&mut self, family: &'static str) {
         *self.applied_elsewhere.entry(family).or_default() += 1;
     }
 
-    /// Applies `fault` to the host that has this clock, if it holds from before the start on.
+    /// Applies `fault` if it holds for the whole simulation: a clock offset, which changes `clock`,
+    /// or an IPv6 address. Ignores other faults.
     pub(crate) fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
         match *fault {
             Fault::Offset { ms, .. } => clock.step(ms),
@@ -177,14 +180,16 @@ impl Network {
         self.count_fault(fault.family());
     }
 
-    /// Where others see what `host` sends from `bound`; counted.
+    /// Returns the source address that peers see when `host` sends from `bound`. Counts the fault
+    /// that changed the address, if any.
     pub(crate) fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
         let (source, family) = self.addresses.source(now, host, bound);
         family.into_iter().for_each(|family| self.count_fault(family));
         source
     }
 
-    /// How `host` sees the source of a datagram; counted.
+    /// Returns the source address `from` as `host` sees it, which may be IPv4-mapped. Counts that
+    /// fault.
     #[inline]
     pub(crate) fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
         let (from, is_mapped) = self.addresses.seen_by(host, from);
@@ -194,13 +199,14 @@ impl Network {
         from
     }
 
-    /// How often each family has taken effect. One that met nothing is not in here.
+    /// Returns how often each fault family has taken effect. Families without any effect are
+    /// omitted.
     pub fn applied_by_family(&self) -> BTreeMap<&'static str, u64> {
         let counted = self.applied.by_family().into_iter().filter(|(_, count)| *count > 0);
         counted.chain(self.applied_elsewhere.clone()).collect()
     }
 
-    /// The fault with this number begins, if it is one of the network.
+    /// Activates `fault` under the id `number`. Ignores faults that do not concern the network.
     pub fn begin(&mut self, number: usize, fault: &Fault) {
         match fault {
             Fault::Link { from, to, quality } => {
@@ -218,7 +224,7 @@ impl Network {
         }
     }
 
-    /// A cut that comes and goes does so.
+    /// Toggles the flapping partition with the id `number` between on and off.
     pub fn flap(&mut self, number: usize) {
         self.cuts
             .iter_mut()
@@ -226,7 +232,7 @@ impl Network {
             .for_each(|cut| cut.is_on = !cut.is_on);
     }
 
-    /// The fault with this number ends.
+    /// Deactivates the fault with the id `number`.
     pub fn end(&mut self, number: usize) {
         self.ills.retain(|ill| ill.fault != number);
         self.cuts.retain(|cut| cut.fault != number);
@@ -234,27 +240,29 @@ impl Network {
         self.addresses.end(number);
     }
 
-    /// Takes a descriptor for a connection of `node`.
+    /// Checks that `node` can get a file descriptor for a new connection.
     ///
     /// # Errors
-    /// The node has none left.
+    /// "Too many open files" while the node has a `NoDescriptors` fault.
     pub fn descriptor(&self, node: u32) -> std::io::Result<()> {
         let is_exhausted = self.exhausted.values().any(|&other| other == node);
         if is_exhausted { Err(std::io::Error::other("too many open files")) } else { Ok(()) }
     }
 
-    /// Whether nothing crosses from one node to the other at present.
+    /// Returns whether a partition currently blocks the direction from `from` to `to`.
     pub fn is_cut(&self, from: u32, to: u32) -> bool {
         self.cut_by(from, to).is_some()
     }
 
-    /// Whether a payload of a stream is stopped at present; counted.
+    /// Returns whether a partition blocks a payload from `from` to `to`, and counts the fault if
+    /// so.
     pub fn stops(&mut self, from: u32, to: u32) -> bool {
         let kind = self.cut_by(from, to);
         kind.inspect(|&kind| self.applied.cut[kind] += 1).is_some()
     }
 
-    /// Whether nothing of a stream crosses at present; `is_opening` is an attempt to open one.
+    /// Returns whether stream traffic from `from` to `to` is currently blocked. `is_opening` is
+    /// true for an attempt to open a connection.
     pub fn is_stream_cut(&self, from: u32, to: u32, is_opening: bool) -> bool {
         let quality = self.quality(from, to);
         self.is_cut(from, to) || quality.no_streams || (is_opening && quality.opens_lost)
@@ -272,14 +280,16 @@ impl Network {
         quality.no_streams || is_lost
     }
 
-    /// Whether an attempt to open a connection is refused on the way; counted.
+    /// Returns whether a firewall refuses connections from `from` to `to`, and counts the fault if
+    /// so.
     pub fn refuses(&mut self, from: u32, to: u32) -> bool {
         let refuses = self.quality(from, to).opens_refused;
         self.applied.planes[2] += u64::from(refuses);
         refuses
     }
 
-    /// Whether a proxy accepts connections for a host that is down; counted.
+    /// Returns whether a proxy accepts connections from `from` to `to` while `to` is down, and
+    /// counts the fault if so.
     pub fn is_proxied(&mut self, from: u32, to: u32) -> bool {
         let is_proxied = self.quality(from, to).proxy;
         self.applied.planes[3] += u64::from(is_proxied);
@@ -297,7 +307,8 @@ impl Network {
         self.cuts.iter().filter(|cut| cut.is_on).find(is_between).map(|cut| cut.kind)
     }
 
-    /// What becomes of a datagram of `len` bytes: none, one, or two copies arrive.
+    /// Draws the delay and damage of a datagram of `len` bytes. Returns one entry for each copy
+    /// that arrives: none, one or two.
     pub fn datagram(
         &mut self,
         choices: &mut dyn Choices,
@@ -342,8 +353,8 @@ impl Network {
         [Some(first), (again > 0).then_some(second)]
     }
 
-    /// What becomes of a stream payload that is sent at `now`: it comes in order, late where
-    /// segments are lost, or not at all.
+    /// Draws the arrival time or the loss of a stream payload that is sent at `now`. Payloads
+    /// arrive in order, and lost segments delay them.
     pub fn stream(
         &mut self,
         choices: &mut dyn Choices,
@@ -375,7 +386,7 @@ impl Network {
         StreamFate::Arrives(at)
     }
 
-    /// Whether the stream has been reset since this was sent on it.
+    /// Returns whether the stream from `from` to `to` was reset at or after the time `sent_at`.
     pub fn was_reset(&self, from: u32, to: u32, sent_at: u64) -> bool {
         // The table is empty unless streams are reset on purpose.
         !self.troubles.is_empty()
@@ -385,8 +396,8 @@ impl Network {
                 .is_some_and(|trouble| trouble.reset_at != 0 && sent_at <= trouble.reset_at)
     }
 
-    /// What becomes of a segment of one of many connections: late where segments are lost, and it
-    /// may be the end of the connection.
+    /// Draws the delay of one TCP segment, including retransmissions, and whether its connection
+    /// fails. Unlike `stream`, it allows many connections per link, and does not order segments.
     pub fn segment(
         &mut self,
         choices: &mut dyn Choices,
@@ -401,7 +412,8 @@ impl Network {
         SegmentFate { takes: waits + fate.takes, ..fate }
     }
 
-    /// Draws the fate of a segment that takes so many `latencies`, but for its wait for the link.
+    /// Draws the delay and failures of a segment that needs `latencies` one-way trips, and returns
+    /// them with the link's quality. The delay excludes queueing for bandwidth.
     fn draw(
         &mut self,
         from: u32,
@@ -411,7 +423,7 @@ impl Network {
     ) -> (SegmentFate, Quality) {
         let (nth, quality) = (self.count(from, to), self.quality(from, to));
         let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
-        // The chance that a segment is lost again and again, at most four times.
+        // The probability that a segment needs retransmissions, of which there are at most four.
         let worst = quality.burst.map_or(0, |[.., loss]| loss / 2).max(quality.loss);
         let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
@@ -422,14 +434,15 @@ impl Network {
         (SegmentFate { takes, falls_silent, is_reset }, quality)
     }
 
-    /// The connection between two nodes is broken; the next is a new one.
+    /// Starts a new stream from `from` to `to`, whose payloads need not wait for those of the
+    /// broken one.
     pub fn reset_stream(&mut self, from: u32, to: u32) {
         let link = self.link(from, to);
         self.links.stream_at[link] = 0;
     }
 
-    /// How long a payload waits until a link of limited bandwidth has carried it and all before it;
-    /// none if too much waits already.
+    /// Queues `len` bytes on a link of limited `bandwidth`, and returns the nanoseconds until they
+    /// are transmitted (0 without a limit). Returns `None` if the queue is full.
     fn waits(
         &mut self,
         now: u64,
@@ -490,8 +503,8 @@ impl Network {
         *sent
     }
 
-    /// Numbers the links so that the two directions of a pair are neighbours: an answer then finds
-    /// its counter in the cache.
+    /// Returns the index of a directed link in the per-link tables. The two directions of a pair
+    /// are adjacent, so that a reply finds its counter in the CPU cache.
     fn link(&self, from: u32, to: u32) -> usize {
         let (low, high) = (from.min(to) as usize, from.max(to) as usize);
         let at = high * high + 2 * low + usize::from(from > to);
@@ -499,7 +512,8 @@ impl Network {
     }
 }
 
-/// A choice, unless there is nothing to choose: on a sound link that is nearly always.
+/// Draws a choice, or returns 0 without calling `choices` if `odds` allow no other answer. That is
+/// the usual case on a link without faults.
 fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
     if odds.per_million == 0 || odds.most == 0 { 0 } else { choices.choose(key, odds) }
 }

@@ -1,4 +1,4 @@
-//! What look-ups of names find, at either level.
+//! Simulated DNS lookups of seed names, for both levels of the simulator.
 
 use std::net::SocketAddr;
 
@@ -6,12 +6,12 @@ use super::{FIRST_PORT, Network, addr};
 use crate::fault::Answers;
 use crate::fault::conditions::Conditions;
 
-/// Hosts whose names every node is given as seeds: the first so many.
+/// The number of hosts, counted from host 0, whose names every node gets as its seeds.
 pub(crate) const SEEDS: u32 = 8;
 
 impl Network {
-    /// A look-up begins on a host in these conditions. Returns whether it fails, and how it is
-    /// answered if it does not.
+    /// Begins a DNS lookup on a host with these `conditions`, and counts any fault. Returns whether
+    /// the lookup fails, and otherwise the fault that alters its answer, if any.
     pub(crate) fn look_up(&mut self, conditions: &mut Conditions) -> (bool, Option<Answers>) {
         conditions.lookups += 1;
         let (fails, answers) = (conditions.fails_lookups(), conditions.answers());
@@ -20,8 +20,9 @@ impl Network {
         (fails, answers)
     }
 
-    /// Returns what `host`, which listens on `port`, finds under the name at `place` of `names`.
-    /// `answers` are those that its look-up began with, and it has begun so many `lookups`.
+    /// Returns the addresses that `host`, which listens on `port`, gets for the name whose correct
+    /// address is `names[place]`. `answers` is the DNS fault that was active when the lookup began,
+    /// and `lookups` is the number of lookups that the host has begun.
     pub(crate) fn resolve(
         &self,
         (host, port): (u32, u16),
