@@ -1,4 +1,4 @@
-//! What users write: spans of time, groups of nodes, faults, and replay tokens.
+//! Parsers for command-line arguments: durations, groups of nodes, faults and replay tokens.
 
 use chinwag_core::membership::Config;
 
@@ -7,10 +7,10 @@ pub use crate::base::span::span;
 use crate::fault::{Fault, Nodes, Plan, Timed};
 use crate::search::run::{Faults, Level, Scenario};
 
-/// The presets of [`Config`] by name.
+/// The names of the presets of [`Config`].
 pub const PRESETS: [&str; 4] = ["local", "fast", "lan", "wan"];
 
-/// A preset by its name, with plain SWIM's detector if wanted.
+/// Returns the preset with this name, in either case, or `None` if there is none.
 pub fn preset(name: &str) -> Option<Config> {
     match &*name.trim().to_ascii_lowercase() {
         "local" => Some(Config::local()),
@@ -21,10 +21,10 @@ pub fn preset(name: &str) -> Option<Config> {
     }
 }
 
-/// Nodes by index from 0, such as `3`, `0,2` or `10-19`.
+/// Parses a list of node indices, such as `3`, `0,2` or `10-19`, for a cluster of `count` nodes.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message for the user if `text` is malformed, or an index is not below `count`.
 pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
     let wrong = || {
         format!(
@@ -47,11 +47,11 @@ pub fn nodes(text: &str, count: usize) -> Result<Nodes, String> {
     Ok(nodes)
 }
 
-/// `NODES@T` as crashes that last for ever, or `NODES@T+D` as ones that last for D, and likewise
-/// pauses.
+/// Parses `NODES@T` or `NODES@T+D` into one `fault` per node, such as a crash or a pause. Each
+/// begins at the time T, and lasts for D or for ever.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message for the user if `text` is malformed, or an index is not below `count`.
 pub fn stops(text: &str, count: usize, fault: impl Fn(u32) -> Fault) -> Result<Vec<Timed>, String> {
     let (who, when) =
         text.split_once('@').ok_or_else(|| format!("`{text}` is not NODES@T or NODES@T+D"))?;
@@ -59,10 +59,10 @@ pub fn stops(text: &str, count: usize, fault: impl Fn(u32) -> Fault) -> Result<V
     Ok(nodes(who, count)?.into_iter().map(|node| Timed { at, until, fault: fault(node) }).collect())
 }
 
-/// `A|B@T+D` as a partition.
+/// Parses `A|B@T+D` into a partition between the nodes A and B that begins at T and lasts for D.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message for the user if `text` is malformed, or an index is not below `count`.
 pub fn partition(text: &str, count: usize) -> Result<Timed, String> {
     let wrong = || format!("`{text}` is not A|B@T+D");
     let (sides, when) = text.split_once('@').ok_or_else(wrong)?;
@@ -83,12 +83,14 @@ fn when_of(text: &str) -> Result<(u64, u64), String> {
     Ok((at, until))
 }
 
-/// The token from which a run of a swarm can be repeated: version (`v1`, or `n1` at node level;
-/// with an `o` behind it the odd swarm, and with an `e` encrypted), preset, nodes, seed,
-/// milliseconds, and which faults are kept.
+/// Returns the token that replays a swarm's run, or `None` if a token cannot express `scenario`.
+///
+/// Its parts are the version, preset, node count, seed, duration in milliseconds, and kept faults.
+/// The version is `v1`, or `n1` at node level, followed by `o` for the odd swarm and `e` for
+/// encryption.
 pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
     let kept = match &scenario.faults {
-        // Only a tape has room for this setting.
+        // A token cannot express the quarantine setting; only a tape can.
         _ if scenario.config.quarantine => return None,
         Faults::Swarm(None) | Faults::Odd(None) => "all".to_owned(),
         Faults::Swarm(Some(kept)) | Faults::Odd(Some(kept)) if kept.is_empty() => "none".to_owned(),
@@ -108,7 +110,8 @@ pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
     Some(format!("{version}{odd}{encrypted}.{preset}.{nodes}.{seed}.{}.{kept}", span / 1_000_000))
 }
 
-/// What a token begins with, and for which level, odd faults or not, encrypted or not.
+/// The version prefixes of replay tokens, each with its level, whether it uses the odd swarm, and
+/// whether it is encrypted.
 const VERSIONS: [(&str, Level, bool, bool); 6] = [
     ("v1", Level::Protocol, false, false),
     ("v1o", Level::Protocol, true, false),
@@ -118,16 +121,17 @@ const VERSIONS: [(&str, Level, bool, bool); 6] = [
     ("n1oe", Level::Node, true, true),
 ];
 
-/// Whether `text` begins as a token does, and not as the name of a file.
+/// Returns whether `text` starts with the version prefix of a replay token, rather than being a
+/// file name.
 pub fn is_token(text: &str) -> bool {
     let version = text.split_once('.').map(|(version, _)| version);
     VERSIONS.iter().any(|(known, ..)| version == Some(*known))
 }
 
-/// The run that a token names.
+/// Parses a replay token into its scenario and the name of its preset.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message for the user if `text` is not a valid token.
 pub fn parse_token(text: &str) -> Result<(Scenario, &'static str), String> {
     let wrong = || format!("`{text}` is not a replay token such as v1.lan.5.42.60000.all");
     scenario_of(text).ok_or_else(wrong)

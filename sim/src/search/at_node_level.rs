@@ -3,12 +3,12 @@
 use crate::base::choices::{Choices, Seeded};
 use crate::search::run::{self, Level, RunOutcome, Scenario};
 
-/// Runs a scenario at node level under its seed, whichever level it names.
+/// Runs `scenario` under its seed at node level, ignoring its `level` field.
 pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
-/// Runs a scenario at node level with other choices than those of its seed.
+/// Runs `scenario` at node level, with `choices` instead of the random choices of its seed.
 pub fn run_with(scenario: &Scenario, choices: Box<dyn Choices>) -> RunOutcome {
     run::run_with(&Scenario { level: Level::Node, ..scenario.clone() }, choices)
 }

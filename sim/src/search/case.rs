@@ -1,5 +1,5 @@
-//! A failing run of either level as files: the tape that repeats it, its trace, its timeline; and
-//! how it is made small.
+//! Shrinks a failing run of either level, and saves it as files: a tape that replays it, a trace
+//! and a timeline.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,27 +17,29 @@ use crate::fault::{Plan, Timed, text, weaker};
 use crate::search::args::{PRESETS, preset};
 use crate::search::run::{Faults, Level, RunOutcome, Scenario, plan_of, run_with};
 
-/// Runs that minimising takes at most, before and after its choices are written down: a run of five
-/// nodes takes about two milliseconds.
+/// The most runs in each of the two phases of shrinking, before and after the choices are recorded.
+/// A run of five nodes takes about two milliseconds.
 const RUNS_MAX: usize = 600;
-/// A cluster of fewer is none.
+/// The smallest cluster that shrinking may produce.
 const NODES_MIN: usize = 2;
-/// The release of this build, as a tape records it.
+/// The version of this crate, which is written into each tape.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const REPLAY: &str = "cargo run --release -p chinwag-sim --features cli -- replay";
 const SECOND: u64 = 1_000_000_000;
 
-/// A scenario whose faults are written out, with its choices if they are, too.
+/// A scenario with an explicit fault plan and, optionally, recorded random choices. It can be
+/// shrunk, saved and replayed.
 #[derive(Clone, Debug)]
 pub struct Case {
     /// The scenario, whose faults are [`Faults::These`].
     pub scenario: Scenario,
-    /// The choices other than 0; without, the seed chooses.
+    /// The recorded random choices, or `None` to derive them from the seed.
     pub tape: Option<Tape>,
 }
 
 impl Case {
-    /// The scenario with its plan written out.
+    /// Creates a case from `scenario`, and draws its fault plan from the seed if it has no explicit
+    /// one.
     pub fn new(scenario: &Scenario) -> Self {
         let plan = plan_of(scenario, &mut Seeded::new(scenario.seed));
         Self { scenario: Scenario { faults: Faults::These(plan), ..scenario.clone() }, tape: None }
@@ -52,7 +54,7 @@ impl Case {
         run_with(&self.scenario, choices)
     }
 
-    /// Runs it and keeps a trace.
+    /// Runs the case with tracing on, and returns its outcome.
     pub fn traced(&self) -> RunOutcome {
         let scenario = Scenario { traces: true, ..self.scenario.clone() };
         Self { scenario, tape: self.tape.clone() }.run()
@@ -75,14 +77,16 @@ impl Case {
         }
     }
 
-    /// The same with the choices of its seed written down.
+    /// Runs the case under its seed, and returns a copy that has the run's random choices as its
+    /// tape.
     fn recorded(&self) -> Self {
         let outcome =
             run_with(&self.scenario, Box::new(Recorder::new(Seeded::new(self.scenario.seed))));
         Self { scenario: self.scenario.clone(), tape: outcome.tape }
     }
 
-    /// Numbers of the faults of the plan that are operations of users, or that are not.
+    /// Returns the indices in the plan of the user operations if `are_operations`, and otherwise of
+    /// the real faults.
     fn faults(&self, are_operations: bool) -> Vec<usize> {
         let faults = self.plan().faults.iter().enumerate();
         faults
@@ -101,7 +105,7 @@ impl Case {
         let Scenario { nodes, absent, .. } = &mut case.scenario;
         absent.extend(gone);
         absent.sort_unstable();
-        // The last ones need not even be absent.
+        // Absent nodes at the end of the list can be removed by lowering the node count.
         while absent.pop_if(|last| *last as usize + 1 == *nodes).is_some() {
             *nodes -= 1;
         }
@@ -111,7 +115,8 @@ impl Case {
         case.with(plan)
     }
 
-    /// The faults end by `span`, and the run, or its calm begins.
+    /// Returns the case with its fault phase shortened to `span` nanoseconds. Later faults are
+    /// dropped, and finite ones end by then.
     fn within(&self, span: u64) -> Self {
         let mut plan = self.plan().clone();
         plan.faults.retain(|timed| timed.at < span);
@@ -176,7 +181,7 @@ impl Parts for Case {
                 }
             };
             let timed = &self.plan().faults[number];
-            // Round times are read more easily; a step down, so that there is an end to it.
+            // Whole seconds are easier to read. Always round down, so that shrinking terminates.
             push(&|timed| timed.at -= timed.at % SECOND);
             if timed.until != u64::MAX {
                 let lasts = timed.until.saturating_sub(timed.at);
@@ -211,8 +216,8 @@ impl Case {
     }
 }
 
-/// Makes a failing run small: its faults, nodes, operations, duration, magnitudes, and last its
-/// choices. `holds` says whether what is left still fails in the way that is looked for.
+/// Shrinks a failing run: its faults, nodes, operations, duration and fault strengths, and finally
+/// its random choices. `holds` must return whether an outcome still shows the failure.
 pub fn shrink(
     scenario: &Scenario,
     outcome: &RunOutcome,
@@ -229,7 +234,7 @@ pub fn shrink(
     Minimised { runs: seeded.runs + taped.runs, ..taped }
 }
 
-/// [`shrink`], where the failure is that the same oracle fails.
+/// Calls [`shrink`], and accepts each smaller run in which the same oracle fails.
 pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Case, RunOutcome> {
     let oracle_of =
         |outcome: &RunOutcome| outcome.failure.as_ref().map(|failure| failure.violation.oracle);
@@ -237,11 +242,11 @@ pub fn shrink_failure(scenario: &Scenario, outcome: &RunOutcome) -> Minimised<Ca
     shrink(scenario, outcome, |tried| oracle.is_some() && oracle_of(tried) == oracle)
 }
 
-/// A case as it stands in a file.
+/// The JSON form of a case, as stored in a tape file.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CaseText {
-    /// Of this format.
+    /// The version of this file format.
     version: u32,
     /// The release that wrote the tape. The first two releases did not record it.
     #[serde(default)]
@@ -249,10 +254,10 @@ struct CaseText {
     #[serde(default, skip_serializing_if = "text::is_default")]
     level: Level,
     preset: String,
-    /// Without any part of Lifeguard.
+    /// Whether the nodes run plain SWIM, without any part of Lifeguard.
     #[serde(default, skip_serializing_if = "text::is_default")]
     swim: bool,
-    /// The nodes have a secret.
+    /// Whether the nodes encrypt their traffic with a shared secret.
     #[serde(default, skip_serializing_if = "text::is_default")]
     encrypted: bool,
     #[serde(default, skip_serializing_if = "text::is_default")]
@@ -265,13 +270,14 @@ struct CaseText {
     span: Duration,
     calms: bool,
     plan: Plan,
-    /// One choice a line: site, who, whom, nth, answer.
+    /// The recorded random choices, one per string: site, who, whom, nth, answer.
     #[serde(default, skip_serializing_if = "text::is_default")]
     choices: Option<Vec<String>>,
 }
 
 impl Case {
-    /// As JSON, for [`Case::parse`]. `preset` is the name of the configuration.
+    /// Returns the case as JSON that [`Case::parse`] reads. `preset` is the name of its
+    /// configuration.
     pub fn to_json(&self, preset: &str) -> String {
         let Scenario { level, nodes, seed, span, calms, absent, config, is_encrypted, .. } =
             &self.scenario;
@@ -297,10 +303,10 @@ impl Case {
         serde_json::to_string_pretty(&file).expect("a case is numbers, strings and lists") + "\n"
     }
 
-    /// A case from its JSON, and the name of its preset.
+    /// Parses a case from JSON, and returns it with the name of its preset.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A message that says why the JSON is not a valid case.
     pub fn parse(json: &str) -> Result<(Self, &'static str), String> {
         let file: CaseText = serde_json::from_str(json).map_err(|error| error.to_string())?;
         let name = PRESETS.into_iter().find(|known| *known == file.preset);
@@ -335,7 +341,7 @@ impl Case {
     }
 }
 
-/// Returns a warning if another release wrote this tape, whose run was therefore another one.
+/// Returns a warning if another release wrote `tape`, because its replay can then differ.
 pub fn release_warning(tape: &str) -> Option<String> {
     let writer = match serde_json::from_str::<CaseText>(tape).ok()?.release {
         Some(release) if release == RELEASE => return None,
@@ -348,24 +354,24 @@ pub fn release_warning(tape: &str) -> Option<String> {
     ))
 }
 
-/// Where the files of a failure are.
+/// The paths of the files that were written for a failure, and the command that replays it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     /// The path of the tape that replays the run.
     pub tape: PathBuf,
     /// The path of the trace, in JSON lines.
     pub trace: PathBuf,
-    /// The path of the picture of the run.
+    /// The path of the HTML timeline of the run.
     pub timeline: PathBuf,
     /// The command that replays the tape.
     pub replay: String,
 }
 
-/// Writes the tape, the trace and the timeline of a case into `folder`, which is made if it is not
-/// there.
+/// Writes the tape, the trace and the timeline of `case` into `folder`, and creates the folder if
+/// needed. Runs the case once to get its trace.
 ///
 /// # Errors
-/// Those of the file system.
+/// The I/O error if the folder or a file cannot be written.
 pub fn leave(case: &Case, preset: &str, folder: &Path) -> io::Result<Files> {
     fs::create_dir_all(folder)?;
     let [tape, trace, timeline] =
@@ -378,7 +384,7 @@ pub fn leave(case: &Case, preset: &str, folder: &Path) -> io::Result<Files> {
     Ok(Files { tape, trace, timeline, replay })
 }
 
-/// What stands over the timeline of a scenario.
+/// Returns the title and the lane labels for the timeline of `scenario`.
 pub fn heading(scenario: &Scenario, replay: Option<String>) -> Heading {
     let Scenario { nodes, seed, span, absent, .. } = scenario;
     let present = nodes - absent.len();

@@ -1,4 +1,5 @@
-//! Many seeds, on several threads with one world each, until one fails.
+//! Runs a scenario under many seeds, on several threads with one simulated cluster each, until a
+//! seed fails.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -16,41 +17,45 @@ use crate::fault::FAMILIES;
 use crate::fault::swarm::odd_families;
 use crate::search::run::{Failure, Faults, RunOutcome, Scenario, run};
 
-/// So many seeds of the swarm reach every family of faults and every kind of event, or the search
-/// was vacuous.
+/// The number of seeds from which a search of a swarm must have covered every fault family and
+/// every kind of event. Otherwise the search fails as vacuous.
 const REACHES_ALL_FROM: u64 = 200;
-/// Events that a search need not reach: one needs a rival or a forgery, the other a small cluster.
+/// The kinds of events that a search need not cover. `conflict` needs a duplicate id or a forgery,
+/// and `isolated` needs a small cluster.
 const RARE: [&str; 2] = ["conflict", "isolated"];
 
-/// What a search over seeds came to.
+/// The totals and the failures of a search over many seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Search {
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// Things that happened in them.
+    /// The number of simulator events in all runs together.
     pub events: u64,
-    /// One hash over the hashes of all runs, whatever the order they ended in.
+    /// A hash of the trace hashes of all runs, independent of the order in which they finished.
     pub hash: u64,
-    /// How often each family of faults took effect.
+    /// The number of times that each fault family took effect.
     pub applied: BTreeMap<&'static str, u64>,
-    /// In how many seeds each family of faults took effect.
+    /// The number of seeds in which each fault family took effect.
     pub applied_seeds: BTreeMap<&'static str, u64>,
-    /// How often each kind of event was emitted.
+    /// The number of membership events emitted, by kind.
     pub emitted: BTreeMap<&'static str, u64>,
-    /// The longest calm, in nanoseconds, until a run's views were the truth.
+    /// The longest time that a run's views took to become correct after its last fault, in
+    /// nanoseconds.
     pub healed_max: u64,
     /// The sum over all runs of the time until views were correct, in nanoseconds.
     pub healed_sum: u64,
-    /// Deaths of the living, all of them excused by faults.
+    /// The number of times that a running member was declared dead, each of which a fault must
+    /// excuse.
     pub false_deaths: u64,
-    /// The same by the family of faults that excused them.
+    /// `false_deaths`, split by the fault family that excused them.
     pub excused: BTreeMap<&'static str, u64>,
-    /// The failing seeds, lowest first, with what failed.
+    /// The failing seeds in ascending order, each with the outcome of its run.
     pub failures: Vec<(u64, RunOutcome)>,
 }
 
-/// Runs `scenario` under every seed of a range on `jobs` threads, until `failures_max` have failed.
-/// Seeds that `twice` names run twice, and fail if the two runs are not the same.
+/// Runs `scenario` under each of `seeds` on `jobs` threads, until `failures_max` seeds have failed.
+/// The seeds that `twice` selects run twice, and fail if the two runs differ. `progress` receives
+/// the number of finished seeds.
 pub fn search(
     scenario: &Scenario,
     seeds: Range<u64>,
@@ -76,7 +81,8 @@ pub fn search(
     total
 }
 
-/// Returns the outcome of two runs of one seed: the first, failed if the second is not the same.
+/// Combines two runs of one seed. Returns `other` if it failed, and otherwise `one`, with a
+/// `determinism` failure if their trace hashes differ.
 fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     if other.failure.is_some() {
         return other;
@@ -118,7 +124,8 @@ impl Search {
         }
     }
 
-    /// What a search of these faults should have reached and did not, if they are a whole swarm.
+    /// Returns the fault families and event kinds that this search should have covered but did not.
+    /// The list is empty unless `faults` is a complete swarm.
     pub fn unreached_of(&self, faults: &Faults) -> Vec<&'static str> {
         match faults {
             Faults::Swarm(None) => self.unreached(&FAMILIES),
@@ -127,8 +134,8 @@ impl Search {
         }
     }
 
-    /// What a search of a swarm of these families should have reached and did not; nothing is asked
-    /// of few seeds.
+    /// Returns those of `families` that never took effect, and the expected kinds of events that
+    /// were never emitted. The list is empty if the search ran too few seeds to expect them all.
     pub fn unreached(&self, families: &[&'static str]) -> Vec<&'static str> {
         if self.seeds < REACHES_ALL_FROM {
             return Vec::new();

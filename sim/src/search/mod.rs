@@ -1,4 +1,5 @@
-//! Runs of either level: one scenario, many seeds, and a failure as files.
+//! Runs scenarios at the protocol level or the node level, searches many seeds, and saves failures
+//! as files.
 
 pub mod args;
 pub mod case;

@@ -1,4 +1,4 @@
-//! One run from its seed to its report.
+//! Runs one scenario, and reports its outcome.
 
 mod node;
 
@@ -25,14 +25,16 @@ use crate::protocol::{EVENT_NAMES, Setup, Tally, World};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// What goes wrong in a run.
+/// The source of a run's faults: a random plan or an explicit one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Faults {
-    /// What the seed draws; of those only the ones with these numbers, if given.
+    /// A random plan drawn from the seed. If a list is given, only the faults with those indices
+    /// are kept.
     Swarm(Option<Vec<usize>>),
-    /// The same of the odd swarm ([`swarm::odd`]).
+    /// A random plan of rare faults ([`swarm::odd`]). If a list is given, only the faults with
+    /// those indices are kept.
     Odd(Option<Vec<usize>>),
-    /// What the seed draws of the mild faults alone ([`swarm::mild`]), which excuse nothing.
+    /// A random plan of only mild faults ([`swarm::mild`]), which excuse no false death.
     Mild,
     /// The faults of this plan.
     These(Plan),
@@ -50,39 +52,40 @@ pub enum Level {
     Node,
 }
 
-/// Everything a run follows from.
+/// All inputs that determine a simulated run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// The level of the stack that a run simulates.
     pub level: Level,
     /// The number of nodes.
     pub nodes: usize,
-    /// Decides everything that is left to chance.
+    /// The seed from which all random choices are derived.
     pub seed: u64,
-    /// Nanoseconds of virtual time with faults; the calm comes after.
+    /// The length of the phase with faults, in nanoseconds of virtual time. The calm (recovery
+    /// phase) comes after it.
     pub span: u64,
     /// The configuration of each node.
     pub config: Config,
     /// The faults to inject.
     pub faults: Faults,
-    /// Whether a calm phase follows in which the cluster must converge.
+    /// Whether a calm (recovery phase without faults) follows, in which the cluster must converge.
     pub calms: bool,
-    /// Whether the oracles look.
+    /// Whether the oracles check the run. The node level ignores this, and always checks.
     pub checks: bool,
-    /// Lines of the story to keep.
+    /// The number of last log lines to keep.
     pub story_lines: usize,
     /// Whether a trace is kept.
     pub traces: bool,
-    /// Nodes that never start.
+    /// The indices of the nodes that never start.
     pub absent: Vec<u32>,
-    /// Whether the nodes have a secret. At node level alone: the protocol level has no bytes to
-    /// encrypt.
+    /// Whether the nodes encrypt their traffic with a shared secret. This applies only at node
+    /// level: the protocol level has no bytes to encrypt.
     pub is_encrypted: bool,
-    /// A defect put in on purpose.
+    /// A defect to inject, to test that an oracle detects it.
     pub mutant: Option<Mutant>,
 }
 
-/// Five nodes for a minute of the swarm of seed 0, with all oracles.
+/// Five nodes at protocol level, with one minute of random faults from seed 0, and all oracles on.
 impl Default for Scenario {
     fn default() -> Self {
         Self {
@@ -103,14 +106,14 @@ impl Default for Scenario {
     }
 }
 
-/// Where and how a run failed.
+/// The violated invariant of a failed run, and the moment of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The invariant that was broken.
     pub violation: Violation,
-    /// The time of the failure, in nanoseconds of true time.
+    /// The virtual time of the failure, in nanoseconds.
     pub at: u64,
-    /// The number of the event, from the start of the run.
+    /// The number of simulator events from the start of the run until the failure.
     pub event: u64,
 }
 
@@ -121,7 +124,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Another name of [`RunOutcome`].
+/// A deprecated alias of [`RunOutcome`].
 #[doc(hidden)]
 #[deprecated(note = "use `RunOutcome`")]
 pub type Outcome = RunOutcome;
@@ -129,7 +132,7 @@ pub type Outcome = RunOutcome;
 /// The results of a run.
 #[derive(Clone, Debug, Default)]
 pub struct RunOutcome {
-    /// The hash of everything that happened.
+    /// The hash of all events of the run.
     pub hash: TraceHash,
     /// The length of the run, in nanoseconds of virtual time.
     pub virtual_nanos: u64,
@@ -137,35 +140,37 @@ pub struct RunOutcome {
     pub failure: Option<Failure>,
     /// The time at which every node first saw all others, in nanoseconds.
     pub converged: Option<u64>,
-    /// How long the calm took until all views were the truth.
+    /// The time that all views took to become correct after the last fault, in nanoseconds. `None`
+    /// if no recovery phase was completed.
     pub healed: Option<u64>,
     /// The counters of the run.
     pub tally: Tally,
-    /// The detection of each crash.
+    /// The detection times of each crash.
     pub detections: Vec<Detection>,
-    /// Suspicions of the living, each observer counted.
+    /// The number of suspicions of running members, counted once per suspecting node.
     pub false_suspicions: u64,
-    /// Deaths of the living, each observer counted.
+    /// The number of times that a running member was declared dead, counted once per declaring
+    /// node.
     pub false_deaths: u64,
-    /// The same by the family of faults that excused them.
+    /// `false_deaths`, split by the fault family that excused them.
     pub excused: BTreeMap<&'static str, u64>,
-    /// The living that were doubted and are believed again.
+    /// The number of times that a node stopped suspecting a running member.
     pub flaps: u64,
     /// The plan of faults that the run used.
     pub plan: Plan,
-    /// How calls ended, at node level.
+    /// The counts of calls by outcome, or `None` at protocol level.
     pub calls: Option<Calls>,
-    /// What was chosen other than 0, if the choices are recorded.
+    /// The random choices whose answer was not 0, if the choices were recorded.
     pub tape: Option<Tape>,
-    /// How often each family of faults has taken effect.
+    /// The number of times that each fault family took effect.
     pub applied: BTreeMap<&'static str, u64>,
-    /// What happened, if a trace was asked for.
+    /// The records of the run, or none if it was not traced.
     pub trace: Vec<Record>,
-    /// The last lines of what happened.
+    /// The last lines of the run's log.
     pub story: Vec<String>,
 }
 
-/// The choices and the plan of a scenario.
+/// Returns the fault plan of `scenario`. A random plan is drawn from `choices`.
 pub fn plan_of(scenario: &Scenario, choices: &mut dyn Choices) -> Plan {
     match &scenario.faults {
         Faults::These(plan) => plan.clone(),
@@ -188,7 +193,7 @@ pub fn run(scenario: &Scenario) -> RunOutcome {
     run_with(scenario, Box::new(Seeded::new(scenario.seed)))
 }
 
-/// Runs a scenario with other choices than those of its seed.
+/// Runs `scenario` with `choices` instead of the random choices of its seed.
 pub fn run_with(scenario: &Scenario, mut choices: Box<dyn Choices>) -> RunOutcome {
     let mut outcome = RunOutcome { plan: plan_of(scenario, &mut *choices), ..Default::default() };
     match scenario.level {
@@ -237,7 +242,8 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
 }
 
 impl RunOutcome {
-    /// Takes over what the oracles have found in a run that has `ended` so.
+    /// Fills in the failure, the oracles' statistics, the trace and the log of a finished run.
+    /// `ended` is the run's result.
     fn conclude(&mut self, mut trace: Trace, cluster: &mut impl Simulation, ended: Check) {
         let (at, event) = (cluster.now(), self.tally.events);
         if let Err(violation) = ended {
@@ -252,7 +258,8 @@ impl RunOutcome {
         (self.trace, self.story) = (trace.into_records(), std::mem::take(story).into_lines());
     }
 
-    /// The report as one JSON object; `wall_s` is how long the run took.
+    /// Returns the report of the run as one JSON object. `wall_s` is the real time that the run
+    /// took, in seconds.
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
         let virtual_s = seconds(self.virtual_nanos);
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
@@ -303,7 +310,8 @@ impl RunOutcome {
     }
 }
 
-/// A percentile of rising times, in seconds.
+/// Returns the `percent` percentile of `times` in seconds, or `None` if there are none. `times`
+/// must be nanoseconds in ascending order.
 pub fn percentile(times: &[u64], percent: usize) -> Option<f64> {
     times.get(times.len().saturating_sub(1) * percent / 100).map(|&at| seconds(at))
 }

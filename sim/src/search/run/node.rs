@@ -1,4 +1,4 @@
-//! One run at node level: a cluster under the standard workload, from its seed to what it came to.
+//! Runs one scenario at node level: a cluster of whole nodes under the standard workload of calls.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -17,19 +17,20 @@ use crate::fault::Plan;
 use crate::node::workload::User;
 use crate::node::{Cluster, Setup};
 
-/// Nanoseconds between one node's start and the next's.
+/// The interval between the starts of two nodes, in nanoseconds.
 const START_EVERY: u64 = 10_000_000;
-/// The longest until everybody who is well can call everybody else: connections that went silent
-/// are found out (`keepalive_idle` and `keepalive_timeout`), dials are bounded (`hello_timeout`)
-/// and wait for one another (`BACKOFF_MAX`).
+/// The time after recovery within which all healthy nodes must be able to call each other, in
+/// nanoseconds. It covers the detection of silent connections (`keepalive_idle` and
+/// `keepalive_timeout`), a dial (`hello_timeout`), and the wait between dials (`BACKOFF_MAX`).
 const REACHES_WITHIN: u64 = 60 * SECOND;
-/// The longest that calls without a deadline take to end while a fault between nodes goes on that
-/// keeps nobody apart.
+/// The time within which calls without a deadline must end, in nanoseconds, while an endless
+/// network fault slows nodes down without separating them.
 const QUIET_WITHIN: u64 = 300 * SECOND;
-/// A node that was shut down is gone by then, whatever it did.
+/// The longest time that a node may take to shut down, whatever it was doing, in nanoseconds.
 const ENDS_WITHIN: u64 = 2 * SECOND;
 
-/// Runs a scenario at node level, with the plan that `outcome` has.
+/// Runs `scenario` at node level with the fault plan in `outcome`, and fills in the rest of
+/// `outcome`.
 pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut RunOutcome) {
     let mut run = Run::new(scenario, outcome.plan.clone(), choices);
     let ended = run.drive(scenario, outcome);
@@ -46,7 +47,7 @@ pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut 
 
 struct Run {
     cluster: Cluster,
-    /// The user of node 0. Those of the others differ in their host.
+    /// The workload of node 0. The other nodes use copies with another `host`.
     user: User,
 }
 
@@ -100,7 +101,7 @@ impl Run {
         self.end()
     }
 
-    /// Everybody who is well can call everybody else.
+    /// Checks that every healthy node can call every healthy node within `REACHES_WITHIN`.
     fn reach_each_other(&mut self) -> Check {
         let well = self.cluster.well();
         let of = |&(host, node): &(u32, &Node)| (User { host, ..self.user.clone() }, node.clone());
@@ -117,8 +118,8 @@ impl Run {
         self.run_story(REACHES_WITHIN, "rpc_heals", story)
     }
 
-    /// Nobody waits for a call any more. A fault between nodes that never ends may slow down those
-    /// that have no deadline.
+    /// Checks that no call of the healthy nodes `well` is still pending. Allows up to
+    /// `QUIET_WITHIN` if an endless network fault may slow down calls that have no deadline.
     fn falls_quiet(&mut self, well: &[u32]) -> Check {
         let is_slow = self.cluster.plan.disturbs_for_ever();
         let until = self.cluster.engine.now() + if is_slow { QUIET_WITHIN } else { 0 };
@@ -128,8 +129,8 @@ impl Run {
         self.cluster.ledger.is_quiet(well)
     }
 
-    /// Every node ends, and leaves no task and no socket. Nobody waits for a call, and no handler
-    /// runs.
+    /// Shuts down all nodes. Checks that no call is pending and no handler runs, and that no
+    /// healthy node leaves a task or a socket behind.
     fn end(&mut self) -> Check {
         let stays = self.cluster.engine.now() + 6 * SECOND;
         self.cluster.run_until(stays)?;
@@ -159,7 +160,8 @@ impl Run {
         self.cluster.ledger.check()
     }
 
-    /// Runs a story that must end within so many nanoseconds.
+    /// Runs the simulation until the future `story` completes. Returns a violation of `oracle` if
+    /// that takes more than `within` nanoseconds.
     fn run_story(
         &mut self,
         within: u64,
