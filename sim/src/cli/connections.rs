@@ -1,4 +1,5 @@
-//! `chinwag-sim exhaustive --connections`.
+//! The command `exhaustive --connections`: searches every order of events on two connected ends for
+//! deadlocks.
 
 use std::process::Command;
 
@@ -9,17 +10,18 @@ use serde_json::{Value, json};
 use super::exhaustive::ExhaustiveArgs;
 use super::timed;
 
-/// A rule by its name.
+/// Parses the argument of `--without`: the name of a flow-control rule to leave out.
 pub(super) fn rule(text: &str) -> Result<Defect, String> {
-    // Both names are of credit for answers, which one rule opens for good.
+    // `CreditByFragment` is an alias: both names concern the credit for answers, which one rule
+    // grants permanently.
     let text = if text == "CreditByFragment" { "UntakenStays" } else { text };
     let name = |defect: &Defect| format!("{defect:?}");
     let found = Defect::ALL.into_iter().find(|defect| name(defect) == text);
     found.ok_or_else(|| format!("the rules are {:?}", Defect::ALL))
 }
 
-/// Answers whether no state of any story is stuck. A story that was not searched to its end is said
-/// to be so.
+/// Searches the selected stories (scenarios of calls), and returns whether no state is stuck. An
+/// incomplete search is reported, but does not fail.
 pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     if let Some(rule) = args.without
         && std::env::var_os("CHINWAG_PLANTED").is_none()
@@ -48,7 +50,8 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     holds
 }
 
-/// Hands this command line to a build that lacks `rule`, since this one has every rule.
+/// Reruns this command line in a patched build that lacks `rule`, and returns whether it succeeded.
+/// Exits with code 2 if that build cannot run.
 fn command_without(rule: Defect) -> bool {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/planted/without");
     let mut command = Command::new(script);

@@ -27,7 +27,7 @@ pub(super) struct DetectionArgs {
     preset: Option<String>,
 }
 
-/// Prints a row for each preset.
+/// Measures failure detection, and prints one table row for each selected preset.
 pub(super) fn command(args: &DetectionArgs) -> Result<bool, String> {
     let sizes: Vec<usize> = args.members.iter().map(|&members| members as usize).collect();
     if args.members.iter().any(|members| args.at_once > members / 4) {

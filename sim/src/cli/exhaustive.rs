@@ -1,4 +1,4 @@
-//! `chinwag-sim exhaustive`.
+//! The command `exhaustive`: searches every order of events in a small cluster.
 
 use chinwag_sim::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
 use clap::Args;
@@ -57,7 +57,8 @@ pub(super) struct ExhaustiveArgs {
     pub(super) json: bool,
 }
 
-/// Answers whether all that was searched holds, and nothing was left out.
+/// Runs the exhaustive search, or replays one order of events, and prints the result. Returns
+/// whether all invariants held and, for a search of a cluster, whether it was complete.
 pub(super) fn command(args: &ExhaustiveArgs) -> bool {
     if args.connections {
         return connections::command(args);

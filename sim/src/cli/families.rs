@@ -1,4 +1,5 @@
-//! The command `families`: which fault took effect in how many seeds, and which oracles watch it.
+//! The command `families`: prints in how many seeds each fault family took effect, and which
+//! oracles check it.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ pub(super) struct FamiliesArgs {
     jobs: usize,
 }
 
-/// Runs both swarms at both levels and prints the table; a seed that fails is named, and makes the
-/// command fail.
+/// Runs the ordinary and the odd swarm at both levels, and prints the table of fault families.
+/// Prints each failing seed, and returns whether all seeds passed.
 pub(super) fn command(args: &FamiliesArgs) -> bool {
     let mut applied: BTreeMap<(bool, &str), u64> = BTreeMap::new();
     let mut has_failed = false;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::timed;
 
-/// The names of [`lifeguard::configurations`].
+/// The names of the failure detector variants in [`lifeguard::configurations`].
 const CONFIGURATIONS: [&str; 6] =
     ["SWIM", "Buddy", "LHA-Probe", "LHA-Suspicion", "Lifeguard", "chinwag"];
 
@@ -41,7 +41,8 @@ pub(super) struct LifeguardArgs {
     json: bool,
 }
 
-/// Holds if the published order does, where all configurations are compared.
+/// Runs the Lifeguard experiment, and prints its results. Returns whether the configurations rank
+/// as in the paper, or true with `--pause` or `--only`.
 pub(super) fn command(args: &LifeguardArgs) -> bool {
     let slowness = if args.pause { Slowness::FullPause } else { Slowness::IoBlock };
     let mut grid = if args.quick { Grid::quick(slowness) } else { Grid::full(slowness) };

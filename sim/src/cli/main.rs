@@ -1,4 +1,4 @@
-//! `chinwag-sim`: virtual clusters from the command line. `sim/REFERENCE.md` shows it at work.
+//! `chinwag-sim`: runs simulated clusters from the command line. `sim/REFERENCE.md` has examples.
 #![forbid(unsafe_code)]
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line speaks to its user")]
 
@@ -72,7 +72,7 @@ enum Detector {
     Lifeguard,
 }
 
-// What `run` and `explore` both ask.
+// The options that `run` and `explore` share.
 #[derive(Args)]
 struct ClusterArgs {
     /// What is simulated
@@ -284,12 +284,12 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
     Ok(Plan { faults })
 }
 
-/// Reads the name of a preset, in either case.
+/// Returns the argument parser that accepts the name of a preset, and converts it to lower case.
 fn presets() -> impl TypedValueParser<Value = String> {
     PossibleValuesParser::new(args::PRESETS).map(|name| name.to_ascii_lowercase())
 }
 
-/// Reads a plan or a tape, of at most 128 MiB.
+/// Reads the text of a plan or tape file. Fails if the file is empty or larger than 128 MiB.
 fn read(path: &Path) -> Result<String, String> {
     match chinwag::text::read(path, 128 << 20).map_err(|error| file_error(path, &error))? {
         text if text.trim().is_empty() => Err(format!("{}: the file is empty", path.display())),
@@ -330,7 +330,8 @@ fn explore_command(args: &ExploreArgs) -> Result<bool, String> {
     Ok(found.failures.is_empty() && unreached.is_empty())
 }
 
-/// Makes a failing seed small, leaves its files, and says how to repeat it.
+/// Shrinks a failing seed, writes its tape, trace and timeline, and prints the command that replays
+/// it. Returns a summary for the JSON report.
 fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Result<Value, String> {
     let (seed, preset) = (scenario.seed, &args.cluster.preset);
     if run(scenario).hash != outcome.hash {
@@ -444,7 +445,7 @@ fn show(scenario: &Scenario, outcome: &RunOutcome, wall_s: f64, as_json: bool) {
     }
 }
 
-/// What `work` gives, and how long it took.
+/// Runs `work`, and returns its result with the real time that it took, in seconds.
 #[expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,

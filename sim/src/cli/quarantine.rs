@@ -6,7 +6,8 @@ use chinwag_core::membership::Config;
 use chinwag_sim::{args, quarantine};
 use clap::Args;
 
-/// Members of the clusters in which nobody has a worse link than the others.
+/// The cluster sizes for the second table, in which all members have the same network trouble and
+/// none may be quarantined.
 const WELL_MEMBERS: [u32; 6] = [2, 3, 4, 5, 12, 40];
 
 #[derive(Args)]
@@ -31,7 +32,8 @@ pub(super) struct QuarantineArgs {
     preset: String,
 }
 
-/// Prints a row for each kind of bad link, and one for each trouble that all members have.
+/// Prints one table with a row for each kind of bad link, and one with a row for each trouble that
+/// affects all members. Returns whether no healthy member was declared dead or quarantined.
 pub(super) fn command(args: &QuarantineArgs) -> bool {
     let config = args::preset(&args.preset).expect("the command line takes no other");
     let is_well = bad_links(args, &config);

@@ -21,7 +21,8 @@ pub(super) struct SplitArgs {
     preset: String,
 }
 
-/// Prints a row for each size of the smaller side.
+/// Measures a network partition for each size of the smaller side, and prints one table row for
+/// each.
 pub(super) fn command(args: &SplitArgs) -> Result<bool, String> {
     let config = preset(&args.preset).ok_or("there is no such preset")?;
     if args.few.iter().any(|&few| few > args.members / 2) {
