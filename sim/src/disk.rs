@@ -26,8 +26,8 @@
 //! | a power cut | what was synced; of the rest nothing, all, a torn prefix, or some sectors |
 //!
 //! A creation, a rename or a removal is durable only after [`Disk::sync_dir`] of its directory,
-//! also if the file itself was synced. A power cut undoes the latest changes of names that were not
-//! synced, each as a whole. Directories need not be created.
+//! even if the file itself was synced. A power cut undoes the latest of these operations that were
+//! not synced, each as a whole. Directories need not be created.
 //!
 //! Operations take no time unless the disk is [slow](crate::fault::DiskFault::Slow).
 //!
@@ -48,8 +48,8 @@ use chinwag::runtime::Timer as _;
 use crate::node::files::{FileId, Files};
 use crate::node::{Access, Inner, VirtualTimer};
 
-/// The disk of one host, as one process of that host sees it: from
-/// [`World::disk`](crate::World::disk). Cheap to clone.
+/// A handle through which one process uses its host's simulated disk. Get it from
+/// [`World::disk`](crate::World::disk). It is cheap to clone.
 ///
 /// Every operation fails once that process has crashed, and while the disk is
 /// [failing](crate::fault::DiskFault::Failing). Otherwise errors are those of [`std::fs`].
@@ -66,13 +66,13 @@ impl Disk {
         Self { world, host, process }
     }
 
-    /// Opens a file that exists, at its start.
+    /// Opens an existing file, positioned at its start.
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let id = self.access(Access::Read, |files| files.open(path.as_ref()))?;
         Ok(self.file(id))
     }
 
-    /// Opens a file at its start, and creates it if there is none.
+    /// Opens a file, positioned at its start. Creates the file if it does not exist.
     pub fn open_or_create(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let id = self.access(Access::Write, |files| files.open_or_create(path.as_ref()))?;
         Ok(self.file(id))
@@ -85,7 +85,7 @@ impl Disk {
         Ok(file)
     }
 
-    /// Opens a file so that every write goes to its end, and creates it if there is none.
+    /// Opens a file so that every write goes to its end. Creates the file if it does not exist.
     pub fn append(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let mut file = self.open_or_create(path)?;
         file.appends = true;
@@ -103,17 +103,18 @@ impl Disk {
         self.create(path)?.write_all(contents.as_ref())
     }
 
-    /// Gives a file another name in one step, and replaces the file that had it.
+    /// Renames a file atomically, and replaces any file at `to`.
     pub fn rename(&self, from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
         self.access(Access::Write, |files| files.rename(from.as_ref(), to.as_ref()))
     }
 
-    /// Removes the name of a file. Whoever has the file open keeps it.
+    /// Removes the name of a file. Open handles can still use the file.
     pub fn remove_file(&self, path: impl AsRef<Path>) -> io::Result<()> {
         self.access(Access::Write, |files| files.remove(path.as_ref()))
     }
 
-    /// Makes the names in a directory durable. The top directory is `""` or `"."`.
+    /// Makes the creations, renames and removals in `dir` survive a power cut. The top directory is
+    /// `""` or `"."`.
     pub fn sync_dir(&self, dir: impl AsRef<Path>) -> io::Result<()> {
         self.access(Access::Sync(None), |files| {
             files.sync_dir(dir.as_ref());
@@ -126,13 +127,14 @@ impl Disk {
         self.access(Access::Read, |files| Ok(files.list(dir.as_ref())))
     }
 
-    /// Returns whether a file has this name.
+    /// Returns whether a file exists at `path`.
     pub fn exists(&self, path: impl AsRef<Path>) -> io::Result<bool> {
         self.access(Access::Read, |files| Ok(files.find(path.as_ref()).is_ok()))
     }
 
-    /// Runs `work` as a pool for blocking work does: the time that a slow disk takes for it is
-    /// awaited, and the process goes on meanwhile. Elsewhere a slow operation blocks the process.
+    /// Runs `work` as if on a thread pool for blocking work. On a slow disk, only this future waits
+    /// for the operations in `work`. Outside this method, a slow operation blocks the whole
+    /// process.
     pub async fn unblock<T>(&self, work: impl FnOnce() -> T) -> T {
         struct Unblocked<'a>(&'a Disk);
 
@@ -173,8 +175,8 @@ impl fmt::Debug for Disk {
     }
 }
 
-/// An open file of a [`Disk`], for reading and writing. It stands in for [`std::fs::File`]:
-/// `flush` does nothing, and only a sync makes writes durable. A file has at most 1 GiB.
+/// An open file of a [`Disk`], for reading and writing. It stands in for [`std::fs::File`]: `flush`
+/// does nothing, and only a sync makes writes durable. A file holds at most 1 GiB.
 #[derive(Debug)]
 pub struct File {
     disk: Disk,
@@ -194,7 +196,7 @@ impl File {
         })
     }
 
-    /// The same as [`File::sync_all`].
+    /// Does the same as [`File::sync_all`].
     pub fn sync_data(&self) -> io::Result<()> {
         self.sync_all()
     }
@@ -204,7 +206,8 @@ impl File {
         self.disk.access(Access::Read, |files| Ok(files.contents(self.id).len() as u64))
     }
 
-    /// Cuts the file off, or extends it with a hole, which reads as zeros and reserves no room.
+    /// Truncates the file to `len` bytes, or extends it with a hole, which reads as zeros and
+    /// reserves no disk space.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.disk.access(Access::Write, |files| files.set_len(self.id, len))
     }
@@ -276,7 +279,7 @@ impl Drop for File {
     fn drop(&mut self) {
         let mut state = self.disk.world.state();
         let host = state.host_state(self.disk.host);
-        // The crash of its process has closed it already.
+        // If the process has crashed, the crash has already closed the file.
         if host.process == self.disk.process {
             host.disk.files.close(self.id, self.has_lock);
         }

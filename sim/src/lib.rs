@@ -3,7 +3,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
-/// How to test services, which faults there are, and how the simulator works.
+/// The guide to the simulator: how to test services, which faults exist, and how it works.
 ///
 /// [The reference]: https://github.com/chinwag-rs/chinwag/blob/main/sim/REFERENCE.md
 ///
@@ -67,5 +67,5 @@ pub use {
 };
 
 pub use check::{Handles, World, check, check_bytes, millis, secs, step, step_back};
-/// All of the library, so that a test needs this one dependency.
+/// The `chinwag` library, re-exported so that a test needs only this one dependency.
 pub use chinwag;
