@@ -1,25 +1,25 @@
-//! [`Clear`]: since when nothing disturbs calls.
+//! [`Clear`]: tracks the time since which no fault has disturbed calls.
 
 use std::time::Duration;
 
 use crate::base::clock::nanos;
 use crate::fault::{Fault, Timed};
 
-/// After a fault, calls are held to be undisturbed once so much time has passed: a connection that
-/// fell silent is found out (`keepalive_calls` and `keepalive_timeout`), and another one is made
-/// (`hello_timeout`, and the wait between two attempts).
+/// The time after a fault until calls count as undisturbed again. It covers detecting a silent
+/// connection (`keepalive_calls` and `keepalive_timeout`) and opening a new one (`hello_timeout`,
+/// and the wait between two attempts).
 pub(crate) const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Since when no fault is there that may hold up, lose or misdirect what calls send.
+/// Tracks the faults that can delay, lose or misdirect calls, and when their effects end.
 #[derive(Debug, Default)]
 pub(crate) struct Clear {
     active: u32,
-    /// The true nanosecond from which on what past faults did is over.
+    /// The true (simulator) time, in nanoseconds, at which the effects of past faults are over.
     settled_at: u64,
 }
 
 impl Clear {
-    /// A fault begins.
+    /// Records that the fault `timed` begins at `now`. Ignores faults that do not disturb calls.
     pub(crate) fn begin(&mut self, now: u64, timed: &Timed) {
         if !timed.fault.disturbs_calls() {
             return;
@@ -31,7 +31,7 @@ impl Clear {
         }
     }
 
-    /// A fault ends that [`Clear::begin`] was called for.
+    /// Records that `timed` ends at `now`. [`Clear::begin`] must have been called for that fault.
     pub(crate) fn end(&mut self, now: u64, timed: &Timed) {
         if timed.fault.disturbs_calls() {
             self.active -= u32::from(!is_state(timed));
@@ -39,7 +39,8 @@ impl Clear {
         }
     }
 
-    /// The true nanosecond since which nothing disturbs calls, if nothing does.
+    /// Returns the true time, in nanoseconds, from which calls count as undisturbed. It may be in
+    /// the future. Returns `None` while a disturbing fault is active.
     pub(crate) fn since(&self) -> Option<u64> {
         (self.active == 0).then_some(self.settled_at)
     }
@@ -49,7 +50,8 @@ impl Clear {
     }
 }
 
-/// One node that stands still or is gone for ever is a state, to which the others settle.
+/// Returns whether `timed` crashes, pauses or blocks one node for ever. The other nodes adapt to
+/// that, so it does not count as an active fault.
 const fn is_state(timed: &Timed) -> bool {
     let stops = matches!(
         timed.fault,
@@ -63,8 +65,8 @@ const fn is_state(timed: &Timed) -> bool {
 }
 
 impl Fault {
-    /// Whether calls may be held up, lost or misdirected because of it, by the network or because
-    /// a node stands still.
+    /// Returns whether this fault can delay, lose or misdirect calls, in the network or by stopping
+    /// a node.
     fn disturbs_calls(&self) -> bool {
         match self {
             Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. } => true,

@@ -1,4 +1,5 @@
-//! [`Cluster`]: processes on hosts, what the plan does to them, and the oracles that watch.
+//! [`Cluster`]: runs nodes on simulated hosts, applies the fault plan, and feeds the oracles (the
+//! checks that every run must pass).
 
 #[cfg(feature = "lab")]
 mod calm;
@@ -32,20 +33,20 @@ use crate::fault::conditions::POWER_CUT;
 use crate::fault::{Fault, HostFault, Plan, Return, Timed};
 use crate::network::{FIRST_PORT, SEEDS};
 
-/// Nanoseconds until a mutant looks again whether it can break something.
+/// Nanoseconds by which a leave is postponed each time the `HangsUp` defect finds no call to break.
 #[cfg(feature = "lab")]
 const PUTS_OFF_FOR: u64 = 100_000;
 
-/// What runs on a node once it has started, at every start of its process.
+/// A callback that sets up a node after each start of its process. It gets the host's index.
 pub(crate) type Boot = Arc<dyn Fn(&Node, u32) -> Result<(), String> + Send + Sync>;
-/// How a node's builder is changed before it starts.
+/// A callback that adjusts a node's builder before the node starts. It gets the host's index.
 pub(crate) type Configure =
     Arc<dyn Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync>;
 
-/// What is called with the index of a host when something befalls its process.
+/// A callback for an event of a process, such as a crash. It gets the host's index.
 pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
 
-/// What a cluster is made of.
+/// The parameters of a simulated cluster.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) nodes: usize,
@@ -56,54 +57,55 @@ pub(crate) struct Setup {
     pub(crate) story_lines: usize,
     pub(crate) traces: bool,
     pub(crate) mutant: Option<Mutant>,
-    /// Hosts that stay empty.
+    /// The hosts on which no node is ever started.
     pub(crate) absent: Vec<u32>,
 }
 
-/// A node that has started.
+/// A running node, and the state that the cluster keeps to check it.
 struct Process {
     node: Node,
     watch: Watch,
-    /// Of the last view that was looked at.
+    /// The version of the last member list that was checked.
     version: u64,
     last_stamp: Timestamp,
     has_left: bool,
-    /// The cluster shuts it down, and hears of its end by the post.
+    /// Whether the cluster has begun to shut the node down. `Post::ShutDown` reports the end.
     is_ending: bool,
-    /// Where it knows others to be, or to have been.
+    /// The address of each peer in this node's latest event about it, by host. Dead peers stay.
     known: BTreeMap<u32, SocketAddr>,
 }
 
-/// A host as its operator knows it.
+/// The cluster's record of one host: its process, and the state that outlives a restart.
 #[derive(Default)]
 struct Operated {
     process: Option<Process>,
-    /// Its node is on its way to `process`.
+    /// Whether a node is starting here, and is not yet stored in `process`.
     is_starting: bool,
     port_offset: u16,
-    /// The fault that ended its process: with that, it starts again.
+    /// The number of the fault that ended the process. The process restarts when that fault ends.
     crashed_by: Option<usize>,
     persisted: Timestamp,
     keeps_clock: bool,
-    /// A node that runs here and is not its own, once it has started.
+    /// A node that runs here in place of the host's own: a duplicate id, or from another cluster.
     impostor: Option<Node>,
-    /// The last stamp of the process before, if its clock was kept.
+    /// The last HLC timestamp of the crashed process. If `keeps_clock` is set, the next process
+    /// must not fall below it.
     floor: Timestamp,
-    /// Faults that are commands to a process that stands still.
+    /// The numbers of the user commands (leave, metadata, broadcast) queued during a pause.
     commands: Vec<usize>,
 }
 
-/// What a task of the world has for the cluster.
+/// The result of a task that the cluster has spawned on a host.
 enum Post {
     Started(Result<(Node, Watch), StartError>),
-    /// A node has started in the place of the host's own.
+    /// The result of starting an impostor, a node that runs in place of the host's own.
     Impostor(Result<Node, StartError>),
-    /// The node has left, by the fault with this number.
+    /// The node has left, as ordered by the fault with this number.
     Left(usize),
     ShutDown,
 }
 
-/// A cluster of nodes in a world.
+/// A simulated cluster: the engine, one node per host, the fault plan and the oracles.
 pub(crate) struct Cluster {
     pub(crate) engine: Engine,
     pub(crate) setup: Setup,
@@ -111,27 +113,28 @@ pub(crate) struct Cluster {
     pub(crate) ledger: Ledger,
     pub(crate) plan: Plan,
     sites: Vec<Operated>,
-    /// Each with its host, and the number of the process that has sent it.
+    /// Unprocessed results of spawned tasks, as `(host, process number, result)`.
     post: Arc<Mutex<Vec<(u32, u32, Post)>>>,
     pub(crate) oracles: Oracles,
     #[cfg(feature = "lab")]
     pub(super) clear: Clear,
-    /// Faults that have begun, and that are over or are never to begin.
+    /// Whether each fault has begun, by number. `is_over` marks faults that have ended or will
+    /// never begin.
     has_begun: Vec<bool>,
     is_over: Vec<bool>,
-    /// Set when a node starts or goes; whoever looks clears it.
+    /// Whether a node has started or stopped. The reader of this flag clears it.
     pub(crate) has_new_nodes: bool,
-    /// The faults of the plan that only stand in for a fault of a host, by their numbers.
+    /// Host faults (kill, power cut, disk), by the number of their placeholder in the plan.
     host_faults: BTreeMap<usize, HostFault>,
-    /// Power cuts that wait for a write.
+    /// The numbers of the power cuts that are waiting for a disk write to trigger them.
     crashes_due: BTreeSet<usize>,
-    /// The faults that the swarms of a story have drawn.
+    /// The numbers of the faults that a test's swarm (random fault generator) has picked.
     drawn: BTreeSet<usize>,
     pub(crate) on_crash: Vec<Hook>,
 }
 
 impl Cluster {
-    /// A cluster of which nothing has started.
+    /// Creates a cluster and schedules the faults of `plan`. No node is started yet.
     pub(crate) fn new(setup: Setup, plan: Plan, choices: Box<dyn Choices>) -> Self {
         let nodes = setup.nodes;
         let engine = Engine::new(nodes, setup.seed, choices);
@@ -168,12 +171,12 @@ impl Cluster {
         u32::try_from(self.sites.len()).unwrap_or(u32::MAX)
     }
 
-    /// Has the process of `host` start at true nanosecond `at`.
+    /// Schedules the start of the process on `host` for true (simulator) time `at`, in nanoseconds.
     pub(crate) fn start_at(&self, at: u64, host: u32) {
         self.engine.with(|state| state.schedule(at, Step::Start(host)));
     }
 
-    /// One more fault, or one more thing that an operator does.
+    /// Adds a fault or an operator's action to the plan, and schedules its begin and end.
     pub(crate) fn add_fault(&mut self, timed: Timed) {
         let number = self.plan.faults.len();
         self.engine.with(|state| {
@@ -194,11 +197,12 @@ impl Cluster {
         self.is_over.push(false);
     }
 
-    /// One step, if there is one that is not after `until`.
+    /// Polls one task, or handles one event that is due by `until`, and runs the oracles. Returns
+    /// `false` if there was nothing to do.
     pub(crate) fn step(&mut self, until: u64) -> Result<bool, Violation> {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
-        // Also after a task: its write may have been the one that a power cut waited for.
+        // A task can also make a step due: its disk write may trigger a waiting power cut.
         self.take_steps();
         if let EngineStep::Ran(host) = turn {
             self.observe(host)?;
@@ -206,7 +210,7 @@ impl Cluster {
         Ok(turn != EngineStep::Idle)
     }
 
-    /// Does what the world is to do now.
+    /// Executes all steps that are due: process starts, and the begin, flap or end of faults.
     pub(crate) fn take_steps(&mut self) {
         loop {
             let step = self.engine.inner().state().steps.pop_front();
@@ -233,7 +237,8 @@ impl Cluster {
         }
     }
 
-    /// A cut that comes and goes turns, until its fault has ended.
+    /// Toggles the flapping network cut of fault `number` and schedules the next toggle, unless the
+    /// fault has ended.
     fn flap(&mut self, number: usize) {
         let Timed { until, fault: Fault::Flap { every, .. }, .. } = self.plan.faults[number] else {
             return;
@@ -260,7 +265,7 @@ impl Cluster {
         self.engine.with(|state| state.host_state(host).process)
     }
 
-    /// Notes that the node's own process on `host` has ended, and lets go of it.
+    /// Drops the node of `host`, and records its end in the oracles and the trace.
     fn stopped(&mut self, host: u32, truth: Truth, why: &str) {
         self.oracles.deaths.is(host, truth);
         self.trace(host, || RecordKind::Stop { why: why.into() });
@@ -270,7 +275,7 @@ impl Cluster {
 
     // ---- processes ----
 
-    /// A process starts on a host that has none: a node, and what runs on it.
+    /// Starts a node on `host`, unless the host is absent or already has a node.
     fn start(&mut self, host: u32) {
         let site = &mut self.sites[host as usize];
         if site.process.is_some() || site.is_starting || self.setup.absent.contains(&host) {
@@ -287,7 +292,8 @@ impl Cluster {
         self.record(|| format!("node {host} starts"));
     }
 
-    /// Runs `work` on the runtime of `host`, because a task of a node would end with the node.
+    /// Runs `work` on the runtime of `host`, and queues its result in `post`. It is not spawned on
+    /// the node, because a node's tasks end with the node.
     fn spawn(&self, host: u32, work: impl Future<Output = Post> + Send + 'static) {
         let (post, process) = (self.post.clone(), self.process_number(host));
         self.engine.runtime(host).spawn(Box::pin(async move {
@@ -296,7 +302,7 @@ impl Cluster {
         }));
     }
 
-    /// The builder of a node with this id on `host`.
+    /// Returns the configured builder for a node with `id` on `host`.
     fn builder(&self, host: u32, id: NodeId) -> Builder<OnRuntime> {
         let port = FIRST_PORT + self.sites[host as usize].port_offset;
         let seeds = (0..self.hosts().min(SEEDS)).map(|seed| format!("{}:{FIRST_PORT}", name(seed)));
@@ -308,7 +314,7 @@ impl Cluster {
         (self.setup.configure)(builder, host)
     }
 
-    /// The process of `host` dies.
+    /// Crashes the process of `host` for fault `number`, by a kill or a power cut.
     fn crash(&mut self, host: u32, number: usize) {
         let chosen = self.host_faults.get(&number).map(|fault| *fault == HostFault::Kill);
         let site = &self.sites[host as usize];
@@ -331,7 +337,7 @@ impl Cluster {
         self.stopped(host, Truth::Down(self.engine.now()), "crash");
     }
 
-    /// Ends whatever runs on `host`, and records what its disk has lost.
+    /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
     fn kill(&mut self, host: u32, sends_reset: bool) {
         self.engine.kill(host, sends_reset);
         for loss in self.engine.with(|state| std::mem::take(&mut state.disk_losses)) {
@@ -339,7 +345,7 @@ impl Cluster {
         }
     }
 
-    /// The node on `host`, if one runs there.
+    /// Returns the node on `host`, if one runs there.
     pub(crate) fn node(&self, host: u32) -> Option<&Node> {
         self.sites[host as usize].process.as_ref().map(|process| &process.node)
     }
@@ -395,7 +401,7 @@ impl Cluster {
         }
     }
 
-    /// The process on `host` starts again, if it was this fault that ended it.
+    /// Restarts the process on `host`, if fault `number` is the one that ended it.
     fn come_back(&mut self, host: u32, number: usize, how: Return) {
         let site = &mut self.sites[host as usize];
         if site.crashed_by != Some(number) {
@@ -443,8 +449,8 @@ impl Cluster {
         }
     }
 
-    /// Every fault is over, and those that have not begun never do: but those that are for ever, of
-    /// nodes that do not come back, stay.
+    /// Ends all active faults, and cancels those that have not begun. Operator actions are not
+    /// ended. Permanent clock offsets stay, as do permanent crashes that no swarm has picked.
     pub(crate) fn end_faults(&mut self) {
         for number in 0..self.plan.faults.len() {
             let Timed { until, ref fault, .. } = self.plan.faults[number];
@@ -460,14 +466,15 @@ impl Cluster {
         }
     }
 
-    // ---- what is true ----
+    // ---- ground truth ----
 
-    /// Whether the process of `host` runs and can receive.
+    /// Returns whether `host` is neither paused nor blocked from I/O.
     fn can_read(&self, host: u32) -> bool {
         self.engine.with(|state| state.host_state(host).conditions.can_read())
     }
 
-    /// Whether a node is up on `host`, stays, and can be reached as far as its own host goes.
+    /// Returns whether `host` is healthy: its node runs, is not leaving, and is neither paused nor
+    /// blocked from I/O. Network faults are not considered.
     fn is_well(&self, host: u32) -> bool {
         let process = self.sites[host as usize].process.as_ref();
         self.can_read(host) && process.is_some_and(|process| !process.has_left)
@@ -478,13 +485,14 @@ impl Cluster {
         well.filter_map(|host| Some((host, self.node(host)?))).collect()
     }
 
-    /// Why the views of the well are not the truth, if they are not.
+    /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
+    /// if they match.
     pub(crate) fn unconverged(&self) -> Option<String> {
         self.oracles.unconverged(self.engine.now(), &self.well_views())
     }
 }
 
-/// What host `host` is called.
+/// Returns the host name of `host`, such as `node3`.
 pub(crate) fn name(host: u32) -> String {
     format!("node{host}")
 }

@@ -1,8 +1,8 @@
-//! Algorithms for encrypted streams whose every byte follows from a seed.
+//! Deterministic TLS algorithms: every byte of an encrypted stream follows from a seed.
 //!
-//! Ciphers and signatures are those of `ring`. Random bytes come from the world, and the key
-//! exchange is none: `ring` does not let its own be seeded. It has a number of the private range,
-//! so that it never meets a real node.
+//! Ciphers and signatures come from `ring`, and random bytes from the simulation. The key exchange
+//! is a fake, because that of `ring` cannot be seeded. Its group number is in the private range, so
+//! a real node never negotiates it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -17,14 +17,15 @@ use rustls::crypto::{
 use rustls::{Error, NamedGroup};
 
 thread_local! {
-    /// rustls asks for randomness without saying for whom. A world runs on one thread, in an order
-    /// that its seed decides, so all of its nodes draw from here in that order.
+    /// The generator behind rustls's random bytes. All nodes share it, because rustls does not say
+    /// which node is asking. That is deterministic: a simulation runs on one thread, in an order
+    /// that its seed decides.
     static RANDOM: RefCell<Rng> = RefCell::new(Rng::new(0));
 }
 
 const GROUP: NamedGroup = NamedGroup::Unknown(0xfe11);
 
-/// The algorithms; random bytes on this thread follow from `seed` from now on.
+/// Returns the deterministic TLS provider, and reseeds this thread's generator with `seed`.
 pub(super) fn provider(seed: u64) -> Arc<CryptoProvider> {
     RANDOM.set(Rng::new(seed));
     Arc::new(CryptoProvider {
@@ -35,7 +36,7 @@ pub(super) fn provider(seed: u64) -> Arc<CryptoProvider> {
     })
 }
 
-/// Fills `buf` with what `rng` gives.
+/// Fills `buf` with random bytes from `rng`.
 pub(super) fn fill(rng: &mut Rng, buf: &mut [u8]) {
     for chunk in buf.chunks_mut(8) {
         chunk.copy_from_slice(&rng.next_u64().to_le_bytes()[..chunk.len()]);
@@ -56,8 +57,8 @@ impl SecureRandom for Drawn {
     }
 }
 
-/// Both ends show each other random bytes in the open, and what they share is the hash of them. It
-/// keeps nothing secret, and needs not: nobody listens.
+/// A fake key exchange: both ends send random bytes in the clear, and the shared secret is their
+/// hash. It is insecure, which is harmless in a simulation.
 #[derive(Debug)]
 struct NoExchange;
 

@@ -1,4 +1,4 @@
-//! The disks of hosts: who may use them, how long that takes, and what goes wrong with them.
+//! Simulated disks of hosts: access by processes, latency, and faults.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,19 +10,20 @@ use crate::base::trace::record::RecordKind;
 use crate::fault::DiskFault;
 use crate::node::files::{FileId, Files};
 
-/// Bytes that a disk still takes at most once it is full, so that a write may be cut short.
+/// The most free bytes left when a `Full` fault begins. A few free bytes allow a short write.
 const ROOM_MAX: u32 = 64;
-/// Syncs that succeed at most before they begin to fail, so that any sync of a commit can be hit.
+/// The most syncs that succeed after a `FailingSyncs` fault begins. The count is random, so that
+/// any sync of a commit can be the first to fail.
 const GOOD_SYNCS_MAX: u32 = 3;
-/// A power cut during a write lets so many writes and syncs succeed before it, at most.
+/// The most writes and syncs that succeed between arming a power cut and the cut itself.
 const FUSE_MAX: u32 = 15;
 
-/// Whether an operation changes or syncs anything.
+/// The kind of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
     Write,
-    /// A sync of a file, or with `None` of a directory.
+    /// A sync of the given file, or of a directory if `None`.
     Sync(Option<FileId>),
 }
 
@@ -30,16 +31,16 @@ pub(crate) enum Access {
 #[derive(Debug, Default)]
 pub(crate) struct HostDisk {
     pub(crate) files: Files,
-    /// The faults that have begun, by their numbers.
+    /// The active faults of this disk, by fault number.
     faults: BTreeMap<usize, DiskFault>,
-    /// The true nanosecond at which it has done all that was asked of it.
+    /// The true (simulator) time, in nanoseconds, at which the disk finishes all its operations.
     pub(crate) idle_at: u64,
-    /// The true nanosecond until which the thread of the process waits for it.
+    /// The true time, in nanoseconds, until which the disk blocks the thread of the process.
     blocks_until: u64,
-    /// Calls of `Disk::unblock` that are running.
+    /// The number of running `Disk::unblock` calls. Operations inside them do not block the thread.
     pub(crate) unblocked: u32,
     fuse: Fuse,
-    /// Syncs that still succeed under [`DiskFault::FailingSyncs`].
+    /// The number of syncs that will still succeed under [`DiskFault::FailingSyncs`].
     good_syncs: u32,
 }
 
@@ -48,7 +49,7 @@ impl HostDisk {
         self.faults.values().any(|begun| *begun == fault)
     }
 
-    /// Returns whether this operation fails.
+    /// Returns whether an active fault makes this operation fail. A sync uses up one `good_syncs`.
     fn fails(&mut self, access: Access) -> bool {
         if self.has(DiskFault::Failing) {
             return true;
@@ -62,19 +63,21 @@ impl HostDisk {
     }
 }
 
-/// A power cut that waits for a write.
+/// The state of a power cut that is triggered by a disk write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Fuse {
     #[default]
     None,
-    /// The crash with this number comes after so many more writes and syncs.
+    /// Armed: fault number `crash` cuts the power after `writes` more writes and syncs succeed.
     Lit { crash: usize, writes: u32 },
-    /// The power is gone. The task that wrote runs to its next wait, and reaches nothing.
+    /// The power is off. The writing task runs until it yields, but cannot use the disk or write to
+    /// a stream.
     Blown,
 }
 
 impl State {
-    /// Does something to the files of `host` on behalf of its process with this number.
+    /// Runs `act` on the files of `host` for process number `process`, and applies the disk's
+    /// faults and latency. Fails if that process has crashed.
     pub(crate) fn access_disk<T>(
         &mut self,
         host: u32,
@@ -103,18 +106,18 @@ impl State {
         act(&mut disk.files)
     }
 
-    /// Whether the power of `host` has failed within the present poll.
+    /// Returns whether `host` has lost power during the current poll.
     pub(super) fn has_lost_power(&mut self, host: u32) -> bool {
         self.host_state(host).disk.fuse == Fuse::Blown
     }
 
-    /// Whether a real process would not have come back from its disk yet. What the task goes on to
-    /// send has to wait.
+    /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
+    /// or the power is off. The task's stream writes must wait meanwhile.
     pub(super) fn is_in_disk(&mut self, host: u32) -> bool {
         self.has_lost_power(host) || self.now < self.host_state(host).disk.blocks_until
     }
 
-    /// Has the crash with this number happen at one of the next writes of `host`.
+    /// Arms a power cut: fault number `crash` happens at a random one of the next writes of `host`.
     pub(super) fn light_fuse(&mut self, host: u32, crash: usize) {
         let writes = self.choose(Site::Disk, host, 0, Odds::up_to(FUSE_MAX));
         self.host_state(host).disk.fuse = Fuse::Lit { crash, writes };
@@ -140,7 +143,8 @@ impl State {
         }
     }
 
-    /// The process of `host` has died, and with `cuts_power` its host too.
+    /// Closes all files of `host` after its process has died. If `cuts_power` is set, also loses a
+    /// random part of the unsynced data.
     pub(super) fn crash_disk(&mut self, host: u32, cuts_power: bool) {
         let disk = &mut self.host_state(host).disk;
         (disk.idle_at, disk.blocks_until, disk.fuse) = (0, 0, Fuse::None);
@@ -168,7 +172,8 @@ impl State {
         }
     }
 
-    /// Charges one operation of a slow disk to the thread of the process, or to whoever awaits it.
+    /// Adds the latency of one operation, if the disk is slow. It blocks the thread of the process,
+    /// or inside `Disk::unblock` only delays the awaiting task.
     fn wait_for_disk(&mut self, host: u32) {
         let now = self.now;
         let disk = &mut self.host_state(host).disk;

@@ -1,4 +1,4 @@
-//! [`Engine`]: runs a node-level world, one task or one event at a time.
+//! [`Engine`]: runs a node-level simulation, one task poll or one event at a time.
 
 use std::any::Any;
 use std::future::Future;
@@ -17,7 +17,7 @@ use crate::base::choices::Choices;
 use crate::base::pool::lock;
 use crate::checker::{Check, Violation};
 
-/// What everybody in a world shares.
+/// The state that the engine shares with all simulated runtimes, sockets and timers.
 pub(crate) struct Inner {
     state: Mutex<State>,
     bells: Arc<Bells>,
@@ -28,41 +28,41 @@ impl Inner {
         lock(&self.state)
     }
 
-    /// Something was spawned: whoever waits for the world looks again.
+    /// Wakes the engine's thread, so that it sees new work such as a spawned task.
     pub(crate) fn ring(&self) {
         self.bells.ring_world();
     }
 }
 
-/// What the last turn of a world was.
+/// The outcome of one step of the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EngineStep {
-    /// A task of this host ran.
+    /// A task of this host was polled.
     Ran(u32),
-    /// Time went on to something that happened.
+    /// Time advanced to the next event, and the event was handled.
     Happened,
-    /// Nothing more happens until the time given.
+    /// No task can run, and no event is due by the given time.
     Idle,
 }
 
-/// A world of hosts whose processes see virtual time and a virtual network, and the executor
-/// that runs them, on the thread that calls it.
+/// A world of simulated hosts with virtual time and a virtual network, and the executor that runs
+/// their tasks on the calling thread.
 ///
-/// Dropping it drops every task in it.
+/// Dropping the engine drops all its tasks.
 pub struct Engine {
     inner: Arc<Inner>,
 }
 
 impl Engine {
-    /// `hosts` hosts that stand empty. `seed` is what processes get as seeds; all else is left
-    /// to `choices`.
+    /// Creates a world of `hosts` hosts without tasks. The seeds of processes derive from `seed`.
+    /// All other random decisions come from `choices`.
     pub fn new(hosts: usize, seed: u64, choices: Box<dyn Choices>) -> Self {
         let bells = Arc::new(Bells::default());
         let state = Mutex::new(State::new(hosts, seed, choices, bells.clone()));
         Self { inner: Arc::new(Inner { state, bells }) }
     }
 
-    /// The runtime of the present process of host `host`.
+    /// Returns the runtime of the current process on `host`.
     ///
     /// # Panics
     /// If there is no such host.
@@ -71,18 +71,18 @@ impl Engine {
         Virtual::new(self.inner.clone(), host, process)
     }
 
-    /// Where host `host` is, with port 0.
+    /// Returns the address of `host`, with port 0.
     pub fn addr(&self, host: u32) -> std::net::SocketAddr {
         crate::network::addr(host, 0)
     }
 
-    /// Takes the choices other than 0, if they are recorded.
+    /// Takes the tape: the run's random choices other than 0. Returns `None` if none is recorded.
     pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
         self.with(|state| state.choices.take_tape())
     }
 
-    /// Runs `story` to its end, and the world meanwhile. When nothing in the world can happen any
-    /// more, it waits for a thread outside to wake somebody in it, for however long that takes.
+    /// Runs the simulation until the future `story` completes, and returns its output. If the
+    /// simulation runs out of work, waits without a timeout for a wake-up from another thread.
     pub fn block_on<T>(&self, mut story: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
         self.begin_story();
         loop {
@@ -95,14 +95,14 @@ impl Engine {
         }
     }
 
-    /// From now on only the calling thread may wake anybody in this world; see
-    /// [`Engine::check_outside`].
+    /// Pins the simulation to the calling thread: a wake-up from any other thread makes
+    /// [`Engine::check_outside`] fail.
     pub(crate) fn stay_here(&self) {
         self.inner.bells.stay_here();
     }
 
-    /// Fails once a thread outside of the world has woken somebody in it: such a run does not
-    /// follow from its seed.
+    /// Fails if another thread has woken a task or the test. Such a run cannot be reproduced from
+    /// its seed.
     pub(crate) fn check_outside(&self) -> Check {
         match self.inner.bells.outside() {
             None => Ok(()),
@@ -110,7 +110,7 @@ impl Engine {
         }
     }
 
-    /// Tasks that users of nodes have spawned and that have not ended.
+    /// Returns the unfinished tasks that user code has spawned on nodes.
     pub(crate) fn tasks_of_users(&self) -> Vec<Unended> {
         self.inner.state().tasks.of_users()
     }
@@ -119,20 +119,22 @@ impl Engine {
         &self.inner
     }
 
-    /// Changes something in the world, and wakes whom that concerns.
+    /// Runs `act` on the locked state, then fires the wakers and drops the tasks that it has
+    /// queued.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let done = act(&mut self.inner.state());
         self.tidy();
         done
     }
 
-    /// Runs users' code on a host, or in the story, so that its log lines say where and when.
+    /// Runs `work` with the host and virtual time set for its log lines. `None` means the test
+    /// itself.
     pub(crate) fn enter<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
         let moment = self.inner.state().moment(host);
         moment.enter(work)
     }
 
-    /// Whether somebody was woken since the world last looked.
+    /// Returns whether a task or the test is woken, or a task was spawned since the last call.
     pub(crate) fn is_anybody_woken(&self) -> bool {
         let state = &mut *self.inner.state();
         self.inner.bells.take(&mut state.woken);
@@ -140,19 +142,19 @@ impl Engine {
         has_grown || state.woken.story || !state.woken.tasks.is_empty()
     }
 
-    /// Whether the next [`Engine::poll_story`] polls.
+    /// Returns whether the test's future is woken, so that [`Engine::poll_story`] will poll it.
     pub(crate) fn is_story_woken(&self) -> bool {
         let state = &mut *self.inner.state();
         self.inner.bells.take(&mut state.woken);
         state.woken.story
     }
 
-    /// The next [`Engine::poll_story`] polls, for it is of a new story.
+    /// Marks a new test future as woken, so that the next [`Engine::poll_story`] polls it.
     pub(crate) fn begin_story(&self) {
         self.inner.state().woken.story = true;
     }
 
-    /// Polls the story if it was woken.
+    /// Polls the test's future `story` if it was woken. Returns its output if it has completed.
     pub(crate) fn poll_story<T>(
         &self,
         story: Pin<&mut (dyn Future<Output = T> + '_)>,
@@ -173,7 +175,7 @@ impl Engine {
         }
     }
 
-    /// One step: a task that was woken runs, or the next thing happens that is not after `until`.
+    /// Polls one woken task. If none can run, handles the next event that is due by `until`.
     pub(crate) fn turn(&self, until: u64) -> EngineStep {
         let picked = {
             let state = &mut *self.inner.state();
@@ -195,7 +197,7 @@ impl Engine {
     fn poll_task(&self, mut running: Running) -> EngineStep {
         let (id, host, waker) = (running.id, running.host, running.begin());
         let mut cx = Context::from_waker(&waker);
-        // A future that panicked is dropped and not looked at again.
+        // Unwind safety: a future that has panicked is dropped and never polled again.
         let polled = catch_unwind(AssertUnwindSafe(|| running.future.as_mut().poll(&mut cx)));
         if let Ok(Poll::Pending) = polled {
             let ended = self.inner.state().tasks.keep(running);
@@ -205,7 +207,7 @@ impl Engine {
         discard(Some(running.future));
         let mut state = self.inner.state();
         state.tasks.end(id);
-        // What a task does after its power has failed does not count.
+        // Ignore a panic after a power cut: a real process would not have run that far.
         if let Err(panic) = polled
             && !state.has_lost_power(host)
         {
@@ -214,7 +216,7 @@ impl Engine {
         EngineStep::Ran(host)
     }
 
-    /// Wakes who is to be woken, and drops what is to be dropped, under no lock.
+    /// Fires the queued wakers and drops the queued dead tasks, without holding the state's lock.
     pub(crate) fn tidy(&self) {
         loop {
             let (wakers, trash) = {
@@ -241,18 +243,18 @@ impl Drop for Engine {
             self.inner.state().kill(host, false);
             self.tidy();
         }
-        // Handles of nodes may outlive the world. They hold no waker of it.
+        // Node handles may outlive the engine. They must not keep its wakers alive.
         let rest = self.inner.state().forget();
         drop(rest);
     }
 }
 
-/// Drops what is left of a task. What panics then has nobody to notify.
+/// Drops a task's future. Ignores a panic in its destructor, which has no owner to report to.
 fn discard(task: Option<BoxFuture<()>>) {
     let _panicked_or_not = catch_unwind(AssertUnwindSafe(|| drop(task)));
 }
 
-/// What a panic said.
+/// Returns the message of a panic payload, or a placeholder if the payload is not a string.
 pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())

@@ -1,4 +1,4 @@
-//! What goes wrong with one host, or between two of them.
+//! Applies faults to hosts and to the network between them.
 
 use std::net::SocketAddr;
 
@@ -8,30 +8,31 @@ use crate::base::choices::{Odds, Site};
 use crate::base::trace::TraceHash;
 use crate::fault::{Addresses, Fault};
 
-/// How often a host whose timers fire early has them do so, in nanoseconds.
+/// The shortest interval between spurious wake-ups under an `EarlyTimers` fault, in nanoseconds.
 const EARLY_EVERY: u64 = 500_000_000;
 
 impl Engine {
-    /// A fault begins, as far as it is one of the network or of a host: processes are ended with
-    /// [`Engine::kill`]. `number` is what [`Engine::end_fault`] knows it by.
+    /// Applies the effects of `fault` on the network and the host. It ends no process: use
+    /// [`Engine::kill`] for that. Pass the same `number` to [`Engine::end_fault`].
     pub fn begin_fault(&self, number: usize, fault: &Fault) {
         self.with(|state| state.begin_fault(number, fault));
     }
 
-    /// The same fault ends.
+    /// Ends the `fault` that was begun with this `number`.
     pub fn end_fault(&self, number: usize, fault: &Fault) {
         self.with(|state| state.end_fault(number, fault));
         self.inner().ring();
     }
 
-    /// Ends the process of host `host`, with all its tasks and sockets. With `sends_reset` the
-    /// host resets its connections; otherwise those at the other end find out when they send
-    /// and the host is up again.
+    /// Ends the process of `host`, with all its tasks and sockets. With `sends_reset`, the host
+    /// resets its connections. Otherwise its peers only notice when they send after the host is up
+    /// again.
     pub fn kill(&self, host: u32, sends_reset: bool) {
         self.with(|state| state.kill(host, sends_reset));
     }
 
-    /// A host whose process was ended may have another: take its [`Engine::runtime`] then.
+    /// Marks `host` as up again after a kill. Call [`Engine::runtime`] afterwards for the new
+    /// process.
     pub fn start(&self, host: u32) {
         self.with(|state| {
             let host_state = state.host_state(host);
@@ -39,53 +40,55 @@ impl Engine {
         });
     }
 
-    /// Breaks the connections there are between two hosts, and says how many. With `sends_reset`
-    /// both ends learn it at once; otherwise neither does, and nothing crosses any more.
+    /// Breaks all connections between hosts `a` and `b`, and returns their number. With
+    /// `sends_reset`, both ends get a reset at once. Otherwise the connections silently stop
+    /// delivering.
     pub fn break_streams(&self, a: u32, b: u32, sends_reset: bool) -> usize {
         self.with(|state| state.break_streams(a, b, sends_reset))
     }
 
-    /// Tasks of host `host` that have not ended.
+    /// Returns the number of unfinished tasks on `host`.
     pub fn tasks_of(&self, host: u32) -> usize {
         self.with(|state| state.tasks.names_of(host).len())
     }
 
-    /// Ends of connections that the process of host `host` holds, and ports that it is bound to.
+    /// Returns the number of open connection ends and bound ports on `host`.
     pub fn sockets_of(&self, host: u32) -> usize {
         self.with(|state| state.sockets_of(host))
     }
 
-    /// From now on `name` is the address of host `host`.
+    /// Makes `name` resolve to the address of `host`.
     pub fn set_name(&self, name: &str, host: u32) {
         self.with(|state| state.set_name(name, host));
     }
 
-    /// The address of host `host` with this port.
+    /// Returns the address of `host` with `port`.
     pub(crate) fn addr_at(&self, host: u32, port: u16) -> SocketAddr {
         self.with(|state| state.network.addresses.home(host, port))
     }
 
-    /// True nanoseconds since the world began.
+    /// Returns the true time: nanoseconds since the simulation began, free of any host's clock
+    /// error.
     pub fn now(&self) -> u64 {
         self.with(|state| state.now)
     }
 
-    /// The hash of everything that happened so far.
+    /// Returns the hash of all events so far.
     pub fn hash(&self) -> TraceHash {
         self.with(|state| state.hash)
     }
 }
 
 impl HostState {
-    /// Whether its process runs at this true nanosecond.
+    /// Returns whether the host's tasks can run at true time `now`: it is not paused or stalled.
     pub(super) const fn runs_at(&self, now: u64) -> bool {
         !self.conditions.is_paused() && self.stalled_until <= now
     }
 }
 
 impl State {
-    /// A fault begins, as far as it is one of the network or of a host; what befalls processes
-    /// is the world's to do.
+    /// Applies the effects of `fault` on the network and the host. Ending or starting processes is
+    /// left to the caller.
     pub(super) fn begin_fault(&mut self, number: usize, fault: &Fault) {
         self.network.begin(number, fault);
         let Some(host) = fault.node() else { return };
@@ -103,7 +106,7 @@ impl State {
         }
     }
 
-    /// The same fault ends.
+    /// Removes the effects of fault `number` from the network and the host.
     pub(super) fn end_fault(&mut self, number: usize, fault: &Fault) {
         self.network.end(number);
         let Some(host) = fault.node() else { return };
@@ -123,11 +126,11 @@ impl State {
         }
     }
 
-    /// Wakes whoever waits for a timer of `host`, for nothing, and does so again while its timers
-    /// fire early.
+    /// Spuriously wakes all tasks that wait for a timer of `host`. Schedules a repeat while the
+    /// `EarlyTimers` fault lasts.
     pub(super) fn wake_early(&mut self, host: u32) {
         let of_host = self.timers.values_mut().filter(|timing| timing.host == Some(host));
-        // The waker stays: a wake-up for nothing is not the one that was asked for.
+        // Clone the waker: the timer still needs it for the real expiry.
         let wakers: Vec<_> = of_host.filter_map(|timing| timing.waker.clone()).collect();
         if !wakers.is_empty() {
             self.network.count_fault("early_timers");
@@ -142,8 +145,7 @@ impl State {
         }
     }
 
-    /// The thread of the process on `host` is blocked for so many nanoseconds from the end of the
-    /// present poll on.
+    /// Blocks the thread of the process on `host` for `time` nanoseconds after the current poll.
     pub(super) fn stall(&mut self, host: u32, time: u64) {
         let (now, until) = (self.now, self.now.saturating_add(time));
         let host_state = self.host_state(host);
@@ -151,13 +153,13 @@ impl State {
             host_state.stalled_since = now;
         }
         host_state.stalled_until = until.max(host_state.stalled_until);
-        // What has a deadline may be late because of it.
+        // Count it as a pause, which excuses missed deadlines.
         host_state.pauses_begun += 1;
         self.queue.push(until, HostEvent::GoesOn);
     }
 
-    /// So many nanoseconds the thread of the process on `host` was blocked just before now: what
-    /// its tasks see now may have come so long ago.
+    /// Returns the length in nanoseconds of a stall of `host` that ends exactly now, or 0. Input
+    /// that its tasks see now may have arrived that long ago.
     #[cfg(feature = "lab")]
     pub(super) fn stalled_for(&mut self, host: u32) -> u64 {
         let now = self.now;
@@ -165,7 +167,7 @@ impl State {
         if host_state.stalled_until == now { now - host_state.stalled_since } else { 0 }
     }
 
-    /// Takes out everything that holds a waker, to be dropped under no lock.
+    /// Removes and returns all sockets, timers and wakers, for the caller to drop outside the lock.
     pub(super) fn forget(&mut self) -> impl Sized + use<> {
         let sockets = (
             std::mem::take(&mut self.udp),

@@ -1,4 +1,4 @@
-//! [`Files`]: what is on one disk, and what of it is durable.
+//! [`Files`]: the files of one simulated disk, and which of their changes are durable.
 
 mod contents;
 mod image;
@@ -10,10 +10,10 @@ use std::path::{Component, Path, PathBuf};
 use self::contents::Contents;
 use crate::base::choices::Odds;
 
-/// Bytes of a file at most: files are in memory.
+/// The largest file length, in bytes. It is limited because files are kept in memory.
 const FILE_LEN_MAX: usize = 1 << 30;
 
-/// A file apart from its name.
+/// The identity of a file, independent of its name, like an inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileId(u64);
 
@@ -23,16 +23,16 @@ pub(crate) struct Files {
     files: BTreeMap<FileId, Inode>,
     names: Names,
     durable_names: Names,
-    /// What leads from `durable_names` to `names`, oldest first.
+    /// The unsynced changes that turn `durable_names` into `names`, oldest first.
     name_changes: Vec<NameChange>,
     next_id: u64,
-    /// Bytes that all files may have together, while the disk is full.
+    /// The limit on the bytes of all files together. It is set only during a `Full` fault.
     capacity: Option<usize>,
 }
 
 type Names = BTreeMap<PathBuf, FileId>;
 
-/// A creation has only `to`, a removal only `from`, and a rename both.
+/// A change of a file's name. A creation has only `to`, a removal only `from`, and a rename both.
 #[derive(Debug)]
 struct NameChange {
     id: FileId,
@@ -105,7 +105,7 @@ impl Files {
         self.files[&id].contents.image().bytes()
     }
 
-    /// Fills `buf` from `at` on as far as the file goes, and returns how far that is.
+    /// Reads from offset `at` into `buf`, up to the end of the file. Returns the bytes read.
     pub(crate) fn read(&self, id: FileId, at: u64, buf: &mut [u8]) -> usize {
         let rest = usize::try_from(at).ok().and_then(|at| self.contents(id).get(at..));
         let rest = rest.unwrap_or_default();
@@ -114,7 +114,7 @@ impl Files {
         len
     }
 
-    /// Writes as much of `buf` as there is room for, and returns how much that is.
+    /// Writes as much of `buf` at offset `at` as the disk has space for. Returns the bytes written.
     pub(crate) fn write(&mut self, id: FileId, at: u64, buf: &[u8]) -> io::Result<usize> {
         if buf.is_empty() {
             return Ok(0);
@@ -130,7 +130,7 @@ impl Files {
         Ok(len)
     }
 
-    /// Needs no room: a file that grows gets a hole.
+    /// Sets the file's length. Growing uses no disk space, because the new part is a hole.
     pub(crate) fn set_len(&mut self, id: FileId, len: u64) -> io::Result<()> {
         self.file(id).contents.set_len(offset(len)?);
         Ok(())
@@ -141,13 +141,14 @@ impl Files {
         self.file(id).contents.sync();
     }
 
-    /// A sync of the file has failed. Its unsynced writes stay readable, and no sync saves them.
+    /// Records a failed sync. The file's unsynced writes stay readable, but no later sync saves
+    /// them.
     pub(crate) fn fail_sync(&mut self, id: FileId) {
         self.file(id).contents.fail_sync();
     }
 
-    /// Makes the changes of names in `dir` durable. A rename between two directories takes along
-    /// the earlier changes in both.
+    /// Makes the creations, renames and removals in `dir` durable. A rename between two directories
+    /// also makes the earlier changes in both durable.
     pub(crate) fn sync_dir(&mut self, dir: &Path) {
         let mut dirs = BTreeSet::from([normal(dir)]);
         let mut synced = Vec::new();
@@ -164,19 +165,21 @@ impl Files {
         self.collect();
     }
 
-    /// The files may grow by `room` bytes in all; by any number if that is `None`.
+    /// Limits the free space to `room` bytes. `None` removes the limit.
     pub(crate) fn set_room(&mut self, room: Option<usize>) {
         self.capacity = room.map(|room| self.used() + room);
     }
 
-    /// The process has died, and its handles and locks with it.
+    /// Closes all handles and releases all locks, as the death of the process does.
     pub(crate) fn close_all(&mut self) {
         self.files.values_mut().for_each(|file| (file.handles, file.is_locked) = (0, false));
         self.collect();
     }
 
-    /// Loses some of what is not durable, and makes the rest durable. `choose` is not asked if
-    /// everything is durable, and its 0 loses nothing. Returns what was lost, in words.
+    /// Simulates a power cut: loses a random part of the unsynced changes, and makes the rest
+    /// durable. Returns a description of each loss.
+    ///
+    /// `choose` is not called if everything is durable. If it returns 0, nothing is lost.
     pub(crate) fn cut_power(&mut self, mut choose: impl FnMut(Odds) -> u32) -> Vec<String> {
         let mut losses = Vec::new();
         let changes = std::mem::take(&mut self.name_changes);
@@ -198,14 +201,14 @@ impl Files {
         self.files.get_mut(&id).expect("a file is kept while it is open or has a name")
     }
 
-    /// Bytes that files take. A removed file keeps its room until it is closed.
+    /// Returns the bytes of disk space in use. A removed file counts until it is closed.
     fn used(&self) -> usize {
         let named: BTreeSet<_> = self.names.values().collect();
         let files = self.files.iter().filter(|(id, file)| file.handles > 0 || named.contains(id));
         files.map(|(_, file)| file.contents.image().written_len()).sum()
     }
 
-    /// Bytes that are still free, while the disk is full.
+    /// Returns the free bytes, or `None` if the space is not limited.
     fn room(&self) -> Option<usize> {
         self.capacity.map(|capacity| capacity.saturating_sub(self.used()))
     }
@@ -215,7 +218,8 @@ impl Files {
         self.name_changes.push(change);
     }
 
-    /// Forgets the files that nobody can reach, also not after a power cut.
+    /// Deletes the files that are not open and have no name, not even one a power cut could
+    /// restore.
     fn collect(&mut self) {
         let changed = self.name_changes.iter().map(|change| &change.id);
         let named: BTreeSet<_> = self.durable_names.values().chain(changed).collect();
@@ -255,7 +259,7 @@ fn up_to(most: usize) -> Odds {
     Odds::up_to(u32::try_from(most).unwrap_or(u32::MAX))
 }
 
-/// The path from the top directory, which is also the working directory.
+/// Returns `path` relative to the root, without `.` and `..`. The root is the working directory.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.components() {

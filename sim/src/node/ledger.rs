@@ -1,5 +1,5 @@
-//! The books of all calls: each ends once, runs at most once, and runs not at all if its status
-//! says so.
+//! The ledger, a record of all calls of the workload. It checks that each call ends once, that its
+//! handler runs at most once, and that no handler runs if the call's status says so.
 
 mod watch;
 
@@ -13,33 +13,33 @@ use serde::Serialize;
 use crate::base::pool::lock;
 use crate::checker::{Check, Violation, ensure};
 
-/// How late a call's future may be, by the caller's clock: an answer and a deadline are both seen
-/// at the instant they come.
+/// How long after its deadline a call may end, by the caller's clock. It is short because a
+/// simulated task sees an answer or a deadline at the instant it occurs.
 const LATE_MAX: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// The numbers of calls, by how they ended.
+/// Counts of calls, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Calls {
-    /// Begun, one-way messages included.
+    /// Calls begun, including one-way messages.
     pub begun: u64,
     /// The number of calls that were answered.
     pub answered: u64,
-    /// Failed, and no handler ran.
+    /// Calls that failed with a status which says that no handler ran.
     pub never_ran: u64,
-    /// Failed, and a handler may have run.
+    /// Calls that failed with a status which says that a handler may have run.
     pub may_have_run: u64,
-    /// Those that ran all the same, of the last.
+    /// The calls among `may_have_run` whose handler had begun when the call ended.
     pub had_run: u64,
-    /// Given up by their caller, or gone with its process.
+    /// Calls dropped by their caller or lost with its process, and one-way messages that were sent.
     pub abandoned: u64,
-    /// Failed because membership said that the peer is gone.
+    /// Calls that failed because membership reported the peer as gone.
     pub peer_gone: u64,
-    /// Failed because there is no such service now.
+    /// Calls that failed because the peer did not offer the service.
     #[serde(rename = "unknown_service")]
     pub unknown: u64,
-    /// Chunks that were taken, at either end.
+    /// Stream chunks received, by callers and by handlers.
     pub chunks: u64,
-    /// Directions of streams that were taken to their end.
+    /// Stream directions that had chunks and were read to their end.
     pub streams: u64,
 }
 
@@ -64,7 +64,7 @@ struct Entry {
     to: u32,
     runs: u32,
     ended: Option<Ending>,
-    /// The error that its caller got, if it failed.
+    /// The error that the caller got, if the call failed.
     status: Option<Status>,
 }
 
@@ -72,22 +72,23 @@ struct Entry {
 struct Books {
     entries: BTreeMap<u64, Entry>,
     open: BTreeMap<u64, u32>,
-    /// Handlers that have begun and neither ended nor been dropped, by host.
+    /// The number of handlers that have begun and have neither ended nor been dropped, by host.
     running: BTreeMap<u32, i64>,
     calls: Calls,
     watched: watch::Watched,
-    /// Bytes are forged in this run, so nobody's word counts.
+    /// Whether a fault corrupts bytes in this run. Then the epochs that nodes hold may be false.
     forges: bool,
     violation: Option<Violation>,
 }
 
-/// The books; clones are the same books.
+/// A shared record of all calls, which checks how they run and end. Clones share the record.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     books: Arc<Mutex<Books>>,
 }
 
-/// A call that is under way. Dropped, it was given up, or was a one-way message.
+/// The ledger's handle of an open call. Dropping it records the call as abandoned, which is also
+/// how a one-way message ends.
 pub(crate) struct Ticket {
     ledger: Ledger,
     pub(super) id: u64,
@@ -95,7 +96,7 @@ pub(crate) struct Ticket {
 }
 
 impl Ledger {
-    /// `from` begins a call to `to`.
+    /// Records a new call from host `from` to host `to`, and returns its ticket.
     pub(super) fn begin(&self, from: u32, to: u32) -> Ticket {
         let mut books = lock(&self.books);
         let id = books.entries.len() as u64;
@@ -106,8 +107,8 @@ impl Ledger {
         Ticket { ledger: self.clone(), id, is_over: false }
     }
 
-    /// A handler on `host` begins to answer; the guard is held while it does. `is_offered`: the
-    /// service is on offer there.
+    /// Records and checks that a handler on `host` begins call `id`. The handler holds the returned
+    /// guard while it runs. `is_offered` says whether the host still offers the service.
     pub(super) fn runs(&self, id: u64, host: u32, is_offered: bool) -> Running {
         let mut books = lock(&self.books);
         *books.running.entry(host).or_default() += 1;
@@ -117,22 +118,22 @@ impl Ledger {
         Running { ledger: self.clone(), host }
     }
 
-    /// From now on bytes are forged, or not.
+    /// Sets whether a fault corrupts bytes in this run, which turns the `who_is_reached` check off.
     pub(crate) fn set_forges(&self, forges: bool) {
         lock(&self.books).forges = forges;
     }
 
-    /// Notes what an oracle found elsewhere.
+    /// Stores the violation in `check`, if it is the first one.
     pub(super) fn note(&self, check: Check) {
         lock(&self.books).note(check);
     }
 
-    /// The first violation, if there was one.
+    /// Returns the first recorded violation as an error, if there is one.
     pub(crate) fn check(&self) -> Check {
         lock(&self.books).violation.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether a call of another host to `host` is open, and a handler answers it.
+    /// Returns whether another host has an open call to `host` whose handler has begun.
     pub(super) fn is_called(&self, host: u32) -> bool {
         let books = lock(&self.books);
         let entries = books.open.keys().filter_map(|id| books.entries.get(id));
@@ -140,7 +141,7 @@ impl Ledger {
         calls.any(|entry| entry.to == host && entry.from != host)
     }
 
-    /// Nobody on these hosts waits for a call any more, and no handler runs on them.
+    /// Fails if any of `hosts` still has an open outbound call or a running handler.
     pub(crate) fn is_quiet(&self, hosts: &[u32]) -> Check {
         let books = lock(&self.books);
         let waiting: Vec<_> = books.open.iter().filter(|(_, from)| hosts.contains(from)).collect();
@@ -153,7 +154,7 @@ impl Ledger {
         })
     }
 
-    /// How calls have ended so far.
+    /// Returns the counts of calls so far, by outcome.
     pub(crate) fn calls(&self) -> Calls {
         lock(&self.books).calls
     }
@@ -218,7 +219,7 @@ impl Books {
 }
 
 impl Ticket {
-    /// The call has ended.
+    /// Records the call's `result`, and checks it against how often the handler ran.
     pub(super) fn ends(mut self, result: Result<(), &Status>) {
         self.is_over = true;
         let ending = match result {
@@ -240,7 +241,8 @@ impl Ticket {
         books.note(checked);
     }
 
-    /// The call ends at `now`; it should have by `deadline`.
+    /// Records a violation if the call ends at `now`, more than `LATE_MAX` after `deadline`, unless
+    /// the caller was paused meanwhile.
     pub(super) fn is_in_time(&self, now: Instant, deadline: Instant, was_paused: bool) {
         let is_late = now > deadline + LATE_MAX;
         self.ledger.note(ensure(!is_late || was_paused, "rpc_deadline", || {
@@ -259,11 +261,11 @@ impl Drop for Ticket {
     }
 }
 
-/// The chunks of one direction of a call, as they are taken: in order, each once, none left out.
+/// A checker for one direction of a stream: chunks must arrive in order, each exactly once.
 pub(super) struct Pieces {
     ledger: Ledger,
     of: u64,
-    /// So many are sent, if nothing comes between.
+    /// The number of chunks that the sender sends if the call does not end early.
     count: u32,
     taken: u32,
 }
@@ -277,7 +279,8 @@ impl Pieces {
         self.taken
     }
 
-    /// The next one says this of itself.
+    /// Checks a received chunk: it must belong to this call (`of` is its call id), have the next
+    /// `number`, and be intact (`is_whole`).
     pub(super) fn takes(&mut self, of: u64, number: u32, is_whole: bool) {
         let is_next = of == self.of && number == self.taken && number < self.count;
         self.ledger.note(ensure(is_next && is_whole, "rpc_chunks", || {
@@ -292,7 +295,7 @@ impl Pieces {
         books.watched.moves(self.of);
     }
 
-    /// There are no more, and nothing failed.
+    /// Checks that all chunks were received. Call it when the stream has ended without an error.
     pub(super) fn are_all(&self) {
         self.ledger.note(ensure(self.taken == self.count, "rpc_chunks", || {
             format!("call {} ends well after {} of {} chunks", self.of, self.taken, self.count)
@@ -301,7 +304,7 @@ impl Pieces {
     }
 }
 
-/// A handler that runs.
+/// A guard that counts a handler as running on `host` until it is dropped.
 pub(crate) struct Running {
     ledger: Ledger,
     host: u32,

@@ -1,28 +1,28 @@
-//! The node level: the driver that ships, users' services, clients and extensions, on virtual time
-//! and a virtual network.
+//! The node level of the simulator: it runs the production driver, with users' services, clients
+//! and extensions, on virtual time and a virtual network.
 //!
 //! ```text
-//!   workload    what users do: calls, streams, and habits that are no help
-//!   ledger      the books of all calls
-//!   cluster     processes, the plan, the oracles that watch
+//!   workload    simulated users: calls, streams, and awkward behaviour
+//!   ledger      records and checks all calls
+//!   cluster     processes, the fault plan, and the oracles
 //!   engine      runs tasks and events, one at a time, on one thread
-//!   tasks       who was woken, and who runs next
-//!   runtime     impl Runtime: what a process sees
-//!   clear       since when nothing disturbs calls
-//!   state       hosts, timers, what happens next
+//!   tasks       wakers, and the order in which tasks run
+//!   runtime     the Runtime of one simulated process
+//!   clear       the time since which no fault disturbs calls
+//!   state       hosts, timers, and the event queue
 //!   udp, tcp    sockets
-//!   names       what look-ups find
-//!   crypto      algorithms for encrypted streams that repeat
-//!   files       what a disk holds, and what a power cut leaves of it
-//!   disks       who may use a disk, and how long that takes
+//!   names       name look-ups
+//!   crypto      deterministic TLS algorithms
+//!   files       the files of a disk, and their damage in a power cut
+//!   disks       disk access, latency and faults
 //!   moment      seed, host and time for log lines
-//!   faults      what goes wrong with hosts
+//!   faults      faults of hosts and of the network
 //! ```
 //!
-//! No runtime of the outside is entered, so what asks for one (a stray `tokio::time::sleep`) panics
-//! instead of letting real time in.
+//! No real async runtime is entered. Code that needs one, such as a stray `tokio::time::sleep`,
+//! panics instead of using real time.
 
-// Its code belongs to the layer `search`. Only its public path is here.
+// This module belongs to the `search` layer. It is declared here only for its public path.
 #[cfg(feature = "lab")]
 #[path = "../search/at_node_level.rs"]
 mod at_node_level;

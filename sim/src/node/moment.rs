@@ -1,4 +1,4 @@
-//! [`Moment`]: where and when in a simulation a thread is, for log lines.
+//! [`Moment`]: the seed, host and virtual time of the running code, for log lines.
 
 use std::cell::Cell;
 use std::fmt;
@@ -11,8 +11,8 @@ thread_local! {
 /// The seed, host and virtual time of the code that a simulation runs.
 ///
 /// All such code runs in a `tracing` span `sim` with these three fields, whose target is
-/// `chinwag_sim`. A line inside of another span shows the `sim` in which that span was opened. For
-/// the exact moment on every line, use this type as the subscriber's timer:
+/// `chinwag_sim`. A log line inside a nested span shows the values from when that span was opened.
+/// To get the exact moment on every line, use this type as the subscriber's timer:
 ///
 /// ```
 /// use chinwag_sim::check::Moment;
@@ -29,9 +29,9 @@ thread_local! {
 pub struct Moment {
     /// The seed of the run.
     pub seed: u64,
-    /// The index of the host; `None` in the story itself.
+    /// The index of the host, or `None` in the test function itself.
     pub host: Option<u32>,
-    /// True time since the world began.
+    /// The true time since the simulation began, free of any host's clock error.
     pub time: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Moment {
         CURRENT.get()
     }
 
-    /// Runs `work` at this moment.
+    /// Runs `work` inside the `sim` tracing span, with this moment as the current one.
     pub(crate) fn enter<T>(self, work: impl FnOnce() -> T) -> T {
         struct Restore(Option<Moment>);
 
@@ -53,7 +53,7 @@ impl Moment {
 
         let _restore = Restore(CURRENT.replace(Some(self)));
         let Self { seed, host, time } = self;
-        // At the level of errors, so that it is on wherever any line is.
+        // The span has the error level, so that it is enabled whenever any log line is.
         tracing::error_span!(target: "chinwag_sim", parent: None, "sim", seed, host, ?time)
             .in_scope(work)
     }

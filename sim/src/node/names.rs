@@ -1,4 +1,4 @@
-//! What look-ups of names find.
+//! Simulated DNS: host names and their look-up.
 
 use std::net::SocketAddr;
 
@@ -6,18 +6,20 @@ use super::state::State;
 use crate::fault::Answers;
 
 impl State {
-    /// From now on `name` is the address of host `host`.
+    /// Makes `name` resolve to the address of `host`.
     pub(crate) fn set_name(&mut self, name: &str, host: u32) {
         let ip = self.network.addresses.home(host, 0).ip();
         self.names.insert(name.to_owned(), ip);
     }
 
-    /// A look-up begins on `host`: whether it fails, and how it is answered if it does not.
+    /// Begins a name look-up on `host`. Returns whether it fails, and the fault that alters its
+    /// answer, if any.
     pub(super) fn begin_lookup(&mut self, host: u32) -> (bool, Option<Answers>) {
         self.network.look_up(&mut self.host_states[host as usize].conditions)
     }
 
-    /// What `name` is, with its port, in the eyes of `host`.
+    /// Resolves `name` (`host:port`) as `host` sees it, altered by the fault `answers`. Returns
+    /// `None` if the name is malformed or has no address.
     pub(super) fn resolve(
         &self,
         host: u32,

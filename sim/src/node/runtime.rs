@@ -1,5 +1,4 @@
-//! `impl Runtime` on virtual time: what the driver, services and user tasks of one simulated
-//! process see.
+//! The simulated `Runtime` on which the driver, services and user tasks of one process run.
 
 use std::future::{Future, poll_fn};
 use std::io::{self, ErrorKind, IoSlice};
@@ -20,12 +19,12 @@ use super::engine::Inner;
 use super::state::State;
 use crate::fault::Answers;
 
-/// How long a look-up of a name takes, and one that fails.
+/// The duration of a successful name look-up. A failing one takes `LOOKUP_FAILS_AFTER`.
 const LOOKUP_TAKES: Duration = Duration::from_millis(1);
 const LOOKUP_FAILS_AFTER: Duration = Duration::from_secs(2);
 
-/// The runtime of one process on one host. It goes on giving the time when that process has
-/// ended, and does nothing else.
+/// The simulated runtime of one process on one host. After the process has ended, it still reports
+/// the time, but runs no task and opens no socket.
 pub(crate) struct Virtual {
     world: Arc<Inner>,
     host: u32,
@@ -48,12 +47,13 @@ impl Virtual {
             drop(state);
             self.world.ring();
         } else {
-            // Dropped later: what it owns may lock what the caller has locked.
+            // Drop the task later: its destructors may take locks that the caller holds.
             state.trash.push((self.host, task));
         }
     }
 
-    /// Does something on behalf of the process, if it is still there.
+    /// Returns a future that runs `act` on the state. It fails with `NotConnected` if the process
+    /// has ended.
     fn in_process<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut State, u32) -> io::Result<T> + Send + 'static,
@@ -97,12 +97,12 @@ impl Runtime for Virtual {
         self.begin(task, Location::caller(), false);
     }
 
-    // The driver comes this way with what users hand it (`Node::spawn`).
+    // The driver calls this for the tasks of users (`Node::spawn`).
     fn spawn_from(&self, task: BoxFuture<()>, place: &'static Location<'static>) {
         self.begin(task, place, true);
     }
 
-    // A process that stands still runs no handler, also not for the story that calls it.
+    // A paused process must not run a handler inline, even if the test calls it directly.
     fn is_here(&self) -> bool {
         let state = self.world.state();
         !is_there(&state, self.host, self.process)
@@ -175,7 +175,7 @@ impl Runtime for Virtual {
     }
 }
 
-/// A timer on a host's clock, or on true time.
+/// A timer on a host's clock, or on the simulator's true time if it has no host.
 pub(crate) struct VirtualTimer {
     world: Arc<Inner>,
     id: u64,
@@ -276,7 +276,7 @@ impl Drop for VirtualListener {
     }
 }
 
-/// One end of a connection, also while it is dialled.
+/// One end of a simulated TCP connection, which may still be connecting.
 struct VirtualStream {
     world: Arc<Inner>,
     host: u32,
@@ -296,7 +296,7 @@ impl Stream for VirtualStream {
     ) -> Poll<io::Result<usize>> {
         let mut state = self.world.state();
         if state.is_in_disk(self.host) {
-            // The task runs again when its process does.
+            // Wake the task at once. It is only polled again when its process resumes.
             state.wakers.push(cx.waker().clone());
             return Poll::Pending;
         }

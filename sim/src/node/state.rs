@@ -1,5 +1,5 @@
-//! Everything of a node-level world but its tasks' futures: one value, behind one lock, that
-//! decides what happens next.
+//! The state of a node-level simulation: hosts, sockets, timers and the event queue. It is one
+//! value behind one lock, and decides what happens next.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -25,76 +25,77 @@ use crate::checker::tally::Tally;
 use crate::fault::conditions::Conditions;
 use crate::network::Network;
 
-/// Ports that a host gives out by itself begin here (IANA's dynamic range).
+/// The first ephemeral port, used when a socket binds port 0 (IANA's dynamic range).
 const PORT_DYNAMIC_MIN: u16 = 49_152;
-/// Polls at one instant of true time after which every further one takes a microsecond: a task that
-/// asks again and again until time has passed sees time pass.
+/// The number of polls at one instant after which each further poll takes a microsecond. This lets
+/// time pass for a task that busy-waits on the clock.
 const POLLS_AT_ONCE_MAX: u32 = 100_000;
-/// Later than this is never: 146 years.
+/// The time, in nanoseconds (146 years), from which a timer is never queued.
 const NEVER: u64 = 1 << 62;
-/// Tasks run in another order than they were woken in about so often, in millionths.
+/// The chance that a task runs ahead of one that was woken earlier, in millionths.
 const SCHEDULE_ODDS: u32 = 150_000;
 
-/// What can happen when its time has come.
+/// An event in the simulator's queue, handled when its time comes.
 #[derive(Debug)]
 pub(crate) enum HostEvent {
     Datagram(Box<Datagram>),
-    /// The front of what is under way on one half of a connection.
+    /// The first packet in flight in direction `pipe` of connection `conn` is due.
     Arrive {
         conn: u64,
         pipe: usize,
     },
     Timer(u64),
-    /// A host's timers wake their tasks too early, for nothing.
+    /// The timers of this host wake their tasks spuriously, before their deadlines.
     Spurious(u32),
-    /// A reader that was slow reads again.
+    /// A slow reader may read from its end of the connection again.
     Readable {
         conn: u64,
         end: usize,
     },
     Step(Step),
     UdpReadable(Port),
-    /// A thread that was blocked goes on.
+    /// A stalled process resumes. The event only advances the time to that point.
     GoesOn,
 }
 
-/// What the world's own doing is, when its time has come.
+/// A scheduled action that the cluster executes: a process start, or a stage of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The process of this host starts.
     Start(u32),
     /// The fault with this number begins.
     Begin(usize),
-    /// It comes or goes.
+    /// The flapping network cut with this fault number toggles.
     Flap(usize),
-    /// It is a power cut, and waits for a write no longer.
+    /// The power cut with this fault number happens now, if it still waits for a disk write.
     Crash(usize),
-    /// It ends.
+    /// The fault with this number ends.
     End(usize),
 }
 
-/// A port of one host.
+/// A host's index and a port number on that host.
 pub(crate) type Port = (u32, u16);
 
-/// One host, and how it fares.
+/// The state of one host: its clock, process, active faults and disk.
 #[derive(Debug, Default)]
 pub(crate) struct HostState {
     pub(crate) clock: HostClock,
-    /// The number of the process that runs on it, from 0.
+    /// The number of the host's current process. It starts at 0 and rises with each kill.
     pub(crate) process: u32,
     pub(crate) is_up: bool,
     pub(crate) is_off: bool,
-    /// A user has its runtime: what runs there need not be the node's.
+    /// Whether a test has taken the host's runtime, so that tasks here may not belong to the node.
     pub(crate) is_shared: bool,
     pub(crate) conditions: Conditions,
-    /// How often it was made to stand still so far.
+    /// The number of pauses, suspensions and stalls that have begun on this host.
     pub(crate) pauses_begun: u32,
-    /// The true nanosecond until which a handler blocks the thread of its process.
+    /// The true time, in nanoseconds, until which a handler or a slow disk blocks the process.
     pub(crate) stalled_until: u64,
-    /// The true nanosecond from which on it has been blocked by that without a pause.
+    /// The true time, in nanoseconds, at which the latest uninterrupted stall began.
     pub(crate) stalled_since: u64,
     pub(crate) disk: HostDisk,
-    /// Datagrams that wait in the host because it is blocked, and their bytes.
+    /// Datagrams queued while the host's I/O is blocked, as `(source, destination, payload)`.
+    /// `unsent_len` is the sum of their bytes.
     pub(crate) unsent: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) unsent_len: usize,
     next_port: u16,
@@ -107,17 +108,19 @@ impl HostState {
     }
 }
 
-/// A timer of a host, or of the world itself.
+/// The state of one timer. It uses the clock of `host`, or true time if `host` is `None`.
 #[derive(Debug)]
 pub(crate) struct Timing {
     pub(crate) host: Option<u32>,
     deadline: Instant,
-    /// The true time of the entry in the queue that counts.
+    /// The true time of this timer's valid entry in the event queue, or `u64::MAX` if it has none.
+    /// Entries for other times are stale.
     queued_at: u64,
     pub(crate) waker: Option<Waker>,
 }
 
-/// See the module.
+/// The state of a node-level simulation: hosts, tasks, sockets, timers and the event queue. Its
+/// `now` is the *true time*: nanoseconds since the start, free of any host's clock error.
 pub(crate) struct State {
     pub(crate) now: u64,
     pub(crate) seed: u64,
@@ -133,27 +136,27 @@ pub(crate) struct State {
     pub(crate) listeners: BTreeMap<Port, Listening>,
     pub(crate) conns: BTreeMap<u64, Conn>,
     next_id: u64,
-    /// What the world is to do now.
+    /// The steps that are due, queued until the cluster executes them.
     pub(crate) steps: VecDeque<Step>,
-    /// The furthest that any wall clock has been, in microseconds.
+    /// The highest reading of any host's wall clock so far, in microseconds.
     wall_max: u64,
-    /// To be woken, and to be dropped, once the lock is free.
+    /// Wakers to fire once the state's lock is released. The tasks in `trash` are dropped then too.
     pub(crate) wakers: Vec<Waker>,
     pub(crate) trash: Vec<(u32, BoxFuture<()>)>,
-    /// A task of a dead process is being dropped.
+    /// Whether a task of a dead process is being dropped. Its disk accesses fail meanwhile.
     pub(crate) is_discarding: bool,
-    /// What power cuts have destroyed, in words, until the cluster takes it for its story.
+    /// Descriptions of the data lost in power cuts, kept until the cluster logs them.
     pub(crate) disk_losses: Vec<String>,
     pub(crate) names: BTreeMap<String, IpAddr>,
-    /// Messages of tasks that panicked.
+    /// The host and the message of each task that has panicked.
     pub(crate) panics: Vec<(u32, String)>,
     pub(crate) hash: TraceHash,
     pub(crate) trace: Trace,
-    /// Payloads put on their way, which numbers them in the trace.
+    /// The number of datagrams and stream writes sent so far. It gives each its id in the trace.
     pub(super) payloads: u64,
-    /// Its events are polls of tasks, and what has happened between them.
+    /// The run's statistics. `events` counts task polls and handled queue events.
     pub(crate) tally: Tally,
-    /// The datagrams that were sent, while somebody listens.
+    /// Copies of the sent datagrams, while a test captures them.
     pub(crate) wiretap: Option<Vec<super::Captured>>,
     polls_at_once: u32,
 }
@@ -201,7 +204,7 @@ impl State {
         &mut self.host_states[host as usize]
     }
 
-    /// What a host reads on its clocks; without a host, true time.
+    /// Returns the current reading of the clocks of `host`, or the true time for `None`.
     pub(crate) fn now_of(&self, host: Option<u32>) -> Now {
         match host {
             Some(host) => self.host_states[host as usize].clock.read(self.now),
@@ -209,12 +212,12 @@ impl State {
         }
     }
 
-    /// The present moment on a host, or in the story.
+    /// Returns the current seed, host and time for log lines. `None` means the test itself.
     pub(crate) fn moment(&self, host: Option<u32>) -> Moment {
         Moment { seed: self.seed, host, time: std::time::Duration::from_nanos(self.now) }
     }
 
-    /// The furthest that any host's wall clock has been, in microseconds.
+    /// Updates and returns the highest reading of any host's wall clock so far, in microseconds.
     pub(crate) fn wall_max(&mut self) -> u64 {
         let now = self
             .host_states
@@ -225,7 +228,8 @@ impl State {
         self.wall_max
     }
 
-    /// Answers the next choice of this kind.
+    /// Draws the next random choice for the purpose `site` and the pair `who`, `whom`. Each such
+    /// triple has its own sequence of choices.
     pub(crate) fn choose(&mut self, site: Site, who: u32, whom: u32, odds: Odds) -> u32 {
         let asked = self.asked.entry((site, who, whom)).or_default();
         *asked += 1;
@@ -237,7 +241,7 @@ impl State {
         self.next_id
     }
 
-    /// A seed for one more node of the present process of `host`.
+    /// Returns a new random seed for the current process of `host`. Each call gives another one.
     pub(crate) fn seed_of(&mut self, host: u32) -> u64 {
         let host_state = &mut self.host_states[host as usize];
         host_state.seeds += 1;
@@ -261,14 +265,14 @@ impl State {
         self.record(host, || RecordKind::clock(&clock, now));
     }
 
-    /// Has the world take `step` at the true nanosecond `at`, or now if that is past.
+    /// Schedules `step` for true time `at`, in nanoseconds, or for now if `at` is in the past.
     pub(crate) fn schedule(&mut self, at: u64, step: Step) {
         self.queue.push(at.max(self.now), HostEvent::Step(step));
     }
 
     // ---- tasks ----
 
-    /// The task that runs next, if any can.
+    /// Dequeues and returns the next task to poll, or `None` if no task can run.
     pub(crate) fn pick(&mut self) -> Option<Running> {
         for id in std::mem::take(&mut self.woken.tasks) {
             self.tasks.enqueue(id);
@@ -286,10 +290,10 @@ impl State {
         }
     }
 
-    // ---- what happens ----
+    // ---- events ----
 
-    /// Lets the next thing happen, if it is not after `until`; tasks that run without end see time
-    /// pass meanwhile.
+    /// Advances time to the next queued event and handles it. Returns `false` if no event is due by
+    /// `until`.
     pub(crate) fn happen(&mut self, until: u64) -> bool {
         let Some((at, what)) = self.queue.pop(until) else { return false };
         self.now = at.max(self.now);
@@ -308,12 +312,13 @@ impl State {
         true
     }
 
-    /// Whether tasks have run for so long at one instant that time has to go on.
+    /// Returns whether tasks were polled so often at one instant that time must be advanced.
     pub(crate) fn is_busy(&self) -> bool {
         self.polls_at_once > POLLS_AT_ONCE_MAX
     }
 
-    /// Time goes on by a microsecond although tasks want to run.
+    /// Advances time by a microsecond, but not past `until`, although tasks are ready to run.
+    /// Handles the events that become due.
     pub(crate) fn creep(&mut self, until: u64) {
         let to = (self.now + 1_000).min(until);
         let busy = self.polls_at_once;
@@ -350,7 +355,7 @@ impl State {
         false
     }
 
-    /// Puts the timer's time into the queue, unless an earlier look at it is there already.
+    /// Queues an event for the deadline of timer `id`, unless it already has one that is no later.
     fn queue_timer(&mut self, id: u64) {
         let Some(timing) = self.timers.get_mut(&id) else { return };
         let clock =
@@ -375,7 +380,7 @@ impl State {
         }
     }
 
-    /// The clock of a host runs at another rate: its timers come at other times.
+    /// Reschedules all timers of `host` after its clock has changed.
     pub(crate) fn requeue_timers(&mut self, host: u32) {
         let of_host = self.timers.iter_mut().filter(|(_, timing)| timing.host == Some(host));
         let ids: Vec<u64> = of_host
@@ -389,7 +394,8 @@ impl State {
 
     // ---- addresses ----
 
-    /// Where a socket of `host` is bound that asks for `wanted`.
+    /// Returns the address that a socket on `host` gets when it binds `wanted`. Port 0 picks a free
+    /// port. Fails if the IP address is not the host's, or the port is taken.
     pub(crate) fn bind(
         &mut self,
         host: u32,
@@ -417,7 +423,7 @@ impl State {
         Ok(SocketAddr::new(wanted.ip(), port))
     }
 
-    /// The host that `to` is an address of, seen from `host`.
+    /// Returns the host that address `to` leads to from `host`. Loopback leads to `host` itself.
     pub(crate) fn host_at(&self, host: u32, to: SocketAddr) -> Option<u32> {
         if to.ip().is_loopback() || to.ip().is_unspecified() {
             return Some(host);
@@ -425,7 +431,8 @@ impl State {
         self.network.addresses.host_at(self.now, to)
     }
 
-    /// Where others see a socket bound at `bound`, when it talks to `to`.
+    /// Returns the source address of packets that a socket bound at `bound` on `host` sends to
+    /// `to`.
     pub(crate) fn source(&mut self, host: u32, bound: SocketAddr, to: SocketAddr) -> SocketAddr {
         if to.ip().is_loopback() {
             return SocketAddr::new(Ipv4Addr::LOCALHOST.into(), bound.port());
@@ -437,8 +444,9 @@ impl State {
 
     // ---- processes ----
 
-    /// Ends the process of `host`: its tasks, its sockets. With `sends_reset`, its host notifies
-    /// those it was connected to; otherwise they find out when they send to it.
+    /// Ends the process of `host`, with its tasks and sockets. With `sends_reset`, the host resets
+    /// its connections. Otherwise it loses power, and peers only notice when they send after it is
+    /// up again.
     pub(crate) fn kill(&mut self, host: u32, sends_reset: bool) {
         let host_state = self.host_state(host);
         host_state.process += 1;

@@ -1,8 +1,8 @@
-//! Tasks, and which of them runs next: a deterministic executor on one thread.
+//! The task scheduler of a deterministic, single-threaded executor.
 //!
-//! Each process has a queue of tasks that were woken, and processes take turns. Which task of a
-//! process runs is a choice, whose benign answer is the one that waits longest. Wakers only write
-//! down who was woken, so they may be called anywhere, from any thread, under any lock.
+//! Each process has a queue of woken tasks, and processes run in rotation. A random choice picks
+//! the task within a queue; the default (0) is the one that has waited longest. Wakers only record
+//! the woken task, so they may be called from any thread and under any lock.
 
 use std::collections::VecDeque;
 use std::panic::Location;
@@ -15,34 +15,34 @@ use chinwag::runtime::BoxFuture;
 
 use crate::base::pool::lock;
 
-/// Tasks of one process that a choice picks from at most. More would not reach more orders: the
-/// rest come up next.
+/// How many tasks at the front of a queue the scheduler picks from. A larger number would not reach
+/// more orders, because the other tasks move up next.
 pub(crate) const PICKED_FROM_MAX: usize = 8;
 
-/// A task: its slot, and the number of the task in that slot.
+/// The id of a task: its slot, and the generation of that slot (`turn`), which rises on reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TaskId {
     slot: usize,
     turn: u64,
 }
 
-/// Who was woken since the executor last looked.
+/// The shared record of wake-ups that the executor has not collected yet.
 #[derive(Default)]
 pub(crate) struct Bells {
     woken: Mutex<Woken>,
     rings: Condvar,
-    /// The only thread that may wake anybody, if that is checked.
+    /// The only thread that may call wakers. If it is unset, any thread may.
     home: OnceLock<ThreadId>,
-    /// The first wake-up from another thread, in words.
+    /// A description of the first wake-up from a thread other than `home`.
     outside: OnceLock<String>,
 }
 
 #[derive(Default)]
 pub(crate) struct Woken {
     pub(crate) tasks: Vec<TaskId>,
-    /// The story that drives the world, which is on no host.
+    /// Whether the test's own future was woken. That future runs on no host.
     pub(crate) story: bool,
-    /// A task was spawned.
+    /// Whether a task was spawned.
     pub(crate) has_grown: bool,
 }
 
@@ -54,17 +54,18 @@ impl Bells {
         into.has_grown |= std::mem::take(&mut woken.has_grown);
     }
 
-    /// From now on only the calling thread may wake anybody in this world.
+    /// Makes the calling thread the only one that may call wakers. Others are reported by
+    /// `outside`.
     pub(crate) fn stay_here(&self) {
         let _is_set_already = self.home.set(thread::current().id());
     }
 
-    /// The first wake-up from a thread outside of the world, in words.
+    /// Returns a description of the first wake-up from a foreign thread, if there was one.
     pub(crate) fn outside(&self) -> Option<&str> {
         self.outside.get().map(String::as_str)
     }
 
-    /// Notes a wake-up that comes from a thread outside of the world.
+    /// Records the wake-up if it is the first from a foreign thread. `who` names the woken task.
     fn check_thread(&self, who: impl FnOnce() -> String) {
         if self.home.get().is_some_and(|home| *home != thread::current().id()) {
             self.outside
@@ -72,15 +73,16 @@ impl Bells {
         }
     }
 
-    /// Wakes the thread that runs the world, if it can be asleep: one that stays here never waits,
-    /// and each ring would cost a system call.
+    /// Wakes the executor's thread from `wait`. Skipped after `stay_here`: that thread never waits,
+    /// and each notification would cost a system call.
     fn ring(&self) {
         if self.home.get().is_none() {
             self.rings.notify_one();
         }
     }
 
-    /// Waits, in real time, for somebody outside of the world to wake somebody in it.
+    /// Blocks the thread, in real time, until another thread wakes or spawns a task, or wakes the
+    /// test.
     pub(crate) fn wait(&self) {
         let woken = lock(&self.woken);
         let is_quiet =
@@ -88,12 +90,12 @@ impl Bells {
         drop(self.rings.wait_while(woken, is_quiet).unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The waker of the story.
+    /// Returns the waker of the test's own future.
     pub(crate) fn story(self: &Arc<Self>) -> Waker {
         Arc::new(StoryBell(self.clone())).into()
     }
 
-    /// A task was spawned. That does not wake the story.
+    /// Wakes the executor because a task was spawned. It does not wake the test's future.
     pub(crate) fn ring_world(&self) {
         lock(&self.woken).has_grown = true;
         self.ring();
@@ -118,14 +120,14 @@ struct TaskBell {
     task: TaskId,
     host: u32,
     place: &'static Location<'static>,
-    /// A user of the node has spawned it, and not the driver.
+    /// Whether user code spawned the task, rather than the driver.
     is_users: bool,
     is_rung: AtomicBool,
     bells: Arc<Bells>,
 }
 
 impl TaskBell {
-    /// The task in words.
+    /// Returns a description of the task for error messages: its node and where it was spawned.
     fn name(&self) -> String {
         format!("a task of node {}, started at {},", self.host, self.place)
     }
@@ -141,19 +143,20 @@ impl Wake for TaskBell {
     }
 }
 
-/// A task of the users of a node that has not ended. It is looked at once everything of its world
-/// has been dropped.
+/// A weak handle of an unfinished user task, with its description. It is inspected after the whole
+/// simulation has been dropped.
 pub(crate) struct Unended(Weak<TaskBell>, String);
 
 impl Unended {
-    /// What the task waits for, if that is outside of the world: somebody there holds its waker.
+    /// Returns an error message if the task's waker is still alive. The task then waits for
+    /// something outside the simulation.
     pub(crate) fn waits_outside(&self) -> Option<String> {
         let is_held = self.0.strong_count() > 0;
         is_held.then(|| format!("{} still waits for something outside of the world", self.1))
     }
 }
 
-/// A task on its way through the executor.
+/// A task that was taken out of its slot to be polled.
 pub(crate) struct Running {
     pub(crate) id: TaskId,
     pub(crate) host: u32,
@@ -162,7 +165,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// The waker to poll with. A wake-up from now on is another turn.
+    /// Returns the waker for this poll. From now on, a wake-up queues the task again.
     pub(crate) fn begin(&self) -> Waker {
         self.bell.is_rung.store(false, Ordering::SeqCst);
         self.bell.clone().into()
@@ -171,7 +174,7 @@ impl Running {
 
 struct Task {
     host: u32,
-    /// `None` while it is polled.
+    /// The task's future, or `None` while it is being polled.
     future: Option<BoxFuture<()>>,
     bell: Arc<TaskBell>,
 }
@@ -182,13 +185,13 @@ struct Slot {
     task: Option<Task>,
 }
 
-/// Every task of a world, and the queues of those that were woken.
+/// All tasks of a simulation, and the queues of the woken ones.
 pub(crate) struct Tasks {
     slots: Vec<Slot>,
     free: Vec<usize>,
-    /// Per host.
+    /// The queue of woken tasks of each host.
     queues: Vec<VecDeque<TaskId>>,
-    /// Hosts with somebody in their queue, whose turn is next first.
+    /// The hosts with a non-empty queue, in the order in which they run next.
     turns: VecDeque<u32>,
     bells: Arc<Bells>,
 }
@@ -204,7 +207,7 @@ impl Tasks {
         }
     }
 
-    /// Takes a task in; it runs when its turn comes.
+    /// Adds a task on `host`, and queues it for its first poll.
     pub(crate) fn spawn(
         &mut self,
         host: u32,
@@ -229,7 +232,7 @@ impl Tasks {
         self.enqueue(id);
     }
 
-    /// Puts a task that was woken into its host's queue, unless it has ended.
+    /// Appends a woken task to its host's queue, unless the task has ended.
     pub(crate) fn enqueue(&mut self, id: TaskId) {
         let Some(task) =
             self.slots[id.slot].task.as_ref().filter(|_| self.slots[id.slot].turn == id.turn)
@@ -243,14 +246,14 @@ impl Tasks {
         queue.push_back(id);
     }
 
-    /// The host whose turn it is, and how many of its tasks wait. Hosts that stand still are
-    /// passed over.
+    /// Returns the next host in the rotation for which `runs` is true, and the length of its queue.
     pub(crate) fn next_host(&self, runs: impl Fn(u32) -> bool) -> Option<(u32, usize)> {
         let host = self.turns.iter().copied().find(|&host| runs(host))?;
         Some((host, self.queues[host as usize].len()))
     }
 
-    /// Takes out the task at `place` of the queue of `host`.
+    /// Takes the task at index `place` out of the queue of `host` to poll it, and moves the host to
+    /// the end of the rotation. Returns `None` if the task has ended.
     pub(crate) fn begin(&mut self, host: u32, place: usize) -> Option<Running> {
         let queue = &mut self.queues[host as usize];
         let id = queue.remove(place);
@@ -265,7 +268,8 @@ impl Tasks {
         Some(Running { id, host, future, bell: task.bell.clone() })
     }
 
-    /// Puts a task back that waits, and gives it back if it was ended meanwhile.
+    /// Stores a pending task again after a poll. If the task was killed meanwhile, returns its
+    /// future for the caller to drop.
     pub(crate) fn keep(&mut self, running: Running) -> Option<BoxFuture<()>> {
         let slot = &mut self.slots[running.id.slot];
         match &mut slot.task {
@@ -277,7 +281,7 @@ impl Tasks {
         }
     }
 
-    /// A task has ended.
+    /// Frees the slot of a finished task.
     pub(crate) fn end(&mut self, id: TaskId) {
         let slot = &mut self.slots[id.slot];
         if slot.turn == id.turn && slot.task.take().is_some() {
@@ -286,7 +290,8 @@ impl Tasks {
         }
     }
 
-    /// Ends all tasks of a host; what is left of them is to be dropped once no lock is held.
+    /// Removes all tasks of `host`, and returns their futures. Drop those only when no lock is
+    /// held.
     pub(crate) fn kill(&mut self, host: u32) -> Vec<BoxFuture<()>> {
         let mut killed = Vec::new();
         for (slot, entry) in self.slots.iter_mut().enumerate() {
@@ -301,14 +306,14 @@ impl Tasks {
         killed
     }
 
-    /// Tasks that users of nodes have spawned and that have not ended.
+    /// Returns the unfinished tasks that user code has spawned on nodes.
     pub(crate) fn of_users(&self) -> Vec<Unended> {
         let bells = self.slots.iter().filter_map(|slot| slot.task.as_ref()).map(|task| &task.bell);
         let of_users = bells.filter(|bell| bell.is_users);
         of_users.map(|bell| Unended(Arc::downgrade(bell), bell.name())).collect()
     }
 
-    /// Tasks of a host that have not ended, in words.
+    /// Returns a description of each unfinished task on `host`.
     pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
         let tasks = self.slots.iter().filter_map(|slot| slot.task.as_ref());
         tasks.filter(|task| task.host == host).map(|task| task.bell.name()).collect()

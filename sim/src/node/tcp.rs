@@ -1,9 +1,9 @@
-//! Virtual TCP: ordered, split at arbitrary points, held back by slow readers, half-closed,
-//! half-open, reset, refused.
+//! Virtual TCP. It simulates ordered delivery, short reads and writes, back-pressure from slow
+//! readers, and half-closed, half-open, reset and refused connections.
 //!
-//! A connection is two ends and two pipes; pipe 0 carries what end 0, which dialled, sends.
-//! Everything on a pipe arrives in order. What cannot cross at present waits and tries again, as
-//! TCP does. Nothing is altered, and only a reset loses bytes.
+//! A connection has two ends and two pipes (directions). End 0 has dialled, and pipe `n` carries
+//! the packets that end `n` sends. A packet that cannot be delivered is retried later, as in TCP.
+//! Bytes are never altered, and only a reset loses any.
 
 mod breaks;
 mod way;
@@ -20,32 +20,32 @@ use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
 use crate::base::trace::record::RecordKind;
 
-/// Bytes of one direction that are under way or unread at most: what holds a writer back.
+/// The most bytes in flight or unread in one direction. A writer waits when they are reached.
 pub(super) const WINDOW: usize = 128 * 1024;
-/// Bytes that travel as one.
+/// The most bytes in one data packet.
 const SEGMENT_LEN_MAX: usize = 32 * 1024;
-/// A read or a write takes less than it could about so often, in millionths.
+/// The chance that a read or a write transfers fewer bytes than it could, in millionths.
 const SPLIT_ODDS: u32 = 50_000;
-/// What a slow reader takes at once: what fits one page.
+/// The most bytes that a slow reader gets per read: one page.
 const SLOW_LEN: usize = 4_096;
 
-/// What goes from one end to the other.
+/// A simulated TCP packet from one end of a connection to the other.
 #[derive(Debug)]
 enum Packet {
     Open,
     Opened,
-    /// With its number in the trace.
+    /// A payload: its id in the trace, and its bytes.
     Data(u64, Vec<u8>),
     End,
     Reset,
-    /// So many bytes were read: there is room again.
+    /// A window update: the receiver has read this many more bytes.
     Room(usize),
 }
 
-/// Who has one end.
+/// The stage of one end of a connection: opening, held by a process, or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// It dialled, or waits to be accepted.
+    /// The end has dialled and has no answer yet, or is waiting to be accepted.
     Opening,
     Held,
     Gone,
@@ -59,7 +59,7 @@ struct End {
     error: Option<ErrorKind>,
     reader: Option<Waker>,
     writer: Option<Waker>,
-    /// A slow reader waits before it reads again.
+    /// Whether a slow reader is waiting out the delay before its next read.
     is_resting: bool,
 }
 
@@ -67,28 +67,28 @@ struct End {
 struct Pipe {
     under_way: VecDeque<(u64, Packet)>,
     is_scheduled: bool,
-    /// When the last of `under_way` arrives.
+    /// The true time, in nanoseconds, at which the last packet in `under_way` arrives.
     last_at: u64,
     unread: VecDeque<u8>,
-    /// Bytes of the window that are taken, as the writer knows.
+    /// The bytes of the window in use: written, and not yet freed by a window update.
     taken: usize,
-    /// Bytes that were read and not reported yet.
+    /// The bytes that were read since the last window update was sent.
     read: usize,
     has_ended: bool,
     has_end_arrived: bool,
 }
 
-/// A connection.
+/// A simulated TCP connection: its two ends and its two directions.
 #[derive(Debug)]
 pub(crate) struct Conn {
     ends: [End; 2],
     pipes: [Pipe; 2],
     opened_at: u64,
-    /// Nothing crosses any more, for ever: a translator on the way has forgotten it.
+    /// Whether the connection silently delivers nothing any more, as if a NAT had forgotten it.
     is_forgotten: bool,
-    /// What its bytes say, for the trace.
+    /// The decoder that turns the connection's bytes into frames for the trace.
     frames: Frames,
-    /// A proxy on the way has accepted it for a host that is down.
+    /// Whether a proxy has accepted the connection on behalf of a host that is down.
     is_proxied: bool,
 }
 
@@ -114,7 +114,8 @@ impl State {
         Ok(bound)
     }
 
-    /// Takes a connection that was opened.
+    /// Accepts the next connection from the listener's backlog and returns its id, or stores
+    /// `waker`.
     pub(super) fn accept(&mut self, host: u32, port: u16, waker: &Waker) -> Poll<io::Result<u64>> {
         let is_blocked = self.host_state(host).conditions.is_blocked();
         let listening = self.listeners.get_mut(&(host, port)).ok_or(NotConnected)?;
@@ -142,7 +143,7 @@ impl State {
 
     // ---- dialling ----
 
-    /// Begins to open a connection.
+    /// Begins to open a connection from `host` to `to`, and returns the connection's id.
     pub(super) fn dial(&mut self, host: u32, to: SocketAddr) -> u64 {
         let book = &self.network.addresses;
         let own = if to.ip().is_loopback() {
@@ -181,7 +182,8 @@ impl State {
         id
     }
 
-    /// How a dial stands.
+    /// Polls whether the dial of connection `id` has succeeded or failed. If pending, stores
+    /// `waker`.
     pub(super) fn dialled(&mut self, id: u64, waker: &Waker) -> Poll<io::Result<()>> {
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         let end = &mut conn.ends[0];
@@ -232,7 +234,8 @@ impl State {
         second.copy_from_slice(&back[..second.len()]);
         pipe.unread.drain(..len);
         pipe.read += len;
-        // Reported when it matters, not at every read: a half of the window is a batch.
+        // Batch the window updates: send one when half of the window is in use, not after every
+        // read.
         let updates_window =
             pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
         let room = if updates_window { std::mem::take(&mut pipe.read) } else { 0 };
@@ -286,7 +289,7 @@ impl State {
         Poll::Ready(Ok(len))
     }
 
-    /// Ends the sending direction.
+    /// Closes the sending direction of `end`, as `shutdown` does. The end can still read.
     pub(super) fn close_end(&mut self, id: u64, end: usize) -> io::Result<()> {
         let conn = self.conns.get_mut(&id).ok_or(NotConnected)?;
         if let Some(error) = conn.ends[end].error {
@@ -298,7 +301,7 @@ impl State {
         Ok(())
     }
 
-    /// Closes an end. With unread input, that resets the connection, as a kernel does.
+    /// Closes `end` completely. If it has unread input, resets the connection, as a kernel does.
     pub(super) fn drop_end(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         if std::mem::replace(&mut conn.ends[end].phase, Phase::Gone) == Phase::Gone {
@@ -318,7 +321,7 @@ impl State {
         }
     }
 
-    /// How many bytes fewer than `most` a read or a write takes.
+    /// Picks by how many bytes a read or a write falls short of `most`. At least one byte remains.
     fn split(&mut self, host: u32, peer: u32, most: usize) -> usize {
         if most < 2 {
             return 0;
@@ -327,7 +330,7 @@ impl State {
         self.choose(Site::Split, host, peer, Odds { per_million: SPLIT_ODDS, most: fewer }) as usize
     }
 
-    /// The other end's address.
+    /// Returns the peer's address, as `end` of connection `id` sees it.
     pub(super) fn peer_of(&self, id: u64, end: usize) -> io::Result<SocketAddr> {
         let conn = self.conns.get(&id).ok_or(NotConnected)?;
         let (host, peer) = (conn.ends[end].host, conn.ends[1 - end].own);

@@ -11,15 +11,15 @@ use crate::base::trace::digest;
 use crate::base::trace::record::{RecordKind, Way};
 use crate::network::INBOX_LEN_MAX;
 
-/// The largest payload of a datagram over IPv4.
+/// The largest payload of a datagram over IPv4, in bytes.
 const DATAGRAM_LEN_MAX: usize = 65_507;
-/// Nanoseconds that it takes within one host.
+/// The latency of a packet within one host, in nanoseconds.
 pub(super) const LOOPBACK: u64 = 10_000;
 
-/// A datagram under way.
+/// A datagram in flight.
 #[derive(Debug)]
 pub(crate) struct Datagram {
-    /// Its number in the trace.
+    /// The datagram's id in the trace. It is 0 for loopback and injected datagrams.
     id: u64,
     from_host: u32,
     from: SocketAddr,
@@ -28,7 +28,7 @@ pub(crate) struct Datagram {
     bytes: Vec<u8>,
 }
 
-/// A datagram as an attacker on the network sees it, or makes it up.
+/// A datagram as an attacker on the network captures or forges it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Captured {
     /// The source address.
@@ -39,7 +39,7 @@ pub struct Captured {
     pub bytes: Vec<u8>,
 }
 
-/// A bound socket.
+/// A bound UDP socket.
 #[derive(Debug)]
 pub(crate) struct Udp {
     bound: SocketAddr,
@@ -47,7 +47,7 @@ pub(crate) struct Udp {
     inbox_len: usize,
     reader: Option<Waker>,
     writer: Option<Waker>,
-    /// A slow reader waits before it reads again.
+    /// Whether a slow reader is waiting out the delay before its next read.
     is_resting: bool,
 }
 
@@ -66,7 +66,8 @@ impl State {
         Ok(bound)
     }
 
-    /// Takes a datagram out of a socket.
+    /// Reads the socket's next datagram into `buf`, and returns its length and source. Stores
+    /// `waker` if none can be read now.
     pub(super) fn receive_udp(
         &mut self,
         host: u32,
@@ -94,7 +95,8 @@ impl State {
         Poll::Ready(Ok((len, from)))
     }
 
-    /// Sends a datagram, or waits for room.
+    /// Sends a datagram, or queues it while the host's I/O is blocked. Pending if that queue is
+    /// full.
     pub(super) fn send_udp(
         &mut self,
         host: u32,
@@ -131,8 +133,8 @@ impl State {
         Poll::Ready(Ok(()))
     }
 
-    /// What waited in a host that was blocked goes out, and whoever waits for its sockets looks
-    /// again.
+    /// Sends the datagrams that were queued while the I/O of `host` was blocked, and wakes the
+    /// tasks that wait on its UDP sockets.
     pub(super) fn unblock_udp(&mut self, host: u32) {
         let host_state = self.host_state(host);
         host_state.unsent_len = 0;
@@ -169,14 +171,15 @@ impl State {
         }
     }
 
-    /// Delivers a datagram that no process has sent. No fault of the network applies to it.
+    /// Delivers a forged or replayed datagram that no process has sent. Network faults do not
+    /// apply.
     pub(crate) fn inject(&mut self, Captured { from, to, bytes }: Captured) {
         let Some(to_host) = self.network.addresses.host_at(self.now, to) else { return };
         let datagram = Datagram { id: 0, from_host: to_host, from, to_host, to, bytes };
         self.queue.push(self.now + LOOPBACK, HostEvent::Datagram(Box::new(datagram)));
     }
 
-    /// A slow reader looks again.
+    /// Ends the delay of a slow reader on the UDP socket at `port`, and wakes the reader.
     pub(super) fn udp_reads_again(&mut self, port: Port) {
         let Some(udp) = self.udp.get_mut(&port) else { return };
         udp.is_resting = false;
@@ -189,7 +192,7 @@ impl State {
         let Some(udp) = self.udp.get_mut(&(to_host, to.port())) else {
             return self.record(from_host, || RecordKind::lost(to_host, id, "nobody"));
         };
-        // What is bound to one address of a host does not hear the others.
+        // A socket bound to loopback gets no external traffic, and the other way round.
         let is_loopback = to.ip().is_loopback();
         if !udp.bound.ip().is_unspecified() && udp.bound.ip().is_loopback() != is_loopback {
             return;

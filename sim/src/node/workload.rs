@@ -1,5 +1,5 @@
-//! What users do in a run of the standard workload: calls of every kind between all nodes, and a
-//! service that comes and goes.
+//! The standard workload: simulated users make calls of every kind between all nodes, and
+//! repeatedly add and remove a service.
 
 mod oddities;
 mod streams;
@@ -27,33 +27,33 @@ use crate::checker::mutant::{Defect, Mutant, Mutation};
 use crate::checker::views::id;
 use crate::checker::{Check, ensure};
 
-/// Calls of one node that are open at once at most; more would only wait for each other.
+/// The number of open call tasks at which a node starts no more. More would only queue up.
 const OPEN_MAX: usize = 24;
-/// The longest wait between two calls of a node.
+/// The longest wait between two calls of a node, in milliseconds.
 const GAP_MAX_MS: u32 = 400;
-/// How long a call that a user is in no hurry with may take.
+/// The timeout of an ordinary call.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A user who is in a hurry gives a call this long.
+/// The short timeout of a call that is likely to time out.
 const HURRY: Duration = Duration::from_millis(30);
 
-/// In stamps, by how much a node with a defect is ahead: far enough to be seen, near enough to be
-/// believed.
+/// The amount that a defective node adds to its raw HLC timestamps: 100 ms. That is enough for an
+/// oracle to notice, and too little for a peer to reject.
 const TOMORROW: u64 = 100_000 << 12;
 
-/// How a request is to be handled.
+/// The behaviour that a request asks of its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Manner {
-    /// At once.
+    /// Answers at once.
     AtOnce,
-    /// After a moment, as a task of its own.
+    /// Answers after a short sleep, so that the handler runs as a task of its own.
     Later,
-    /// After asking the caller something.
+    /// Answers after making one call back to the caller.
     CallsBack,
-    /// Never.
+    /// Never answers.
     Hangs,
-    /// At once, but the thread stands still then, as if the handler slept on it.
+    /// Answers at once, but then blocks the process, as if the handler had slept on its thread.
     Blocks,
-    /// After asking the caller the same, which asks back, to a depth that the request gives.
+    /// Answers after calling the caller in the same manner, recursively, to the request's depth.
     Nests,
 }
 
@@ -62,17 +62,17 @@ impl Manner {
         [Self::AtOnce, Self::Later, Self::CallsBack, Self::Hangs, Self::Blocks, Self::Nests];
 }
 
-/// What a call is to be.
+/// The parameters of one call of the workload.
 #[derive(Clone, Copy, Debug)]
 struct CallPlan {
     manner: Manner,
-    /// Bytes that go there and come back.
+    /// The bytes of padding in the request, which the answer echoes.
     len: usize,
-    /// How often a handler that nests asks back.
+    /// The number of nested calls that `Manner::Nests` still makes.
     depth: u8,
-    /// Without one it has no deadline.
+    /// The call's timeout, or `None` for no deadline.
     patience: Option<Duration>,
-    /// So long it is held and not polled, once it has begun.
+    /// How long the caller holds the call without polling it, after the first poll.
     unpolled: Option<Duration>,
 }
 
@@ -86,18 +86,18 @@ impl CallPlan {
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Ask {
     id: u64,
-    /// The caller's clock before it called.
+    /// The caller's raw HLC timestamp, taken before the call.
     stamp: u64,
     manner: u8,
     depth: u8,
     pad: Vec<u8>,
 }
 
-/// Its answer.
+/// The reply to an `Ask`. It echoes the request's id and padding.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 struct Answer {
     id: u64,
-    /// The handler's clock.
+    /// The handler's raw HLC timestamp, taken when it answers.
     stamp: u64,
     pad: Vec<u8>,
 }
@@ -107,17 +107,17 @@ impl Message for Ask {
     const NAME: &'static str = "ask";
 }
 
-/// The service that is always there.
+/// The service that every node offers all the time.
 struct Work(Here);
 
-/// The one that comes and goes.
+/// The service that every node repeatedly adds and removes.
 struct Guest(Here);
 
-/// What a service knows of where it is.
+/// The state of a workload service: its node's user, and whether the service is still offered.
 #[derive(Clone)]
 struct Here {
     user: User,
-    /// Cleared before the service is removed.
+    /// Whether the service is offered. It is cleared just before the service is removed.
     is_offered: Arc<AtomicBool>,
 }
 
@@ -147,8 +147,8 @@ impl Handler<Ask> for Guest {
     }
 }
 
-/// What a second node of an id offers: the same by name. It answers nothing, and writes down who
-/// has reached it.
+/// The service of an impostor with a duplicate node id, under the name of `Work`. It reports each
+/// call that reaches it to the ledger, and answers with an error.
 struct Stranger(Ledger);
 
 impl Service for Stranger {
@@ -194,7 +194,7 @@ impl Here {
             Manner::CallsBack => {
                 let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
                 let client: Client<Work> = cx.client(cx.caller().id);
-                // Whether it comes to anything is the inner call's business.
+                // Ignore the result: the ledger checks the inner call separately.
                 let how = CallPlan::new(Manner::AtOnce, 0, PATIENCE);
                 let _ = self.user.call(&node, &client, caller, how).await;
             }
@@ -210,8 +210,8 @@ impl Here {
     }
 }
 
-/// A stamp that `node` gives now is later than `heard`, unless that was too far ahead to be
-/// believed when it came, at most so long `ago`.
+/// Checks that a new HLC timestamp of `node` is later than the received timestamp `heard`. Also
+/// passes if `heard` may have been rejected as too far ahead when it arrived, up to `ago` earlier.
 fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
     let wall = node.now().wall;
     let now = node.clock().now();
@@ -221,7 +221,7 @@ fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
     })
 }
 
-/// A user of one node.
+/// The simulated user of one node, which offers the workload's services and makes its calls.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) world: Arc<Inner>,
@@ -240,7 +240,7 @@ impl User {
         Self { world, ledger, host: 0, hosts, mutant, shared: Arc::default() }
     }
 
-    /// Offers the services, and begins to call.
+    /// Adds the `Work` service to `node`, and spawns the tasks that make calls and cycle `Guest`.
     pub(crate) fn boot(&self, node: &Node) -> Result<(), String> {
         let always = Here { user: self.clone(), is_offered: Arc::new(AtomicBool::new(true)) };
         node.add_service(Work(always)).map_err(|error| error.to_string())?;
@@ -253,18 +253,18 @@ impl User {
         Ok(())
     }
 
-    /// `node` has the id of another one, which runs, too.
+    /// Adds the `Stranger` service to `node`, an impostor that has the id of another running node.
     pub(crate) fn stands_in(&self, node: &Node) -> Result<(), String> {
         node.add_service(Stranger(self.ledger.clone())).map_err(|error| error.to_string())
     }
 
-    /// Whether its node has this defect, put in on purpose, now.
+    /// Returns whether the injected `defect` is active on this user's node now.
     fn has(&self, defect: Defect) -> bool {
         self.mutant.is_some()
             && Mutation::new(self.mutant).has(self.host, self.world.state().now, defect)
     }
 
-    /// What a defective node does as it starts.
+    /// Triggers the injected defects that act when a node starts.
     fn breaks(&self, node: &Node) -> Result<(), String> {
         if self.has(Defect::OffersTwice) {
             let again = Here { user: self.clone(), is_offered: Arc::new(AtomicBool::new(true)) };
@@ -276,7 +276,7 @@ impl User {
             runtime.spawn(Box::pin(std::future::pending()));
         }
         if self.has(Defect::BreaksDown) {
-            // Not `panic!`, which would write of it.
+            // Unlike `panic!`, this prints no message.
             node.spawn(async { std::panic::resume_unwind(Box::new("broken on purpose")) });
         }
         Ok(())
@@ -286,12 +286,12 @@ impl User {
         self.world.state().choose(Site::Call, self.host, what, odds)
     }
 
-    /// Returns between none and `most` milliseconds.
+    /// Returns a random duration of 0 to `most` milliseconds. `what` selects the random sequence.
     fn millis(&self, what: u32, most: u32) -> Duration {
         Duration::from_millis(self.choose(what, Odds::up_to(most)).into())
     }
 
-    /// How long ago what its tasks see now may have come to its process.
+    /// Returns how long the process was stalled until just now. Its input may be that old.
     fn stalled_for(&self) -> Duration {
         Duration::from_nanos(self.world.state().stalled_for(self.host))
     }
@@ -311,7 +311,7 @@ impl User {
             if let Some(host) = self.shared.take_rush().filter(|&host| host != self.host) {
                 self.rushes(&node, host, &open);
             }
-            // The next node is asked, if nothing else is chosen; itself too, if that is.
+            // Choice 0 calls the next node. Other choices reach every node, including this one.
             let to = (self.host + 1 + self.choose(1, Odds::up_to(self.hosts - 1))) % self.hosts;
             let oddity = self.choose(16, Odds { per_million: 60_000, most: 5 });
             if oddity > 0 {
@@ -350,19 +350,19 @@ impl User {
         node.spawn(async move {
             let _held = held;
             let client = on.client::<S>(id(to));
-            // Its status is in the books.
+            // The ledger records the result.
             let _ = user.call(&on, &client, to, how).await;
         });
     }
 
-    /// A call that its caller drops after a moment.
+    /// Spawns a call that its caller drops after a random time of up to 20 ms.
     fn gives_up(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
         let wait = Duration::from_micros(u64::from(self.choose(6, Odds::up_to(20_000))));
         node.spawn(async move {
             let _held = held;
             let client = on.client::<Work>(id(to));
-            // Its status is in the books.
+            // The ledger records the result.
             let call = async { drop(user.call(&on, &client, to, how).await) };
             unless_after(&on, wait, call).await;
         });
@@ -389,7 +389,8 @@ impl User {
         }
     }
 
-    /// One call, in the books.
+    /// Makes one call to host `to` as `how` describes, checks its answer and deadline, and records
+    /// it in the ledger.
     async fn call<S: Handler<Ask>>(
         &self,
         node: &Node,
@@ -418,7 +419,7 @@ impl User {
         }
         if let Ok(answer) = &result {
             let heard = Timestamp::from_raw(answer.stamp.to_native());
-            // It may have come as soon as the call was held and not polled.
+            // The answer may have arrived at any time while the call was not polled.
             let held = how.unpolled.map_or(Duration::ZERO, |_| node.now().mono.since(begun));
             let ago = held + self.stalled_for();
             self.ledger.note(is_after(node, heard, "an answer", ago));
@@ -432,7 +433,7 @@ impl User {
         result.map(drop)
     }
 
-    /// A service that is added, used, and removed, again and again.
+    /// Adds and removes the `Guest` service at random intervals, until the workload ends.
     async fn has_guests(self, node: Node) {
         while !self.shared.is_over() {
             let is_offered = Arc::new(AtomicBool::new(true));
@@ -445,14 +446,15 @@ impl User {
             node.sleep(Duration::from_secs(3) + self.millis(7, 5_000)).await;
             self.shared.rush(self.host);
             node.sleep(self.millis(22, 600)).await;
-            // From here on no call may reach it: the two are one step of this task.
+            // No call may reach the service after this. No `await` separates the flag from the
+            // removal.
             is_offered.store(false, Ordering::SeqCst);
             if self.has(Defect::LosesGuests) {
                 node.remove_service::<Guest>();
             }
             let was_there = node.remove_service::<Guest>();
             if node.members().local().state == chinwag::State::Left {
-                // The process is on its way out, and its services with it.
+                // The node has left and removes its services itself, so this one may be gone.
                 return;
             }
             self.ledger.note(ensure(was_there, "services", || {
@@ -462,7 +464,7 @@ impl User {
         }
     }
 
-    /// Whether a call to `to` is answered now.
+    /// Makes one call to host `to`, and returns whether it was answered.
     pub(crate) async fn reaches(&self, node: &Node, to: u32) -> bool {
         let client = node.client::<Work>(id(to));
         self.call(node, &client, to, CallPlan::new(Manner::AtOnce, 100, PATIENCE)).await.is_ok()

@@ -1,4 +1,5 @@
-//! The cluster as a run of the standard workload sees it: its calm, and its end.
+//! The `Cluster` methods that the standard workload needs for the calm (the recovery phase after
+//! all faults) and for the final shutdown.
 
 use chinwag::Node;
 
@@ -9,7 +10,8 @@ use crate::checker::oracles::Oracles;
 use crate::network::{FIRST_PORT, SEEDS};
 
 impl Cluster {
-    /// Whether the well can find each other at all, by where they know or have known others to be.
+    /// Returns whether all healthy nodes can find each other, through the seeds and the peer
+    /// addresses that they know or once knew.
     pub(crate) fn can_meet(&self) -> bool {
         let addresses = self.engine.with(|state| state.network.addresses.clone());
         let known = |a: u32, b| self.sites[a as usize].process.as_ref()?.known.get(&b).copied();
@@ -17,14 +19,14 @@ impl Cluster {
         can_meet(&addresses, (&self.well(), SEEDS as usize), port, known)
     }
 
-    /// Ends every node in good order as far as its process goes: no goodbye, no task, no socket.
+    /// Drops the cluster's handles of all nodes, impostors included. The nodes do not leave first.
     pub(crate) fn shutdown(&mut self) {
         for site in &mut self.sites {
             drop((site.process.take(), site.impostor.take()));
         }
     }
 
-    /// Nodes that are up, stay, and can be reached as far as their own host goes.
+    /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
     pub(crate) fn well(&self) -> Vec<u32> {
         (0..self.hosts()).filter(|&host| self.is_well(host)).collect()
     }

@@ -1,29 +1,29 @@
-//! What stories do to single hosts: they start and restart them, and choose how they die.
+//! Operations of tests on single hosts: start, restart, kill, power cut and disk faults.
 
 use super::Cluster;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{DiskFault, HostFault, Scheduled};
 use crate::node::state::Step;
 
-/// Nanoseconds for which a power cut waits for a write.
+/// Nanoseconds that a power cut waits for a disk write before it happens anyway.
 const WAITS_FOR_WRITE: u64 = 1_000_000_000;
 
 impl Cluster {
-    /// [`Cluster::add_fault`] for a fault of either type.
+    /// Calls [`Cluster::add_fault`], and also records the host fault if `Scheduled` has one.
     pub(crate) fn schedule(&mut self, Scheduled { timed, of_host }: Scheduled) {
         self.host_faults.extend(of_host.map(|fault| (self.plan.faults.len(), fault)));
         self.add_fault(timed);
     }
 
-    /// [`Cluster::schedule`] for a fault that a story's swarm has drawn. The story cannot know
-    /// which hosts the swarm has crashed for good, so the calm starts them again.
+    /// Calls [`Cluster::schedule`] for a fault that a test's swarm has picked at random. The test
+    /// cannot know which hosts the swarm has crashed for ever, so the recovery phase restarts them.
     pub(crate) fn schedule_drawn(&mut self, scheduled: Scheduled) {
         self.drawn.insert(self.plan.faults.len());
         self.schedule(scheduled);
     }
 
-    /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. With
-    /// `restarts`, one that runs is killed first.
+    /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
+    /// `restarts` is set, a running process is killed first.
     pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
         if restarts && self.node(host).is_some() {
             let (now, number) = (self.engine.now(), self.plan.faults.len());
@@ -36,12 +36,12 @@ impl Cluster {
         self.start(host);
     }
 
-    /// Begins the fault with this number, which is a fault of the host `host`.
+    /// Begins fault `number`, which is a kill, a power cut or a disk fault of `host`.
     pub(super) fn begin_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
         let text = format!("node {host} {fault}");
         self.record(|| format!("begins: {text}"));
         let timed = &self.plan.faults[number];
-        // Of the faults of a disk, only waiting for it excuses a death.
+        // A slow disk is the only disk fault that excuses declaring the node dead.
         if !matches!(fault, HostFault::Disk(fault) if !matches!(fault, DiskFault::Slow(_))) {
             self.oracles.deaths.fault(timed, false);
         }
@@ -64,7 +64,7 @@ impl Cluster {
         }
     }
 
-    /// The power cut with this number waits for a write no longer.
+    /// Crashes the host now, if fault `number` is a power cut that still waits for a disk write.
     pub(super) fn crash_if_due(&mut self, number: usize) {
         if self.crashes_due.remove(&number)
             && let Some(host) = self.plan.faults[number].fault.node()

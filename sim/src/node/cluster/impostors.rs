@@ -1,6 +1,6 @@
-//! Processes that run in the place of a node and are not its own: a second node of another one's
-//! id, and a node of another cluster. No oracle follows what they believe; what the others believe
-//! of them is held to the truth.
+//! Impostors: processes that run on a host in place of its own node. An impostor either duplicates
+//! another node's id or belongs to another cluster. The oracles do not check an impostor's view,
+//! only what the other nodes believe about it.
 
 use chinwag::{Node, StartError};
 
@@ -10,7 +10,8 @@ use crate::checker::{Check, Violation};
 use crate::fault::{Fault, Impostor};
 
 impl Cluster {
-    /// Another process begins to run in the place of `host`, whose own has just died.
+    /// Starts the impostor of `fault`, if it has one, on `host`, whose own process has just
+    /// crashed.
     pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
@@ -23,7 +24,7 @@ impl Cluster {
         self.spawn(host, async move { Post::Impostor(builder.start_on(on).await) });
     }
 
-    /// That process ends, if the fault with this number has put one in.
+    /// Kills the impostor on `host`, if fault `number` is one that starts an impostor.
     pub(super) fn put_out(&mut self, host: u32, number: usize) {
         if self.plan.faults[number].fault.puts_in().is_some() {
             self.engine.kill(host, true);
@@ -32,7 +33,8 @@ impl Cluster {
         }
     }
 
-    /// Takes in the node that has started there. A second node of an id runs what the first does.
+    /// Stores the impostor that has started on `host`, or fails if it did not start. An impostor
+    /// with another node's id also runs the `boot` callback.
     pub(super) fn take_impostor(&mut self, host: u32, started: Result<Node, StartError>) -> Check {
         let failed = |error: String| Violation {
             oracle: "start",

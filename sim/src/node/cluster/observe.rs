@@ -1,4 +1,4 @@
-//! What the oracles see of a node after every poll of one of its host's tasks.
+//! Passes a node's state and events to the oracles, after every poll of a task on its host.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,12 @@ use crate::checker::views::Word;
 use crate::checker::{Check, Violation, ensure};
 use crate::fault::{Fault, Return};
 
-/// Counters past 4,096 stamps a microsecond carry into the microseconds; no run is near so many.
+/// Tolerance of the HLC's upper bound, in microseconds. An HLC that issues more than 4,096
+/// timestamps in a microsecond carries into its time part. No run comes near that rate.
 const SLACK_MICROS: u64 = 1_000;
 
 impl Cluster {
-    /// Looks at what a task of `host` may have changed.
+    /// Runs the oracles on everything that a poll of a task on `host` may have changed.
     pub(super) fn observe(&mut self, host: u32) -> Check {
         let now = self.engine.now();
         #[cfg(feature = "lab")]
@@ -38,14 +39,14 @@ impl Cluster {
             !process.has_left && !process.is_ending && process.node.runtime().has_ended();
         self.sites[host as usize].process = Some(process);
         if has_ended {
-            // Its own code or the story has aborted it, or shut it down.
+            // The node's own code or the test has aborted the node, or shut it down.
             self.stopped(host, Truth::Down(now), "shut down");
         }
         looked
     }
 
-    /// A mutant that takes nothing in is cut off behind the oracles' back, for good: the driver's
-    /// own way in is not to be altered.
+    /// Injects the `Deaf` defect once it is due: cuts all traffic to the node for ever, without
+    /// informing the oracles. A network cut avoids changing the driver's receive path.
     fn deafen(&mut self) {
         let now = self.engine.now();
         let deaf =
@@ -60,7 +61,7 @@ impl Cluster {
         self.engine.begin_fault(usize::MAX, &Fault::Cut { from, to: vec![to], one_way: true });
     }
 
-    /// Takes in who has started and who has left.
+    /// Processes the queued results of starts, leaves and shutdowns. Drops those of dead processes.
     fn take_post(&mut self) -> Check {
         let post = std::mem::take(&mut *lock(&self.post));
         for (host, process, post) in post {
@@ -106,13 +107,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs `boot` as the code of a node that has started.
+    /// Runs the `boot` callback for the started `node`, in the context of its host and runtime.
     pub(super) fn boot(&self, node: &Node, host: u32) -> Result<(), String> {
         self.engine.enter(Some(host), || node.runtime().enter(|| (self.setup.boot)(node, host)))
     }
 
     fn look(&mut self, host: u32, process: &mut Process) -> Check {
-        // A user may have the node leave, as the fault `Leave` does.
+        // User code can also make the node leave, without a `Leave` fault.
         if !process.has_left && process.node.is_leaving() {
             process.has_left = true;
             #[cfg(feature = "lab")]
@@ -140,14 +141,15 @@ impl Cluster {
         self.look_at_clock(host, process)
     }
 
-    /// The clock never runs back, stays near the wall clock it could have heard of, and is written
-    /// down where it asks to be.
+    /// Checks that the node's HLC never runs backwards, and is not too far ahead of the fastest
+    /// wall clock. Also stores the bound that the HLC asks to have persisted.
     fn look_at_clock(&mut self, host: u32, process: &mut Process) -> Check {
         let clock = process.node.clock();
         let (now, last) = (self.engine.now(), clock.last());
         let last = self.oracles.mutation.stands(host, now, last);
         let before = std::mem::replace(&mut process.last_stamp, last);
-        // A clock that was kept begins past its last stamp with the first that it gives.
+        // A restored clock reads zero until it issues its first timestamp, which is past the old
+        // one.
         ensure(before <= last || last == Timestamp::default(), "hlc_rises", || {
             format!("node {host} stood at {before}, then at {last}")
         })?;
@@ -179,14 +181,14 @@ impl Cluster {
         process.known.insert(subject, member.addr);
         if matches!(event, Event::Died(_)) && self.has(host, Defect::NeverForgives) {
             self.shun(vec![subject], host);
-            // Nor is it heard there: the other one would know by it that this one lives.
+            // Cut the other direction too, or the peer would still hear that this node is alive.
             self.shun(vec![host], subject);
         }
         let are_well = !process.has_left && self.can_read(host) && self.is_well(subject);
         self.oracles.event(now, host, event, are_well)
     }
 
-    /// Whether the node on `host` has this defect, put in on purpose, now.
+    /// Returns whether the injected `defect` is active on `host` now.
     pub(crate) fn has(&self, host: u32, defect: Defect) -> bool {
         self.oracles.mutation.has(host, self.engine.now(), defect)
     }

@@ -1,4 +1,4 @@
-//! What the users of nodes do to them: they leave, are changed, and are shut down.
+//! Simulated user commands to nodes: leave, set metadata, broadcast and shut down.
 
 use chinwag::Metadata;
 
@@ -8,7 +8,7 @@ use crate::checker::{Check, ensure};
 use crate::fault::Fault;
 
 impl Cluster {
-    /// What a user of the node does.
+    /// Executes the user command that fault `number` stands for: leave, set metadata or broadcast.
     pub(super) fn command(&mut self, number: usize) {
         let fault = self.plan.faults[number].fault.clone();
         let Some(host) = fault.node() else { return };
@@ -31,7 +31,7 @@ impl Cluster {
             }
             Fault::Metadata(_) => {
                 let changed = node.members().local().metadata.with("edit", &number.to_string());
-                // A node that has left refuses; there is nobody to notify.
+                // A node that has left returns an error, which needs no handling here.
                 let _ = node.set_metadata(changed.unwrap_or_else(|_| Metadata::new()));
             }
             Fault::Broadcast(_) => {
@@ -44,14 +44,16 @@ impl Cluster {
         }
     }
 
-    /// Whether a mutant puts off its leave, because no call to it is open that it could break.
+    /// Returns whether to postpone fault `number`: it is a leave of a node with the `HangsUp`
+    /// defect, and no call to that node is open for the defect to break.
     #[cfg(feature = "lab")]
     pub(super) fn puts_off(&self, number: usize) -> bool {
         let Fault::Leave(host) = self.plan.faults[number].fault else { return false };
         self.has(host, Defect::HangsUp) && !self.ledger.is_called(host)
     }
 
-    /// The node on `host` is shut down. When it has ended, nothing of it may be left.
+    /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
+    /// later.
     pub(crate) fn shut_down(&mut self, host: u32) {
         let Some(process) = &mut self.sites[host as usize].process else { return };
         process.is_ending = true;
@@ -62,8 +64,8 @@ impl Cluster {
         });
     }
 
-    /// Fails if a task or a socket of the process on `host` is left. Where users run other things
-    /// beside the node, nobody knows whose they are.
+    /// Fails if `host` still has a task or a socket. Skips the check if a test has taken the host's
+    /// runtime, because the leftovers may then belong to the test.
     pub(crate) fn nothing_is_left(&self, host: u32) -> Check {
         if self.engine.with(|state| state.host_state(host).is_shared) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! [`Contents`]: what one file reads as, and what a power cut leaves of it.
+//! [`Contents`]: the cached and the durable bytes of one file, and their damage in a power cut.
 
 use chinwag::protocol::rng::Rng;
 
@@ -6,9 +6,9 @@ use super::image::Image;
 use super::up_to;
 use crate::base::choices::Odds;
 
-/// Bytes that a disk writes as one.
+/// The bytes in a sector, the unit in which a disk writes.
 pub(super) const SECTOR_LEN: usize = 512;
-/// A power cut damages a file with unsynced changes so often, in one of three ways.
+/// The odds that a power cut damages a file with unsynced changes, in one of three ways.
 const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
 
 /// The contents of one file, in the page cache and on the disk.
@@ -16,9 +16,10 @@ const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
 pub(super) struct Contents {
     cached: Image,
     durable: Image,
-    /// What the next sync does to `durable`, oldest first.
+    /// The unsynced changes, which the next sync applies to `durable`, oldest first.
     changes: Vec<Change>,
-    /// Whether a failed sync has dropped writes, so that `changes` may not lead to `cached`.
+    /// Whether a failed sync has dropped writes. If so, `durable` plus `changes` may differ from
+    /// `cached`.
     has_dropped_writes: bool,
 }
 
@@ -29,7 +30,7 @@ enum Change {
         bytes: Vec<u8>,
     },
     SetLen(usize),
-    /// A write that a failed sync has dropped. Only the length that it gave the file is left.
+    /// A write that a failed sync has dropped. It only extends the file to this length.
     GrowTo(usize),
 }
 
@@ -53,7 +54,8 @@ impl Contents {
         self.changes.drain(..).for_each(|change| change.apply(&mut self.durable));
     }
 
-    /// Linux marks the pages clean when it fails to write them, so the next sync skips them.
+    /// Drops the unsynced writes from `changes`, but keeps them readable. Linux does the same: it
+    /// marks pages clean when it fails to write them, so the next sync skips them.
     pub(super) fn fail_sync(&mut self) {
         for change in &mut self.changes {
             if let Change::Write { at, bytes } = change {
@@ -63,7 +65,8 @@ impl Contents {
         }
     }
 
-    /// Returns what was lost, if anything was.
+    /// Simulates a power cut: keeps a random part of the unsynced changes. Returns a description of
+    /// the loss, or `None` if the contents are intact.
     pub(super) fn cut_power(
         &mut self,
         choose: &mut impl FnMut(Odds) -> u32,
@@ -77,7 +80,8 @@ impl Contents {
         is_damaged.then_some(how)
     }
 
-    /// Applies a chosen part of the unsynced changes. Returns what is left out, if anything is.
+    /// Makes a random part of the unsynced changes durable. Returns a description of the lost part,
+    /// or `None` if all were saved.
     fn save_some(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Option<&'static str> {
         if self.changes.is_empty() {
             return None;
@@ -122,8 +126,8 @@ impl Change {
         }
     }
 
-    /// The file gets its new length, and each sector by chance its new contents. Those of the
-    /// others that are new read as zeros.
+    /// Applies the change partly: the file gets its new length, but each written sector is saved
+    /// with a chance of one half. Unsaved sectors past the old end read as zeros.
     fn apply_some(&self, file: &mut Image, rng: &mut Rng) {
         let Self::Write { at, bytes } = self else { return self.apply(file) };
         file.grow_to(at + bytes.len());

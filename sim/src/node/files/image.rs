@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-/// The bytes of a file. Those that were never written read as zeros, and take no room.
+/// The bytes of a file. Bytes that were never written (holes) read as zeros, and use no disk space.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
     bytes: Vec<u8>,
-    /// Ascending, disjoint and not empty.
+    /// The byte ranges that were never written: ascending, disjoint and not empty.
     holes: Vec<Range<usize>>,
 }
 
@@ -15,7 +15,7 @@ impl Image {
         &self.bytes
     }
 
-    /// Returns the bytes of room that the file takes.
+    /// Returns the disk space that the file uses, in bytes: its length without the holes.
     pub(super) fn written_len(&self) -> usize {
         self.bytes.len() - self.holes.iter().map(Range::len).sum::<usize>()
     }

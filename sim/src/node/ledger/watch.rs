@@ -1,5 +1,5 @@
-//! What the books say of calls that are under way: whether they move, whom they reach, and how
-//! calls to a node end that leaves.
+//! The ledger's checks of open calls: they make progress, they reach the right run (process
+//! lifetime) of the peer, and a leaving peer does not cut them off early.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,40 +10,38 @@ use crate::base::pool::lock;
 use crate::checker::views::id;
 use crate::checker::{Check, ensure};
 
-/// While nothing disturbs calls, each of them moves at least this often, in nanoseconds: longer
-/// than any that has a deadline may take, and than the largest bodies need to be sent back and
-/// forth.
+/// The longest time that an undisturbed call may make no progress, in nanoseconds. It exceeds every
+/// call's timeout, and the time to send the largest bodies back and forth.
 const MOVES_WITHIN: u64 = 10_000_000_000;
-/// Calls in flight have so long to end once a node leaves (`drain_timeout`), in nanoseconds.
+/// The time that open calls get to finish once a node leaves (`drain_timeout`), in nanoseconds.
 const DRAIN_TIMEOUT: u64 = 30_000_000_000;
 
-/// A point in the order of what nodes come to hold.
+/// A logical time, which advances whenever any node changes the epoch that it holds for a node.
 type Moment = u64;
 
-/// Since when a node has held this epoch of another one, or no run of it.
+/// The epoch that a node holds for a peer (`None` if not a member), and the moment it began to.
 type HeldSince = (Moment, Option<u64>);
 
-/// See the module.
+/// The state for the checks of open calls: their progress, known epochs, and leaving nodes.
 #[derive(Debug, Default)]
 pub(super) struct Watched {
-    /// Calls that have moved since the books were last looked at.
+    /// The ids of the calls that have begun, progressed or ended since the last check.
     touched: Vec<u64>,
-    /// Calls that are open and polled, by the true nanosecond at which they last moved.
+    /// The open, polled calls, as `(true time of the last progress in nanoseconds, call id)`.
     waiting: BTreeSet<(u64, u64)>,
     moved: BTreeMap<u64, u64>,
-    /// Calls that are open and that nobody polls, on purpose.
+    /// The ids of the open calls that the workload deliberately does not poll.
     unpolled: BTreeSet<u64>,
-    /// The epochs that a node's membership has held of another one, and since when; none while it
-    /// held no run.
+    /// For each `(observer, subject)`, the history of the subject's epoch in the observer's view.
     held: BTreeMap<(u32, u32), Vec<HeldSince>>,
-    /// The epochs that the present process of a node has had.
+    /// The epochs that the current process on each host has had.
     own: BTreeMap<u32, BTreeSet<u64>>,
-    /// The moment at which each call that is open was begun.
+    /// The moment at which each open call began, by call id.
     begun: BTreeMap<u64, Moment>,
     moments: Moment,
-    /// Nodes that leave, and since which true nanosecond.
+    /// The leaving hosts, each with the true time in nanoseconds at which it began to leave.
     leaving: BTreeMap<u32, u64>,
-    /// Calls that ended as `ConnectionLost` since the books were last looked at.
+    /// The ids of the calls that have ended as `ConnectionLost` since the last check.
     lost: Vec<u64>,
 }
 
@@ -66,15 +64,15 @@ impl Watched {
         self.lost.push(id);
     }
 
-    /// Whether the membership of `from` has held `epoch` of `to`, or no run of it, at some time
-    /// since call `id` was begun.
+    /// Returns whether, at any time since call `id` began, the view of `from` had `to` with
+    /// `epoch`, or did not have `to` at all.
     fn has_held(&self, id: u64, from: u32, to: u32, epoch: u64) -> bool {
         let begun = self.begun.get(&id).copied().unwrap_or(0);
         let held = self.held.get(&(from, to)).map_or(&[][..], Vec::as_slice);
         let before = held.iter().rposition(|&(since, _)| since <= begun);
         let mut since = held[before.unwrap_or(0)..].iter();
         let own = self.own.get(&to);
-        // A process that moves past a run of its own id is the same one as before.
+        // A process that raises its epoch past another run of its id is still the same process.
         let is_own = |epoch| own.is_some_and(|own| own.contains(&epoch));
         let is_same = |of| of == epoch || is_own(of) && is_own(epoch);
         before.is_none() || since.any(|&(_, of)| of.is_none_or(is_same))
@@ -82,7 +80,7 @@ impl Watched {
 }
 
 impl Ledger {
-    /// The membership of `observer` holds this epoch of `subject` from now on, or no run of it.
+    /// Records that the view of `observer` now has `subject` with `epoch`, or not at all if `None`.
     pub(crate) fn holds(&self, observer: u32, subject: u32, epoch: Option<u64>) {
         let watched = &mut lock(&self.books).watched;
         let held = watched.held.entry((observer, subject)).or_default();
@@ -95,23 +93,26 @@ impl Ledger {
         }
     }
 
-    /// The view of `observer`, in a cluster of so many `hosts`, is this one from now on.
+    /// Records the epoch of every member in the current `view` of `observer`. `hosts` is the size
+    /// of the cluster.
     pub(crate) fn sees(&self, observer: u32, hosts: u32, view: &Members) {
         for subject in 0..hosts {
-            // A node that moves past a run of its own is in another epoch from then on.
+            // A node's own epoch can change too, when it moves past another run of its id.
             let held = if subject == observer { Some(view.local()) } else { view.get(id(subject)) };
             self.holds(observer, subject, held.map(|member| member.epoch.get()));
         }
     }
 
-    /// The run `epoch` of the node that was asked begins to answer.
+    /// Checks that call `id` may reach the handler's node in `epoch`: the caller's view must have
+    /// had that epoch, or no entry for the node, at some time during the call.
     pub(in crate::node) fn reaches(&self, id: u64, epoch: u64) {
         let mut books = lock(&self.books);
         let checked = books.reaches(id, epoch);
         books.note(checked);
     }
 
-    /// A node leaves from now on, or, with none, runs anew.
+    /// Records that `host` began to leave at true time `since`. `None` records a new process on
+    /// `host`.
     pub(crate) fn leaves(&self, host: u32, since: Option<u64>) {
         let watched = &mut lock(&self.books).watched;
         if let Some(since) = since {
@@ -122,8 +123,8 @@ impl Ledger {
         }
     }
 
-    /// What has changed since the last time, at true nanosecond `now`. `clear_since`: nothing has
-    /// disturbed calls from then on.
+    /// Checks the open and the lost calls at true time `now`, in nanoseconds, and returns the first
+    /// violation. The checks apply only from `clear_since`, after which no fault disturbs calls.
     pub(crate) fn watch(
         &self,
         now: u64,
@@ -158,9 +159,10 @@ impl Books {
         }
     }
 
-    /// Every call that is open and polled has moved lately.
+    /// Fails if an open, polled call of a healthy host has made no progress for `MOVES_WITHIN`.
     fn moves(&self, now: u64, clear_since: u64, is_well: &impl Fn(u32) -> bool) -> Check {
-        // What past faults held up begins to move when they are over.
+        // Calls that a fault delayed get the full `MOVES_WITHIN` after the fault's effects are
+        // over.
         let Some(latest) = now.checked_sub(MOVES_WITHIN).filter(|&at| at >= clear_since) else {
             return Ok(());
         };
@@ -177,7 +179,8 @@ impl Books {
         })
     }
 
-    /// A call to a node that leaves has its time.
+    /// Fails if call `id` lost its connection to a leaving node before `DRAIN_TIMEOUT` had passed,
+    /// although the caller is healthy and no fault interfered.
     fn ended_by_leave(
         &self,
         now: u64,
@@ -216,7 +219,8 @@ impl Books {
 }
 
 impl Ticket {
-    /// From now on its user holds the call and does not poll it, or polls it again.
+    /// Records whether the caller polls the call. An unpolled call is exempt from the progress
+    /// check.
     pub(in crate::node) fn is_polled(&self, is_polled: bool) {
         let watched = &mut lock(&self.ledger.books).watched;
         if is_polled {

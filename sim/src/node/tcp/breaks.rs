@@ -1,4 +1,4 @@
-//! Connections that are lost: with their process, or on the way.
+//! Connections that break, because their process dies or the network fails.
 
 use std::io::ErrorKind;
 
@@ -7,7 +7,8 @@ use super::{Conn, Phase};
 use crate::node::state::State;
 
 impl State {
-    /// The process that held these ends is gone.
+    /// Closes all listeners and connection ends of `host` after its process has died. Peers get a
+    /// reset only if `sends_reset` is set.
     pub(in crate::node) fn close_streams_of(&mut self, host: u32, sends_reset: bool) {
         let ports: Vec<u16> =
             self.listeners.keys().filter(|port| port.0 == host).map(|port| port.1).collect();
@@ -36,8 +37,9 @@ impl State {
         }
     }
 
-    /// Breaks the connections between two hosts. With `sends_reset` both ends learn it at once;
-    /// otherwise neither does, and nothing crosses any more.
+    /// Breaks all connections between hosts `a` and `b`, and returns their number. With
+    /// `sends_reset`, both ends get a reset at once. Otherwise the connections silently stop
+    /// delivering.
     pub(in crate::node) fn break_streams(&mut self, a: u32, b: u32, sends_reset: bool) -> usize {
         let between = |conn: &Conn| {
             let hosts = [conn.ends[0].host, conn.ends[1].host];
@@ -56,7 +58,7 @@ impl State {
         ids.len()
     }
 
-    /// Nothing crosses the connections of `host` any more, and nobody is notified.
+    /// Makes all connections between `host` and other hosts silently stop delivering, for ever.
     pub(in crate::node) fn forget_streams_of(&mut self, host: u32) {
         let is_of = |conn: &Conn| {
             let hosts = [conn.ends[0].host, conn.ends[1].host];
@@ -67,7 +69,7 @@ impl State {
         }
     }
 
-    /// Whoever waits on a stream of `host` looks again.
+    /// Wakes all tasks that wait on a stream or a listener of `host`.
     pub(in crate::node) fn unblock_streams(&mut self, host: u32) {
         let mut wakers = Vec::new();
         for conn in self.conns.values_mut() {
@@ -79,7 +81,7 @@ impl State {
         self.wakers.extend(wakers);
     }
 
-    /// Ends that somebody on `host` still holds, and its bound ports.
+    /// Returns the number of open connection ends and bound ports on `host`.
     pub(in crate::node) fn sockets_of(&self, host: u32) -> usize {
         let held = |conn: &Conn| {
             conn.ends.iter().filter(|end| end.host == host && end.phase == Phase::Held).count()

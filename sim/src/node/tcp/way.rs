@@ -1,4 +1,4 @@
-//! What is under way on a connection, and what it does where it arrives.
+//! Sends, retries and delivers the packets of virtual TCP connections.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -8,14 +8,13 @@ use crate::base::trace::record::RecordKind;
 use crate::node::state::{HostEvent, State};
 use crate::node::udp::LOOPBACK;
 
-/// Connections that wait to be accepted at most (Linux's `SOMAXCONN` was as many for long).
+/// The most connections that wait to be accepted. It is the traditional `SOMAXCONN` of Linux.
 const BACKLOG_MAX: usize = 128;
-/// What cannot cross tries again after this long, and an opening of a connection after
-/// [`OPEN_AGAIN`].
+/// Nanoseconds until an undeliverable packet is retried. An `Open` packet uses [`OPEN_AGAIN`].
 const SEND_AGAIN: u64 = 200_000_000;
-/// See [`SEND_AGAIN`].
+/// Nanoseconds until an undeliverable `Open` packet is retried. Others use [`SEND_AGAIN`].
 const OPEN_AGAIN: u64 = 1_000_000_000;
-/// A connection that nobody answers fails after this long (Linux gives up after about two minutes).
+/// Nanoseconds after which an unanswered dial times out. Linux gives up after about two minutes.
 const OPEN_FAILS: u64 = 120_000_000_000;
 
 impl State {
@@ -50,8 +49,8 @@ impl State {
         }
     }
 
-    /// Resets the connection from a closed end. A kernel discards its send buffer then, so the
-    /// bytes of that end that have not arrived never do.
+    /// Sends a reset from the closed `end`, and discards its data in flight, as a kernel discards
+    /// its send buffer.
     pub(super) fn reset_from(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let pipe = &mut conn.pipes[end];
@@ -60,7 +59,8 @@ impl State {
         self.send_packet(id, end, Packet::Reset);
     }
 
-    /// What is due on a pipe arrives, or tries again later.
+    /// Delivers the due packets in direction `pipe` of connection `id`. Schedules a retry if they
+    /// cannot get through.
     pub(in crate::node) fn packets_arrive(&mut self, id: u64, pipe: usize) {
         loop {
             let Some(conn) = self.conns.get(&id) else { return };
@@ -99,7 +99,8 @@ impl State {
         }
     }
 
-    /// Whether nothing gets through on this pipe now.
+    /// Returns whether direction `pipe` cannot deliver now. `is_open` says that the packet is
+    /// `Open`.
     fn is_stuck(&self, conn: &Conn, pipe: usize, is_open: bool) -> bool {
         let (from, to) = (conn.ends[pipe].host, conn.ends[1 - pipe].host);
         let Some(there) = self.host_states.get(to as usize) else { return true };
@@ -114,7 +115,7 @@ impl State {
     fn packet_arrives(&mut self, id: u64, end: usize, packet: Packet) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let host = conn.ends[end].host;
-        // Its bytes are in the hash since they were written, and nothing on the way alters them.
+        // Hash only the length. The bytes were hashed when written, and are never altered.
         let len = if let Packet::Data(_, bytes) = &packet { bytes.len() } else { 0 };
         self.hash.add(self.now, 0x1a << 32 | u64::from(host), len as u64);
         let is_gone = conn.ends[end].phase == Phase::Gone;
@@ -152,8 +153,8 @@ impl State {
         }
     }
 
-    /// A proxy on the way accepts a connection for a host that is down, if there is one. Nobody
-    /// holds the other end, so what is sent on it is answered with a reset.
+    /// Lets a proxy accept connection `id`, if the target host is down and the path has a proxy.
+    /// Returns whether it did. No process holds the far end, so data is answered with a reset.
     fn proxy_accepts(&mut self, id: u64) -> bool {
         let Some(conn) = self.conns.get(&id) else { return false };
         let [from, to] = [conn.ends[0].host, conn.ends[1].host];
@@ -173,7 +174,8 @@ impl State {
         true
     }
 
-    /// Somebody dials: the host answers, whatever its process does.
+    /// Handles an `Open` packet as the kernel does, even if the process is paused: queues the
+    /// connection at the listener, or refuses it. If the backlog is full, the packet is sent again.
     fn open_arrives(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let (from, host, to) = (conn.ends[0].host, conn.ends[1].host, conn.ends[1].own);
@@ -199,7 +201,8 @@ impl State {
         }
     }
 
-    /// One end learns that the connection is over; the other may not.
+    /// Fails `end` of connection `id` with the error `kind`, and wakes its tasks. The other end is
+    /// not notified.
     pub(super) fn fail_end(&mut self, id: u64, end: usize, kind: ErrorKind) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         if conn.ends[end].phase == Phase::Gone {
@@ -213,7 +216,7 @@ impl State {
         self.wakers.extend(wakers.into_iter().flatten());
     }
 
-    /// A slow reader looks again.
+    /// Ends the delay of a slow reader at `end` of connection `id`, and wakes the reader.
     pub(in crate::node) fn reads_again(&mut self, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.ends[end].is_resting = false;

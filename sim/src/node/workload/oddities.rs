@@ -1,7 +1,11 @@
-//! Users that are no help: calls that are held and not polled, or dropped at any wait; calls that
-//! ask back and forth with large bodies and no deadline; streams from both ends at once; a rush on
-//! a service that is being removed; handlers that block their thread; and users' code that calls
-//! back into the node when it is dropped, or around every call.
+//! Awkward user behaviour in the workload:
+//!
+//! - calls that are held without being polled, or dropped at any await point;
+//! - nested calls with large bodies and no deadline;
+//! - streams opened from both ends at once;
+//! - a burst of calls to a service that is being removed;
+//! - handlers that block their thread;
+//! - user code that calls back into the node, from a destructor or an interceptor.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -21,33 +25,33 @@ use crate::base::pool::lock;
 use crate::checker::mutant::Defect;
 use crate::checker::views::id;
 
-/// Calls that everybody makes to a service that is about to be removed.
+/// The number of calls that one node makes at once to a service that is about to be removed.
 const RUSH: usize = 16;
-/// Streams that each of two nodes opens to the other at once.
+/// The number of streams that each of two nodes opens to the other at once.
 const BURST: usize = 24;
-/// Calls that one task holds without polling them. The last is more than one connection has in
-/// flight.
+/// The possible numbers of calls that one task holds without polling them. The last exceeds the
+/// calls that one connection can have in flight.
 const HOARDS: [usize; 4] = [4, 32, 256, 1_100];
-/// The longest body of nested calls is 2 to this power.
+/// The base-2 logarithm of the largest body of a nested call, in bytes.
 const NESTED_LOG_MAX: u32 = 23;
-/// The longest that a handler blocks its thread, in milliseconds.
+/// The longest time that a handler blocks its thread, in milliseconds.
 const BLOCKED_MAX: u64 = 100;
 
-/// An interceptor calls back into its node at one call in so many. Odd, so that it is before some
-/// calls and after others.
+/// An interceptor calls back into its node once in this many invocations. The number is odd, so
+/// that both `before` and `after` get to do it.
 const LOOKS_EVERY: u32 = 15;
 
-/// What the users of all nodes share.
+/// The state that the simulated users of all nodes share.
 #[derive(Default)]
 pub(crate) struct WorkloadState {
     nodes: Mutex<BTreeMap<u32, Node>>,
-    /// The host, counted from 1, whose guest service is about to be removed; 0 for none.
+    /// The index plus 1 of the host whose `Guest` service is about to be removed, or 0 for none.
     rush: AtomicU32,
     is_over: AtomicBool,
 }
 
 impl WorkloadState {
-    /// Users begin nothing more from now on.
+    /// Ends the workload: the users start no further calls.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::SeqCst);
     }
@@ -61,7 +65,7 @@ impl WorkloadState {
         drop(before);
     }
 
-    /// Gives all handles of nodes back.
+    /// Drops all stored node handles, outside the lock.
     pub(crate) fn clear(&self) {
         let nodes = std::mem::take(&mut *lock(&self.nodes));
         drop(nodes);
@@ -71,7 +75,7 @@ impl WorkloadState {
         lock(&self.nodes).get(&host).cloned()
     }
 
-    /// The guest service of `host` is about to be removed.
+    /// Announces that `host` is about to remove its `Guest` service, so that a node can flood it.
     pub(super) fn rush(&self, host: u32) {
         self.rush.store(host + 1, Ordering::SeqCst);
     }
@@ -80,7 +84,7 @@ impl WorkloadState {
         self.rush.swap(0, Ordering::SeqCst).checked_sub(1)
     }
 
-    /// Puts an interceptor that calls back around everything that the node calls and handles.
+    /// Adds an inbound and an outbound interceptor to `builder` that call back into the node.
     pub(crate) fn watch(
         self: &Arc<Self>,
         builder: Builder<OnRuntime>,
@@ -99,7 +103,8 @@ struct Onlooker {
 }
 
 impl Onlooker {
-    /// Calls back once in so many times: to read all meters each time took a fourth of a run.
+    /// Calls back into the node once in `LOOKS_EVERY` invocations. Reading all meters every time
+    /// would take a quarter of a run's time.
     fn look(&self) {
         if !self.looks.fetch_add(1, Ordering::SeqCst).is_multiple_of(LOOKS_EVERY) {
             return;
@@ -121,14 +126,14 @@ impl Interceptor for Onlooker {
     }
 }
 
-/// Takes every lock that users can reach.
+/// Takes and releases every lock of `node` that user code can reach, to expose deadlocks.
 fn look_at(node: &Node) {
     drop(node.stats());
     drop(node.members());
     let _ = node.clock().now();
 }
 
-/// Calls back into its node when it is dropped.
+/// A value whose destructor calls back into its node: it reads state and sends a one-way message.
 pub(super) struct LooksBack {
     node: Node,
     user: User,
@@ -149,7 +154,7 @@ impl Drop for LooksBack {
     }
 }
 
-/// Polls `work` so often at most, and drops it at the wait that it is in then.
+/// Polls `work` at most `times` times, and then drops it at whichever await point it has reached.
 async fn polled_at_most(times: u32, work: impl Future<Output = ()>) {
     let (mut work, mut polls) = (pin!(work), 0);
     poll_fn(|cx| {
@@ -163,13 +168,13 @@ async fn polled_at_most(times: u32, work: impl Future<Output = ()>) {
 }
 
 impl User {
-    /// The run of its node, as a handler says it.
+    /// Returns the epoch of `node` that a handler reports. The `ForgetsItsRun` defect falsifies it.
     pub(super) fn run_of(&self, node: &Node) -> u64 {
         node.epoch().get() + u64::from(self.has(Defect::ForgetsItsRun))
     }
 
-    /// Something that calls back when the handler of call `id` is over, or when its answer is sent,
-    /// for some calls.
+    /// Sets up a destructor that calls back into the node, for two in 16 call ids. It is either
+    /// attached to the answer, or returned for the handler to drop when it ends.
     pub(super) fn looks_back(&self, node: &Node, cx: &Context, id: u64) -> Option<LooksBack> {
         let looks_back = || LooksBack { node: node.clone(), user: self.clone() };
         if id % 16 == 1 {
@@ -178,29 +183,31 @@ impl User {
         (id % 16 == 2).then(looks_back)
     }
 
-    /// Blocks the thread of its process.
+    /// Blocks the thread of this user's process for 1 to `BLOCKED_MAX` ms, derived from call `id`.
     pub(super) fn blocks(&self, id: u64) {
         let millis = 1 + id % BLOCKED_MAX;
         self.world.state().stall(self.host, millis * 1_000_000);
     }
 
-    /// Asks the caller of `cx` the same, unless that is deep enough.
+    /// Makes a nested call back to the caller of `cx`, with `depth` reduced by one. Stops at
+    /// depth 0.
     pub(super) async fn nests(&self, node: &Node, cx: &Context, depth: u8, len: usize) {
         let Some(depth) = depth.checked_sub(1) else { return };
         let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
         let client: Client<Work> = cx.client(cx.caller().id);
-        // Whether it comes to anything is the inner call's business.
+        // Ignore the result: the ledger checks the inner call separately.
         let _ = self.call(node, &client, caller, CallPlan { depth, ..nested(len) }).await;
     }
 
-    /// Everybody asks for a service that is about to be removed from `to`.
+    /// Starts `RUSH` calls at once to the `Guest` service that host `to` is about to remove.
     pub(super) fn rushes(&self, node: &Node, to: u32, open: &Arc<()>) {
         for _ in 0..RUSH {
             self.ask::<Guest>(node, to, CallPlan::new(Manner::AtOnce, 0, PATIENCE), open);
         }
     }
 
-    /// Does something that few users do.
+    /// Starts the awkward behaviour number `oddity` against host `to`: nested calls, an unpolled
+    /// call, a dropped call, a burst of streams, or many held calls.
     pub(super) fn is_odd(&self, node: &Node, to: u32, oddity: u32, open: &Arc<()>) {
         match oddity {
             1 => {
@@ -222,7 +229,7 @@ impl User {
         }
     }
 
-    /// A call that its caller drops at one of its waits.
+    /// Spawns a call that its caller drops after a random number of polls.
     fn drops(&self, node: &Node, to: u32, open: &Arc<()>) {
         let times = 1 + self.choose(20, Odds::up_to(11));
         let (user, on, held) = (self.clone(), node.clone(), open.clone());
@@ -230,13 +237,13 @@ impl User {
             let _held = held;
             let client = on.client::<Work>(id(to));
             let how = CallPlan::new(Manner::CallsBack, 200_000, PATIENCE);
-            // Its status is in the books.
+            // The ledger records the result.
             let call = async { drop(user.call(&on, &client, to, how).await) };
             polled_at_most(times, call).await;
         });
     }
 
-    /// Two nodes open many streams to each other at once.
+    /// Makes this node and host `to` each open `BURST` streams to the other at once.
     fn bursts(&self, node: &Node, to: u32, open: &Arc<()>) {
         let other = self.shared.node(to);
         let user = Self { host: to, ..self.clone() };
@@ -249,7 +256,7 @@ impl User {
         }
     }
 
-    /// One task makes many calls, polls each once, and comes back to them after a while.
+    /// Spawns a task that makes many calls, polls each once, and awaits them a second later.
     fn hoards(&self, node: &Node, to: u32, open: &Arc<()>) {
         let size = self.choose(21, Odds { per_million: 300_000, most: 3 });
         let count = HOARDS[size as usize];
@@ -268,14 +275,14 @@ impl User {
             .await;
             on.sleep(Duration::from_secs(1)).await;
             for call in calls {
-                // Its status is in the books.
+                // The ledger records the result.
                 let _ = call.await;
             }
         });
     }
 }
 
-/// A call that is asked back and forth and has no deadline.
+/// Returns the plan of a nested call with `len` bytes of padding, depth 0 and no deadline.
 const fn nested(len: usize) -> CallPlan {
     CallPlan { manner: Manner::Nests, len, depth: 0, patience: None, unpolled: None }
 }

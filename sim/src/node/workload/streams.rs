@@ -1,5 +1,5 @@
-//! Calls with chunks: either way and both ways at once, slow takers, handlers that answer half way,
-//! callers that give up.
+//! The streaming calls of the workload: uploads, downloads and both at once, with slow readers,
+//! handlers that answer early, and callers that give up.
 
 use std::future::Future;
 use std::pin::pin;
@@ -19,49 +19,49 @@ use crate::checker::mutant::Defect;
 use crate::checker::views::id;
 use crate::node::ledger::Pieces;
 
-/// Chunks of a direction at most. With the longest of them they are more than the window of a
-/// stream ever is, so that its sender waits.
+/// The most chunks in one direction of a stream. At the largest chunk size they exceed any stream
+/// window, so that the sender has to wait.
 const CHUNKS_MAX: u32 = 40;
-/// The longest chunk is 2 to this power.
+/// The base-2 logarithm of the longest padding of a chunk, in bytes.
 const LEN_LOG_MAX: u32 = 17;
-/// Bytes of the longest chunk: its pad, and what its archive has beside it.
+/// The bytes of the longest chunk: its padding, plus the rest of its archive.
 const CHUNK_LEN_MAX: u32 = (1 << LEN_LOG_MAX) + 64;
-/// One that takes slowly waits so long before every fourth chunk.
+/// The time that a slow reader sleeps before every fourth chunk.
 const SLOW: Duration = Duration::from_millis(20);
 
-/// What a call with chunks is to be.
+/// The request of a streaming call. It tells the handler how to behave.
 #[derive(Clone, Copy, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 pub(super) struct Talk {
     id: u64,
-    /// The caller's clock before it called.
+    /// The caller's raw HLC timestamp, taken before the call.
     stamp: u64,
-    /// Chunks that the caller sends.
+    /// The number of chunks that the caller sends.
     into: u32,
-    /// Chunks that the handler sends.
+    /// The number of chunks that the handler sends.
     out: u32,
     len: u32,
-    /// The handler has enough after so many.
+    /// The number of chunks after which the handler stops reading.
     enough: u32,
     is_slow: bool,
 }
 
 impl Talk {
-    /// So long after the end of the call its caller may still be taking what came before it.
+    /// Returns how long after the call's end a slow caller may still be reading buffered chunks.
     fn own_pace(&self) -> Duration {
         if self.is_slow { SLOW * (CHUNKS_MAX / 4 + 1) } else { Duration::ZERO }
     }
 }
 
-/// Its one answer.
+/// The final reply of a streaming call.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(super) struct StreamReply {
     id: u64,
-    /// The handler's clock.
+    /// The handler's raw HLC timestamp, taken when it answers.
     stamp: u64,
     taken: u32,
 }
 
-/// A chunk.
+/// One chunk of a stream: the call's id (`of`), its position, and padding derived from both.
 #[derive(rkyv::Archive, rkyv::Serialize)]
 pub(super) struct Part {
     of: u64,
@@ -102,14 +102,14 @@ shapes! {
     Chat, "chat", Part, Part;
 }
 
-/// What a direction carries: parts, or nothing.
+/// The chunk type of one direction of a stream: `Part`, or `Never` if the direction is unused.
 pub(super) trait Piece: Body<Received: Send> + Send + Sync {
-    /// The chunk with this number, if there are chunks.
+    /// Builds chunk `number` of the call `talk`. Returns `None` if the direction is unused.
     fn make(talk: &Talk, number: u32) -> Option<Self>
     where
         Self: Sized;
 
-    /// Whose it is, its number, and whether it is as it was made.
+    /// Returns the chunk's call id, its number, and whether its `len` bytes of padding are intact.
     fn read(received: &Received<Self>, len: u32) -> (u64, u32, bool)
     where
         Self: Sized;
@@ -140,7 +140,7 @@ fn pad(of: u64, number: u32, len: u32) -> Vec<u8> {
     vec![u8::try_from((of + u64::from(number)) % 251).unwrap_or(0); len as usize]
 }
 
-/// Where chunks come from: at the handler, and at the caller.
+/// A source of received chunks: `Incoming` at the handler, or `CallReader` at the caller.
 trait Source: Send {
     type Of: Piece;
     fn take(&mut self) -> impl Future<Output = Option<Result<Received<Self::Of>, Status>>> + Send;
@@ -160,11 +160,11 @@ impl<M: Streaming<Out: Piece>> Source for CallReader<M> {
     }
 }
 
-/// Sends `count` chunks and finishes; ends early where the call does.
+/// Sends `count` chunks and finishes the stream. Returns early if the call ends.
 async fn send_all<B: Piece>(outgoing: &mut Outgoing<B>, talk: &Talk, count: u32) {
     for number in 0..count {
         let Some(part) = B::make(talk, number) else { break };
-        // Why it ended, the answer says.
+        // The call's reply carries the reason for a failure.
         if outgoing.send(&part).await.is_err() {
             return;
         }
@@ -172,7 +172,7 @@ async fn send_all<B: Piece>(outgoing: &mut Outgoing<B>, talk: &Talk, count: u32)
     outgoing.finish();
 }
 
-/// Takes chunks until there are no more or it has `enough`.
+/// Reads and checks chunks until the stream ends or `enough` chunks have been read.
 async fn take_all<S: Source>(
     node: &Node,
     source: &mut S,
@@ -227,7 +227,8 @@ impl Here {
 }
 
 impl User {
-    /// A call with chunks: `shape` 1 from the caller, 2 from the handler, else both ways.
+    /// Spawns a streaming call to host `to`, with random parameters. `shape` 1 is an upload, 2 a
+    /// download, and any other value streams both ways.
     pub(super) fn streams(&self, node: &Node, to: u32, shape: u32, open: &Arc<()>) {
         let count = 1 + self.choose(10, Odds::up_to(CHUNKS_MAX - 1));
         let len = match self.choose(11, Odds { per_million: 400_000, most: LEN_LOG_MAX }) {
@@ -266,7 +267,7 @@ impl User {
         });
     }
 
-    /// One call with chunks, in the books.
+    /// Makes one streaming call to host `to`, checks its deadline, and records it in the ledger.
     async fn stream<M>(&self, node: &Node, to: u32, talk: Talk, patience: Option<Duration>)
     where
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
@@ -283,7 +284,8 @@ impl User {
         };
         let result = self.talk_to::<M>(node, &client, &talk).await;
         if let Some(deadline) = deadline {
-            // What came before the end is taken after it, at the taker's pace.
+            // A slow reader still reads buffered chunks after the call has ended, so allow for
+            // that.
             let was_paused = self.pauses_so_far() != pauses;
             ticket.is_in_time(node.now().mono, deadline + talk.own_pace(), was_paused);
         }
@@ -322,7 +324,7 @@ impl User {
     }
 }
 
-/// `work`, dropped where it takes longer than `after`.
+/// Runs `work`, and drops it if it has not finished within `after`.
 pub(super) async fn unless_after(node: &Node, after: Duration, work: impl Future<Output = ()>) {
     select(pin!(node.sleep(after)), pin!(work)).await;
 }
