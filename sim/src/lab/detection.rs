@@ -1,9 +1,9 @@
-//! How long each preset takes to know that a host has vanished, and which pauses it forgives: the
-//! table of `docs/benchmarks.md` (`chinwag-sim detection`).
+//! Measures how long each preset takes to detect a vanished host, and which pauses it tolerates.
+//! This produces the table in `docs/benchmarks.md` (`chinwag-sim detection`).
 //!
-//! Hosts vanish one after another, each at a moment drawn from the seed: their kernels say nothing,
-//! so nothing but silence reveals that. What counts is when half of the others have declared a host
-//! dead. Other [`Ends`] can be asked for.
+//! Hosts vanish one after another, at random times drawn from the seed. They send no resets, so
+//! only their silence reveals it. A death counts as detected when half of the other members have
+//! declared it. [`Ends`] selects other scenarios.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,11 +18,12 @@ use crate::protocol::{Setup, World};
 use crate::search::args::{PRESETS, preset};
 use crate::search::run::percentile;
 
-/// From the start until the first host vanishes: all have joined, and rumours of that are spent.
+/// The warm-up before the first host vanishes. By then all nodes have joined, and the gossip about
+/// the joins has ended.
 const SETTLES_FOR: Duration = Duration::from_secs(60);
 
-/// What the seed says, but for what becomes of the host of each process that ends: whether it is
-/// gone as well, so that nobody refuses connections there (`docs/protocol.md` §4.15).
+/// Seeded random choices, except that `vanish` decides whether a host goes down with its process. A
+/// vanished host does not refuse connections (`docs/protocol.md` §4.15).
 struct Hosts {
     seeded: Seeded,
     vanish: bool,
@@ -37,35 +38,36 @@ impl Choices for Hosts {
     }
 }
 
-/// Which members end, and when that counts as known.
+/// The scenario of a measurement: how members stop, and when a stop counts as detected.
 #[derive(Clone, Copy, Debug)]
 pub struct Ends {
-    /// The number of members that stop.
+    /// The total number of members that stop, which is the number of samples.
     pub members: usize,
-    /// How many of them end at one moment.
+    /// The number of members that stop at the same moment.
     pub at_once: usize,
-    /// Whether only their processes end, and their hosts refuse connections.
+    /// Whether only the processes end, so that their hosts stay up and refuse connections.
     pub are_killed: bool,
-    /// Whether all others have to know, and not half of them.
+    /// Whether all remaining members must declare a death, rather than half of the cluster.
     pub known_to_all: bool,
 }
 
-/// Forty hosts that vanish one after another, each known when half of the others know.
+/// Forty hosts vanish one after another. Each counts as detected when half of the cluster knows.
 impl Default for Ends {
     fn default() -> Self {
         Self { members: 40, at_once: 1, are_killed: false, known_to_all: false }
     }
 }
 
-/// The presets, by name.
+/// Returns the configuration presets, with their names.
 pub fn presets() -> [(&'static str, Config); 4] {
     PRESETS.map(|name| (name, preset(name).expect("each has a configuration")))
 }
 
-/// Nanoseconds from the end of each of these members of a cluster until that was known, rising.
+/// Stops members as `ends` describes, in clusters of `members` nodes. Returns the nanoseconds from
+/// each stop to its detection, in ascending order.
 pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Vec<u64> {
     let mut rng = Rng::new(seed);
-    // A quarter of a cluster at most, so that it stays the size that it is said to have.
+    // Stop at most a quarter of each cluster, so that it stays near its nominal size.
     let turns = ((members / 4).clamp(1, 20) / ends.at_once).max(1);
     let mut times = Vec::new();
     while times.len() < ends.members {
@@ -76,7 +78,8 @@ pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Ve
     times
 }
 
-/// The same in one cluster, in so many turns.
+/// Runs one cluster in which `turns` groups of members stop, one group after another. Returns the
+/// nanoseconds until each stop was detected.
 fn end_in_turn(
     config: &Config,
     members: usize,
@@ -107,7 +110,7 @@ fn end_in_turn(
         known.sort_unstable();
         let left = members - (place / ends.at_once + 1) * ends.at_once;
         let wanted = if ends.known_to_all { left } else { members / 2 };
-        // One that too few know of counts as never known.
+        // A death that too few members have declared counts as never detected.
         known.get(wanted - 1).copied().unwrap_or(u64::MAX)
     };
     ended.iter().enumerate().map(known).collect()
@@ -135,13 +138,14 @@ pub fn stand_still(
     world.take_deaths().iter().map(|declared| declared.subject).collect::<BTreeSet<_>>().len()
 }
 
-/// Bytes that a node sends a second, on both planes, when nothing has happened for ten minutes.
+/// Returns the bytes that one node sends per second, by datagram and stream, in a cluster that has
+/// been idle for ten minutes.
 pub fn at_rest(config: &Config, members: usize) -> u64 {
     let mut world = world(config, members, Plan::default(), 1, true);
     bytes_a_second(&mut world, Duration::from_secs(600), Duration::from_secs(300)) / members as u64
 }
 
-/// Runs the world, and returns what all nodes send a second during `span`, which begins at `from`.
+/// Runs `world`, and returns the bytes per second that all nodes send from `from` to `from + span`.
 fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
     let [before, after] = [from, from + span].map(|until| {
         world.run_until(nanos(until)).expect("nothing is checked");
@@ -155,8 +159,8 @@ fn world(config: &Config, members: usize, plan: Plan, seed: u64, vanish: bool) -
     World::new(setup, plan, seed, Box::new(Hosts { seeded: Seeded::new(seed), vanish }))
 }
 
-/// Median and 99th percentile, as the table has them: in seconds, or in milliseconds if the longest
-/// is less than one second.
+/// Formats the median and the 99th percentile of `times` (nanoseconds) as a table cell. The unit is
+/// seconds, or milliseconds if the 99th percentile is below one second.
 pub fn cell(times: &[u64]) -> String {
     match (percentile(times, 50), percentile(times, 99)) {
         (Some(p50), Some(p99)) if p99 < 1.0 => {
@@ -167,7 +171,8 @@ pub fn cell(times: &[u64]) -> String {
     }
 }
 
-/// The row of a preset: members that end in clusters of these sizes.
+/// Measures the preset `config` at each cluster size in `sizes`, and returns its Markdown table
+/// row.
 pub fn row(name: &str, config: &Config, sizes: &[usize], ends: Ends) -> String {
     let forgiven = config.pause_forgiven.as_secs_f64();
     let cells: Vec<String> =

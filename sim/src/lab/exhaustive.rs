@@ -1,19 +1,19 @@
-//! Every order of deliveries and timeouts of a cluster of two or three, to a bounded depth.
+//! A model checker for membership: it explores every order of deliveries and timeouts in a cluster
+//! of two or three nodes, to a bounded depth.
 //!
-//! A step is one delivery of what is under way, one timer, one crash or one restart; which of those
-//! that can happen next is asked of [`Choices`] like everything else, where 0 is what is usual.
-//! There is no common time: a node's clock stands still until one of its own timers fires, so a
-//! node may be any amount faster than another, and a payload any amount late. A breadth-first
-//! search plays every prefix of choices up to the depth, and expands each state that it comes to
-//! once.
+//! A step is one delivery, one timer, one crash or one restart. [`Choices`] picks the next step,
+//! and choice 0 is the normal course of events. There is no shared time: a node's clock only
+//! advances when one of its own timers fires. So a node may be any amount faster than another, and
+//! a payload any amount late. A breadth-first search replays every prefix of choices up to the
+//! depth, and expands each state once.
 //!
-//! Two states are the same if a hash of 128 bits over everything says so: all that the machines
-//! hold, private fields included, their clocks, what is under way, and what the oracles remember.
-//! So nothing that can differ later is merged, but for a collision; what would not differ may be
-//! counted twice.
+//! Two states are equal if their 128-bit hashes are. The hash covers the state machines with their
+//! private fields, their clocks, the payloads in flight, and the oracles' state. So states that can
+//! behave differently are never merged, unless hashes collide. Equivalent states may be counted
+//! twice.
 //!
-//! From the joined cluster on, at most `crashes`, `restarts` and `suspicions` happen; a branch that
-//! begins another suspicion is cut and counted.
+//! After the cluster has joined, `crashes`, `restarts` and `suspicions` limit how many of each can
+//! happen. A branch that exceeds `suspicions` is pruned and counted.
 
 mod cluster;
 #[cfg(feature = "cli")]
@@ -32,44 +32,44 @@ use crate::checker::tally::EVENT_NAMES;
 use crate::checker::{Check, Violation};
 use cluster::Cluster;
 
-/// Steps in which a calm cluster of three has long joined.
+/// The most steps allowed for the initial join. A fault-free cluster of three needs far fewer.
 const JOIN_STEPS_MAX: usize = 10_000;
-/// A cluster heals within this time of its own clocks, once everything is usual: a reconnection or
-/// two, and an exchange of tables.
+/// The nanoseconds, by its own clocks, in which a cluster must converge once faults end. That is
+/// enough for a reconnection or two, and an exchange of member tables.
 const HEALS_WITHIN: u64 = 300_000_000_000;
 
 /// The parameters of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
-    /// Two or three nodes.
+    /// The number of nodes: two or three.
     pub nodes: usize,
-    /// Steps from the joined cluster on.
+    /// The number of steps to explore after the cluster has joined.
     pub depth: usize,
-    /// Processes that crash at most.
+    /// The most crashes in one path.
     pub crashes: u32,
-    /// Whether their hosts go on, close their connections and refuse new ones.
+    /// Whether the host of a crashed process stays up, closes its connections and refuses new ones.
     pub kills: bool,
-    /// Of those, how many start again at most.
+    /// The most restarts of crashed processes in one path.
     pub restarts: u32,
-    /// Lives that are suspected at most, by whomever.
+    /// The most distinct `(node, epoch, incarnation)` that may be suspected in one path.
     pub suspicions: usize,
-    /// The search gives up at so many states.
+    /// The number of states at which the search gives up.
     pub states_max: usize,
-    /// Whether every state at the full depth is shown to heal.
+    /// Whether to check that every state at the full depth converges once faults end.
     pub heals: bool,
     /// The configuration of each node.
     pub config: Config,
-    /// A defect put in on purpose.
+    /// A defect to inject, to show that the oracles detect it.
     pub mutant: Option<Mutant>,
 }
 
 /// Three nodes, one suspicion, one crash and one restart. A suspicion lasts one round of probes, so
-/// that its end is within the depth; a rumour is gossiped once, and a table exchange that nothing
-/// calls for is far away, so that the depth is not spent on them.
+/// that it can expire within the depth. To save depth, each rumour is gossiped once, and the
+/// periodic table exchange is far in the future.
 impl Default for Search {
     fn default() -> Self {
         let config = Config {
-            // The shortest that there is.
+            // The smallest valid value.
             pause_forgiven: 2 * Config::lan().probe_timeout_max,
             suspicion_max_mult: 1,
             retransmit_mult: 1,
@@ -91,33 +91,33 @@ impl Default for Search {
     }
 }
 
-/// A way to a violation.
+/// A violation, and the path that leads to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
     /// The invariant that was broken.
     pub violation: Violation,
-    /// The choices that lead there.
+    /// The choice made at each step of the path.
     pub order: Vec<u32>,
 }
 
 /// The results of a search.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterFindings {
-    /// Distinct states by the least number of steps to them.
+    /// The number of distinct states, indexed by the fewest steps needed to reach them.
     pub states: Vec<usize>,
     /// The number of steps taken from those states.
     pub steps: u64,
     /// The number of steps that led to a known state.
     pub merged: u64,
-    /// Steps that would have begun one suspicion too many.
+    /// The number of steps pruned because they exceeded `Search::suspicions`.
     pub cut: u64,
-    /// States that were shown to heal.
+    /// The number of states that were shown to converge.
     pub healed: u64,
-    /// Events emitted on the way, by name.
+    /// The number of membership events emitted during the search, by event name.
     pub emitted: Vec<(&'static str, u64)>,
-    /// Whether all was searched that was asked for.
+    /// Whether the search finished, without a violation and within `Search::states_max`.
     pub is_complete: bool,
-    /// The first violation, by the shortest way.
+    /// The first violation found, with a shortest path to it.
     pub failure: Option<Counterexample>,
 }
 
@@ -125,7 +125,7 @@ pub struct ClusterFindings {
 #[deprecated(note = "use `ClusterFindings`")]
 pub type Found = ClusterFindings;
 
-/// What holds in every state that is reached.
+/// The names of the invariants that are checked in every state.
 pub const INVARIANTS: [&str; 13] = [
     "incarnation_lattice",
     "no_forged_incarnation",
@@ -142,7 +142,7 @@ pub const INVARIANTS: [&str; 13] = [
     "awareness",
 ];
 
-/// Searches every order.
+/// Explores every order of steps breadth first, until the depth, the state limit or a violation.
 pub fn search(search: &Search) -> ClusterFindings {
     let mut found = ClusterFindings { is_complete: true, ..ClusterFindings::default() };
     let mut emitted = [0; EVENT_NAMES.len()];
@@ -236,7 +236,7 @@ impl ClusterFindings {
     }
 }
 
-/// The choices of one order.
+/// A fixed sequence of choices, one per step. Steps past its end get choice 0.
 struct Order<'a>(&'a [u32]);
 
 impl Choices for Order<'_> {
@@ -245,8 +245,8 @@ impl Choices for Order<'_> {
     }
 }
 
-/// The cluster after all of `order`, how many choices its last step had, and what the oracles say
-/// of that step.
+/// Replays `order` on a freshly joined cluster. Returns the cluster, the number of options at the
+/// last step, and the oracles' verdict on that step.
 fn play(search: &Search, order: &[u32]) -> Result<(Cluster, u32, Check), Violation> {
     let mut cluster = joined(search, false)?;
     let Some((last, before)) = order.split_last() else { return Ok((cluster, 0, Ok(()))) };
@@ -269,11 +269,11 @@ fn step(cluster: &mut Cluster, nth: usize, choices: &mut dyn Choices) -> Check {
     cluster.act(acts[choice as usize])
 }
 
-/// A cluster in which all see all and nothing is under way.
+/// Returns a new cluster in which all nodes see each other and no payload is in flight.
 fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
-        // §4.15.2: a member is examined only if a datagram has come from it.
+        // §4.15.2: an observer examines a lost connection only if the peer has sent a datagram.
         let has_probed = Duration::from_nanos(cluster.latest()) > 4 * search.config.probe_interval;
         if cluster.is_converged() && (has_probed || !search.kills) {
             cluster.kills = search.kills;
@@ -285,9 +285,10 @@ fn joined(search: &Search, is_tracing: bool) -> Result<Cluster, Violation> {
     Err(Violation { oracle: "convergence", detail: "a calm cluster does not join".into() })
 }
 
-/// One order of `search.depth` steps out of `choices`, from the joined cluster on, and then the
-/// calm; with what happened in words. Any depth: this is for replaying what a search has found, and
-/// for longer walks by chance.
+/// Runs one path of `search.depth` steps, picked by `choices`, on a joined cluster. Then checks
+/// that the cluster converges, if `search.heals` is set. Returns the log lines and the verdict.
+///
+/// Any depth is practical: use it to replay a counterexample, or for long random walks.
 ///
 /// # Errors
 /// The first [`Violation`].
@@ -303,7 +304,7 @@ pub fn walk(search: &Search, choices: &mut dyn Choices) -> (Vec<String>, Check) 
     (cluster.lines, walked)
 }
 
-/// [`walk`] by the choices of a counterexample.
+/// Runs [`walk`] with `order`, the choices of a counterexample.
 ///
 /// # Errors
 /// The first [`Violation`].

@@ -1,13 +1,13 @@
-//! The published experiment of Lifeguard (arXiv 1707.00788 §V), at protocol level: what slow
-//! members do to failure detectors.
+//! Reproduces the experiment of the Lifeguard paper (arXiv 1707.00788 §V) at protocol level: the
+//! effect of slow members on failure detectors.
 //!
-//! 128 members, of which some are slow. In the *interval* runs they are slow and well by turns for
-//! two minutes, and every healthy member that anybody declares dead is a false positive. In the
-//! *threshold* runs they are slow once, for longer than any suspicion lasts, and what counts is how
-//! soon the first and the last healthy member declares them dead.
+//! The cluster has 128 members, some of them slow. In *interval* runs they alternate between slow
+//! and normal for two minutes, and every declared death of a healthy member is a false positive. In
+//! *threshold* runs they are slow once, for longer than any suspicion lasts. The result is the time
+//! until the first and the last healthy member declares them dead.
 //!
-//! The paper names the sets of durations; which were combined and how often is not stated where we
-//! could read it, so the grid here is our own, and only orders and ratios compare.
+//! The paper lists its durations, but we found no statement of which it combined, or how often. So
+//! the grid here is our own, and only rankings and ratios are comparable.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -24,43 +24,43 @@ use crate::fault::{Fault, Plan};
 use crate::protocol::{DeclaredDeath, Setup, World};
 pub use crate::search::run::percentile as at;
 
-/// Members, as in the paper.
+/// The number of members, as in the paper.
 pub const MEMBERS: usize = 128;
-/// Seconds from the start until the first member is slow: all have joined, and rumours of that are
-/// spent.
+/// Seconds of warm-up before any member is slow. By then all nodes have joined, and the gossip
+/// about the joins has ended.
 const SETTLES_FOR: u64 = 30;
-/// Seconds that the members are slow and well by turns.
+/// The length of an interval run, in which members alternate between slow and normal, in seconds.
 const LASTS: u64 = 120;
-/// Seconds of a threshold run after the members are slow, and so long they are: longer than the
-/// longest suspicion.
+/// The length of a threshold run in seconds, during all of which the members are slow. It exceeds
+/// the longest suspicion.
 const THRESHOLD: u64 = 80;
 
 /// The way in which members are slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slowness {
-    /// Timers run, what is sent and received waits: the paper's.
+    /// Timers run, but sending and receiving are blocked. This is the paper's model.
     IoBlock,
-    /// Nothing runs, as in a long collection or a suspended host.
+    /// The whole process stops, as in a long garbage collection or on a suspended host.
     FullPause,
 }
 
-/// Which runs are made, of every configuration.
+/// The parameters to combine. Every combination is run with every configuration.
 #[derive(Clone, Debug)]
 pub struct Grid {
     /// The numbers of slow members to try.
     pub slow: Vec<usize>,
-    /// Milliseconds that they are slow.
+    /// The lengths of a slow period to try, in milliseconds.
     pub spans: Vec<u64>,
-    /// Milliseconds that they are well in between.
+    /// The lengths of the gap between slow periods to try, in milliseconds.
     pub gaps: Vec<u64>,
-    /// Each combination with so many seeds.
+    /// The number of seeds with which each combination runs.
     pub seeds: u64,
     /// The way in which members are slow.
     pub slowness: Slowness,
 }
 
 impl Grid {
-    /// The grid of the table in `benches/RESULTS.md`: 108 interval runs and 12 threshold runs.
+    /// Returns the grid of the table in `benches/RESULTS.md`: 108 interval and 12 threshold runs.
     pub fn full(slowness: Slowness) -> Self {
         Self {
             slow: vec![1, 8, 16, 32],
@@ -71,7 +71,7 @@ impl Grid {
         }
     }
 
-    /// One interval run and one threshold run: seconds.
+    /// Returns a grid of one interval run and one threshold run, which takes only seconds.
     pub fn quick(slowness: Slowness) -> Self {
         Self { slow: vec![8], spans: vec![32_768], gaps: vec![4_096], seeds: 1, slowness }
     }
@@ -92,17 +92,18 @@ impl Grid {
     }
 }
 
-/// One run.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
 struct Case {
     slow: usize,
     seed: u64,
-    /// Milliseconds slow and well by turns; `None` for slow once.
+    /// For an interval run, the milliseconds of each slow period and of the gap after it. `None`
+    /// for a threshold run.
     turns: Option<(u64, u64)>,
     slowness: Slowness,
 }
 
-/// The configurations compared, with their names.
+/// Returns the configurations to compare, with their names.
 pub fn configurations() -> Vec<(&'static str, Config)> {
     let swim = paper().without_lifeguard();
     let probe = |config: Config| Config { awareness_max: 8, nacks: true, ..config };
@@ -118,11 +119,11 @@ pub fn configurations() -> Vec<(&'static str, Config)> {
     ]
 }
 
-/// The settings of the paper, which are memberlist's of its time.
+/// Returns the paper's settings, which were memberlist's defaults at the time.
 fn paper() -> Config {
     let lan = Config { probes_as_published: true, ..Config::lan() };
-    // A suspicion lasts five intervals for each decimal digit of the members, at least: alpha
-    // log10 n. What else is between a pause and a death comes on top.
+    // The shortest suspicion is alpha × log10(n) probe intervals, with alpha = 5. The other delays
+    // between a pause and a death are added to that.
     let shortest = lan.probe_interval.mul_f64(5.0 * 128_f64.log10());
     Config {
         pause_forgiven: shortest + lan.pause_forgiven.saturating_sub(lan.suspicion_min()),
@@ -134,27 +135,27 @@ fn paper() -> Config {
     }
 }
 
-/// What all runs of one configuration have come to.
+/// The combined results of all runs of one configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     /// The number of interval runs.
     pub runs: u64,
-    /// Deaths of healthy members, each member that declares one counted.
+    /// The declared deaths of healthy members, counted once for each member that declares one.
     pub false_positives: u64,
-    /// Those of them that a healthy member declared.
+    /// The false positives that a healthy member declared.
     pub at_healthy: u64,
-    /// Healthy members declared dead, each word of theirs counted once.
+    /// The distinct `(member, epoch, incarnation)` of healthy members that were declared dead.
     pub distinct: u64,
     /// The number of payloads sent in the interval runs.
     pub messages: u64,
     /// The total length of the payloads sent in the interval runs, in bytes.
     pub bytes: u64,
-    /// Nanoseconds until the first healthy member has declared a slow one dead, rising; threshold
-    /// runs.
+    /// For each slow member of a threshold run, the nanoseconds until the first healthy member
+    /// declared it dead. In ascending order.
     pub first: Vec<u64>,
-    /// Nanoseconds until the last healthy member has declared a slow one dead.
+    /// Like `first`, but until the last healthy member declared it dead.
     pub last: Vec<u64>,
-    /// Slow members of threshold runs that were not declared dead by all.
+    /// The number of slow members in threshold runs that some healthy member never declared dead.
     pub missed: u64,
 }
 
@@ -171,7 +172,7 @@ impl Row {
         self.last.extend(other.last);
     }
 
-    /// The row as one JSON object; shares are of `swim`.
+    /// Returns the row as a JSON object. Percentages are relative to the baseline row `swim`.
     pub fn report(&self, name: &str, swim: &Self) -> Value {
         let share = |count: u64, of: u64| (of > 0).then(|| round(100.0 * real(count) / real(of)));
         let times = |times: &[u64]| {
@@ -203,8 +204,8 @@ pub fn experiment(grid: &Grid, jobs: usize) -> Vec<(&'static str, Row)> {
     compare(&configurations(), grid, jobs)
 }
 
-/// Makes all runs of `grid` with each of `configurations`, on `jobs` threads with one world each.
-/// The result does not depend on `jobs`.
+/// Runs all of `grid` with each of `configurations`, on `jobs` threads, and returns one row per
+/// configuration. The result does not depend on `jobs`.
 pub fn compare(
     configurations: &[(&'static str, Config)],
     grid: &Grid,
@@ -260,7 +261,7 @@ impl Case {
         }
     }
 
-    /// The slow members: the same for every configuration.
+    /// Picks the slow members from the seed, so that every configuration gets the same ones.
     fn draw(self) -> BTreeSet<u32> {
         let mut rng = Rng::new(self.seed);
         let mut slow = BTreeSet::new();
@@ -293,8 +294,8 @@ impl Case {
     }
 }
 
-/// Whether false positives fall in the published order, from SWIM over Buddy, LHA-Probe and
-/// LHA-Suspicion to Lifeguard, and Lifeguard has at most 3 % of those of SWIM.
+/// Returns whether the results match the paper: false positives fall in the order SWIM, Buddy,
+/// LHA-Probe, LHA-Suspicion, Lifeguard, and Lifeguard has at most 3 % of those of SWIM.
 pub fn is_published_order(rows: &[(&'static str, Row)]) -> bool {
     let of = |wanted: &str| {
         rows.iter()
@@ -305,7 +306,7 @@ pub fn is_published_order(rows: &[(&'static str, Row)]) -> bool {
     falling.is_sorted_by(|a, b| a > b) && of("Lifeguard") * 100 <= of("SWIM") * 3
 }
 
-/// The rows as a table for people, in Markdown.
+/// Formats the rows as a Markdown table. Percentages are relative to the first row.
 pub fn table(rows: &[(&'static str, Row)]) -> String {
     let mut text = String::from(
         "| config | FP | % | FP at healthy | % | first detection s, median/p99 | full \
@@ -334,7 +335,8 @@ pub fn table(rows: &[(&'static str, Row)]) -> String {
     text
 }
 
-/// How soon slow members were declared dead by the healthy.
+/// Returns the row of a threshold run: how long after `since` the first and the last healthy member
+/// declared each slow member dead.
 fn detection(declared_deaths: &[DeclaredDeath], slow: &BTreeSet<u32>, since: u64) -> Row {
     let mut row = Row::default();
     for &subject in slow {

@@ -1,7 +1,8 @@
-//! What becomes of a few members whose links are bad (`docs/protocol.md` §4.16): how soon they are
-//! out, whether they come back while the links are bad, and how long after that. And whether
-//! members stay that are no worse than the others, whatever befalls them (`chinwag-sim
-//! quarantine`).
+//! Measures quarantine (`docs/protocol.md` §4.16, `chinwag-sim quarantine`).
+//!
+//! For a few members with bad links, it measures how soon they are out, whether they return while
+//! the links are bad, and how soon they return afterwards. It also checks that cluster-wide trouble
+//! puts no member into quarantine.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,23 +14,23 @@ use crate::base::clock::nanos;
 use crate::fault::{Fault, Nodes, Plan, Quality};
 use crate::protocol::{Setup, World};
 
-/// From the start until the links go bad.
+/// The warm-up time before the links go bad.
 const SETTLES_FOR: Duration = Duration::from_secs(30);
-/// How often the views are looked at.
+/// The interval at which the views are sampled.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Half the period of links that go bad and good by turns.
+/// The time for which a flapping link stays bad, and then good.
 const FLIPS_EVERY: Duration = Duration::from_secs(20);
 
-/// What is wrong with the links between some members and all others.
+/// A fault of the links between some members and all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
-    /// So much gets lost each way.
+    /// Packets are lost in both directions, with this chance in millionths.
     Loses(u32),
-    /// By turns nothing comes in for 20 s.
+    /// Inbound packets are dropped for 20 s in every 40.
     Deaf,
-    /// By turns nothing goes out for 20 s.
+    /// Outbound packets are dropped for 20 s in every 40.
     Mute,
-    /// By turns nothing crosses for 20 s.
+    /// Packets in both directions are dropped for 20 s in every 40.
     Cut,
 }
 
@@ -41,16 +42,16 @@ pub const LINKS: [(&str, Link); 4] = [
     ("is cut off, for 20 s in every 40", Link::Cut),
 ];
 
-/// What befalls members that are no worse than the others.
+/// A cluster-wide fault that should put no member into quarantine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// So much gets lost between all of them.
+    /// Packets are lost between all members, with this chance in millionths.
     Loses(u32),
-    /// One after another stands still for as long as a pause is forgiven.
+    /// One member after another is paused for `pause_forgiven`.
     Pauses,
-    /// The halves are cut off from each other, for 30 s.
+    /// The cluster is partitioned into two halves for 30 s.
     Halves,
-    /// The second half crashes, is back after 5 s, and crashes again after 20 s.
+    /// Half of the members crash twice, 20 s apart, and restart after 5 s each time.
     Restarts,
     /// Half of the hosts refuse all new connections.
     Refuses,
@@ -70,16 +71,18 @@ pub const TROUBLES: [(&str, Trouble); 10] = [
     ("half of all refuse connections", Trouble::Refuses),
 ];
 
-/// What has become of the members, in nanoseconds.
+/// The results of a run with bad links. Times are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// From the beginning until no well member saw the bad one; of those that were out at all.
+    /// For each bad member that dropped out, the time from the start of the fault until no healthy
+    /// member had it in its view.
     pub out: Vec<u64>,
-    /// Times that one of them was seen again while its link was bad.
+    /// The number of times that a bad member returned to a view while its link was still bad.
     pub returns: usize,
-    /// From the end until all well members saw the bad one; of those that came back.
+    /// For each bad member that came back, the time from the end of the fault until all healthy
+    /// members had it in their views.
     pub back: Vec<u64>,
-    /// Well members that another well one has declared dead.
+    /// The number of healthy members that another healthy member declared dead.
     pub well_dead: usize,
 }
 
@@ -104,8 +107,8 @@ fn plan(link: Link, bad: Nodes, members: u32, span: Duration) -> Plan {
     }
 }
 
-/// Runs `members`, of which the last `bad` have a bad link for `span`, and good ones for as long
-/// after it.
+/// Runs a cluster of `members` nodes, of which the last `bad` have the fault `link` for `span`.
+/// Then runs it for another `span` without the fault, and returns the results.
 pub fn measure(
     config: &Config,
     (members, bad): (u32, u32),
@@ -187,8 +190,8 @@ fn trouble_plan(config: &Config, trouble: Trouble, members: u32, span: Duration)
     }
 }
 
-/// How many of `members` were in quarantine while they had this trouble for `span`, or as long
-/// after it.
+/// Runs a cluster of `members` nodes with `trouble` for `span`, and then for another `span`.
+/// Returns how many members were in quarantine at any time.
 pub fn wronged(
     config: &Config,
     members: u32,
@@ -200,7 +203,7 @@ pub fn wronged(
     let mut world = world(config, members, plan, seed);
     let (mut out, mut now) = (BTreeSet::new(), 0);
     while now < nanos(SETTLES_FOR + span * 2) {
-        // No quarantine is shorter in any preset.
+        // Sampling every 10 s is enough: no preset has a shorter quarantine.
         now += nanos(Duration::from_secs(10));
         world.run_until(now).expect("nothing is checked");
         out.extend(world.quarantined());

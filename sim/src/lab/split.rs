@@ -1,5 +1,5 @@
-//! How long the sides of a split take to see only themselves, and what that costs: the table of
-//! `docs/benchmarks.md` (`chinwag-sim split`).
+//! Measures how long the two sides of a partition take to remove each other from their views, and
+//! the traffic that costs. This produces the table in `docs/benchmarks.md` (`chinwag-sim split`).
 
 use std::time::Duration;
 
@@ -10,26 +10,28 @@ use crate::base::clock::nanos;
 use crate::fault::{Fault, Plan};
 use crate::protocol::{Setup, World};
 
-/// From the start until the split: all have joined, and the rumours of that are spent.
+/// The warm-up before the partition. By then all nodes have joined, and the gossip about the joins
+/// has ended.
 const SETTLES_FOR: Duration = Duration::from_secs(60);
-/// How often the views are looked at.
+/// The interval at which the views are sampled.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Looks in one second.
+/// The number of samples per second: the inverse of `LOOK_EVERY`.
 const LOOKS_PER_SECOND: usize = 10;
 
-/// What a split has led to.
+/// The results of one partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Split {
-    /// The time until every view held its own side alone; `None` if that took over ten times
+    /// The time until every view contained only its own side. `None` if that took over ten times
     /// `pause_forgiven`.
     pub right_after: Option<Duration>,
-    /// The most datagrams that one node has sent until then.
+    /// The most datagrams that one node sent between the partition and that time.
     pub datagrams_max: u64,
     /// The most datagrams that one node has sent in one second.
     pub rate_max: u64,
 }
 
-/// Cuts `few` of `members` nodes off from the others, and runs until all views are right.
+/// Partitions `few` of `members` nodes from the others, and measures the time and the traffic until
+/// every view contains only its own side.
 pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split {
     let (to, from): (Vec<u32>, Vec<u32>) =
         (0..).take(members).partition(|&node| node as usize + few < members);

@@ -1,5 +1,5 @@
-//! A small cluster without a common time: its state is what its machines hold and what is under
-//! way, and each step is one delivery, one timer, one crash or one restart.
+//! The cluster that the model checker explores. It has no shared time. Its state is the membership
+//! state machines and the payloads in flight. A step is one delivery, timer, crash or restart.
 
 mod kernel;
 
@@ -28,30 +28,30 @@ use crate::network::node_at;
 use crate::protocol::host::{Payload, first_addr};
 use crate::protocol::kernel::Notice;
 
-/// A process that starts again does so this much later by its own clock: its epoch is another.
+/// Nanoseconds that a node's clock advances at a restart, so that the node gets a new epoch.
 const RESTART_TAKES: u64 = 1_000_000_000;
 
-/// What can happen next.
+/// One step that the cluster can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
-    /// The payload at this place of those under way arrives.
+    /// Delivers the payload at this index of `Cluster::flight`.
     Deliver(usize),
-    /// The notice of a kernel at this place arrives.
+    /// Delivers the kernel notice at this index of `Cluster::notices`.
     Notify(usize),
-    /// The next timer of a node fires.
+    /// Fires the next timer of this node.
     Fire(u32),
     Crash(u32),
     Restart(u32),
 }
 
-/// One process, and the clock that it goes by. The clock stands still until one of its own timers
-/// fires.
+/// One node's state machine and its own clock. The clock only advances when one of the node's
+/// timers fires, or at a restart.
 struct Process {
     machine: Option<Membership>,
     at: u64,
     starts: u32,
     own_version: u64,
-    /// Of all that the machine holds, once it is asked for.
+    /// The cached hash of the state machine, or `None` if it must be recomputed.
     digest: Option<[u64; 2]>,
 }
 
@@ -61,31 +61,33 @@ impl Process {
     }
 }
 
-/// See the [module](self).
+/// A cluster of membership state machines that advances one chosen step at a time. See the
+/// [module](self).
 pub(super) struct Cluster {
     config: Config,
     processes: Vec<Process>,
-    /// In the order of sending.
+    /// The payloads in flight, in the order sent, each with the receiver's start count at that
+    /// time.
     flight: Vec<(Payload, u32)>,
-    /// What kernels have to say, and to which node.
+    /// Undelivered kernel notices (lost connections, dial results), each with its receiving node.
     notices: Vec<(u32, Notice)>,
     /// Whether the host of a process that crashes closes its connections.
     pub(super) kills: bool,
     crashes_left: u32,
     restarts_left: u32,
-    /// Every life that anybody has suspected, by node, epoch and incarnation.
+    /// Each `(node, epoch, incarnation)` that any node has suspected.
     suspected: BTreeSet<(u32, u64, u32)>,
     oracles: Oracles,
     suspicions: Suspicions,
     machines: Machines,
-    /// Events emitted, by [`EVENT_NAMES`].
+    /// The number of events emitted, indexed like [`EVENT_NAMES`].
     pub(super) emitted: [u64; EVENT_NAMES.len()],
     pub(super) lines: Vec<String>,
     is_tracing: bool,
 }
 
 impl Cluster {
-    /// Processes that have been started, with nothing delivered.
+    /// Starts `nodes` processes. Their first payloads are in flight, and none is delivered yet.
     pub(super) fn new(
         nodes: usize,
         config: &Config,
@@ -115,8 +117,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// From now on so many crashes and restarts may happen, and only what happens from now on is
-    /// counted and recorded.
+    /// Ends the set-up: allows `crashes` crashes and `restarts` restarts, resets the counts of
+    /// suspicions and events, and turns the log on if `is_tracing`.
     pub(super) fn release(&mut self, crashes: u32, restarts: u32, is_tracing: bool) {
         (self.crashes_left, self.restarts_left, self.is_tracing) = (crashes, restarts, is_tracing);
         self.suspected.clear();
@@ -127,17 +129,17 @@ impl Cluster {
         u32::try_from(self.processes.len()).expect("a few nodes")
     }
 
-    /// Lives that have been suspected.
+    /// Returns the number of distinct `(node, epoch, incarnation)` that have been suspected.
     pub(super) fn suspected(&self) -> usize {
         self.suspected.len()
     }
 
-    /// Everything that can happen next, what is usual first: what was sent first arrives, else what
-    /// is due first fires.
+    /// Returns all steps that are possible now. The first is the normal one: the oldest delivery,
+    /// or else the earliest timer.
     pub(super) fn acts(&self) -> Vec<Act> {
         let mut acts = Vec::new();
         for (at, (payload, _)) in self.flight.iter().enumerate() {
-            // A stream keeps its order; datagrams have none.
+            // A stream delivers in order. Datagrams may arrive in any order.
             let is_first = payload.transmit.plane == Plane::Datagram
                 || self.flight[..at].iter().all(|(other, _)| !is_same_stream(other, payload));
             if is_first {
@@ -163,7 +165,7 @@ impl Cluster {
         self.processes[node as usize].machine.as_ref()?.poll_timeout()
     }
 
-    /// Does one thing.
+    /// Executes the step `act`, and runs the oracles on its effects.
     pub(super) fn act(&mut self, act: Act) -> Check {
         match act {
             Act::Deliver(at) => {
@@ -251,7 +253,7 @@ impl Cluster {
         self.settle(node)
     }
 
-    /// The sender of a stream payload learns that it went nowhere, if it still runs.
+    /// Notifies the sender of a stream payload that delivery failed, if that process still runs.
     fn fail(&mut self, payload: &Payload) -> Check {
         let process = &mut self.processes[payload.from as usize];
         let now = process.now();
@@ -264,7 +266,8 @@ impl Cluster {
         self.settle(payload.from)
     }
 
-    /// Does what a driver does after every input, and shows the oracles what the machine says.
+    /// Drains the output of the state machine of `node`, as a driver does after every input, and
+    /// passes it to the oracles.
     fn settle(&mut self, node: u32) -> Check {
         let (mut polls, mut touched) = (0, Vec::new());
         self.show_own(node)?;
@@ -314,7 +317,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A life may be reported before the step that began it is over.
+    /// Passes the node's own member record to the oracles if its view has changed. They need it
+    /// early, because a new incarnation may be reported before the step that began it is over.
     fn show_own(&mut self, node: u32) -> Check {
         let process = &mut self.processes[node as usize];
         let Some(machine) =
@@ -348,7 +352,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Shows the oracles the whole view.
+    /// Passes the whole view of `node` to the oracles, and its records of the `touched` members.
     fn look(&mut self, node: u32, touched: &[u32]) -> Check {
         self.show_own(node)?;
         let Some(machine) = &self.processes[node as usize].machine else { return Ok(()) };
@@ -359,8 +363,8 @@ impl Cluster {
         self.oracles.views.snapshot(node, machine.snapshot().members(), machine.live_count())
     }
 
-    /// Whether nothing is under way and every process that runs sees the others that run, alive and
-    /// in their present life, and nobody else.
+    /// Returns whether no payload is in flight, and every running node sees exactly the other
+    /// running nodes, alive and in their current epoch and incarnation.
     pub(super) fn is_converged(&self) -> bool {
         let up: Vec<(u32, &Membership)> = (0..)
             .zip(&self.processes)
@@ -369,13 +373,13 @@ impl Cluster {
         self.flight.is_empty() && self.oracles.unconverged(0, &up).is_none()
     }
 
-    /// The latest that any clock reads.
+    /// Returns the highest reading of any node's clock, in nanoseconds.
     pub(super) fn latest(&self) -> u64 {
         self.processes.iter().map(|process| process.at).max().unwrap_or(0)
     }
 
-    /// From here on everything is usual: what was sent arrives, and of all timers the one that is
-    /// due first fires.
+    /// Runs the cluster without faults until it converges: payloads arrive in order, and the
+    /// earliest timer fires first. Fails if that takes more than `within` nanoseconds.
     pub(super) fn heals(&mut self, within: u64) -> Check {
         (self.crashes_left, self.restarts_left) = (0, 0);
         let until = self.latest() + within;
@@ -389,9 +393,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// A hash of all that can matter later: what the machines hold, to the last private field, as
-    /// their `Debug` shows it; their clocks; what is under way, in no order but that of
-    /// streams; what may still go wrong; and what the oracles remember.
+    /// Returns a hash of all state that can affect later steps: the state machines' `Debug` output,
+    /// their clocks, the payloads in flight (ordered only within a stream), the remaining crashes
+    /// and restarts, and the oracles' state.
     pub(super) fn digest(&mut self) -> u128 {
         let mut all = Digest::default();
         for process in &mut self.processes {

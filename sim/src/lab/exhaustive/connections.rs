@@ -1,18 +1,19 @@
-//! Every order of what two connections and their applications may do (`docs/protocol.md` §5.12.10):
-//! the machines of core, the bytes between them, and calls from both ends.
+//! A model checker for RPC flow control (`docs/protocol.md` §5.12.10). It explores every order of
+//! steps of two connected `Connection` state machines, whose applications call each other.
 //!
-//! A step is one of [`Act`]: one write or one read of a stream, one event heard by an application,
-//! one answer, one answer taken, one call given up, or time that passes until the next timer. Time
-//! passes when nothing else can happen; so often as `hurries` says it also passes earlier, so that
-//! a timer overtakes what is under way. The search goes depth first.
+//! A step is one [`Act`]: a write, a read, an event taken by an application, an answer, an answer
+//! taken, a cancelled call, or time passing until the next timer. Time passes when nothing else can
+//! happen. Up to `hurries` times it also passes earlier, so that a timer overtakes bytes in flight.
+//! The search is depth first.
 //!
-//! Two states are the same if a hash of 128 bits over all that can matter later says so: what the
-//! machines hold, private fields included, what their readers hold, the bytes on their way, what
-//! the applications hold, and the time. The stamps of the causal clock stand still.
+//! Two states are equal if their 128-bit hashes are. The hash covers the state machines with their
+//! private fields, their receive buffers, the bytes in flight, the applications, and the time. HLC
+//! timestamps are frozen.
 //!
-//! A state is stuck if no way leads from it to the end, in which every call has ended over
-//! connections that are still there; giving calls up is no way. Where both ends report their room,
-//! a refusal, or a one-way message that is lost or out of order, leaves no way either.
+//! In a *final* state every call has ended and the connection is still open. A state is *stuck* if
+//! no final state can be reached from it without cancelling a call. If both ends send capacity
+//! reports (`Room` frames), a refused call or a lost or reordered one-way message also makes a
+//! state stuck.
 
 mod pair;
 mod steps;
@@ -30,13 +31,13 @@ use summary::{ACTS, Act, Summary};
 /// The parameters of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
-    /// Whether and how often time passes before all else has happened.
+    /// How often in one path time may pass although other steps are possible.
     pub hurries: u32,
-    /// Calls that each end gives up at most.
+    /// The most calls that each end cancels in one path.
     pub drops: u32,
-    /// The search gives up at so many states.
+    /// The number of states at which the search gives up.
     pub states_max: usize,
-    /// Whether the search ends at the first state in which calls are open and nothing can move.
+    /// Whether to stop at the first state that has open calls and no possible step.
     pub stops_when_stuck: bool,
 }
 
@@ -51,32 +52,32 @@ impl Default for Search {
 pub struct ConnectionFindings {
     /// The number of distinct states.
     pub states: usize,
-    /// Steps taken from them.
+    /// The number of steps taken from those states.
     pub steps: u64,
-    /// Of the steps, those that led to a state that was known.
+    /// The number of steps that led to a known state.
     pub merged: u64,
-    /// States in which every call has ended.
+    /// The number of final states, in which every call has ended.
     pub ends: usize,
-    /// Steps of the longest way.
+    /// The length of the longest path, in steps.
     pub deepest: usize,
-    /// Whether all was searched.
+    /// Whether every reachable state was explored.
     pub is_complete: bool,
-    /// States from which no way leads to an end, of those that were searched.
+    /// The number of explored states from which no final state can be reached.
     pub stuck: usize,
-    /// The way to one of them.
+    /// The path to one stuck state, if there is one.
     pub order: Option<Vec<Act>>,
 }
 
-/// A state that was reached: whence, and by what.
+/// A state that the search has reached, with its parent state and the step that led to it.
 struct Reached {
     parent: u32,
     act: Option<Act>,
     is_end: bool,
-    /// Nothing can move.
+    /// Whether no step is possible, other than cancelling a call.
     is_over: bool,
 }
 
-/// A state on the way that is being searched, and the step that is to be tried next.
+/// A frame of the depth-first search: a state on the current path, and the next step to try.
 struct Here {
     at: u32,
     next: usize,
@@ -88,13 +89,14 @@ struct Graph<'a> {
     story: &'a Story,
     known: BTreeMap<u128, u32>,
     reached: Vec<Reached>,
-    /// From, to.
+    /// The steps between states, as `(from, to)` indexes into `reached`. Cancellations are left
+    /// out.
     edges: Vec<(u32, u32)>,
     way: Vec<Here>,
     found: ConnectionFindings,
 }
 
-/// Searches every order of one story.
+/// Explores every order of steps of the scenario `story`, and reports its stuck states.
 pub fn search(story: &Story, search: &Search) -> ConnectionFindings {
     let mut graph = Graph {
         search,
@@ -113,7 +115,7 @@ impl Graph<'_> {
     fn walk(&mut self) {
         let (mut steps, first) = Steps::new(self.story, self.search);
         self.enter(first, None);
-        // The acts between the states of the way.
+        // The steps between the states of the current path.
         let mut acts = Vec::new();
         while let Some(here) = self.way.last_mut() {
             let state = here.state;
@@ -138,7 +140,7 @@ impl Graph<'_> {
         }
     }
 
-    /// Records a step to `state`. A new state becomes the end of the way.
+    /// Records a step to `state`. If the state is new, pushes it onto the current path.
     fn enter(&mut self, state: Summary, act: Option<Act>) {
         let parent = self.way.last().map_or(0, |here| here.at);
         let next = u32::try_from(self.reached.len()).expect("fewer than 2^32 states");
@@ -158,7 +160,8 @@ impl Graph<'_> {
         self.found.deepest = self.found.deepest.max(self.way.len() - 1);
     }
 
-    /// Which states are stuck. Of a search that was given up, those in which nothing can move.
+    /// Finds the stuck states, and returns the results. After an incomplete search, only states
+    /// without a possible step count as stuck.
     fn judge(mut self) -> ConnectionFindings {
         self.found.states = self.reached.len();
         let mut is_good: Vec<bool> = self.reached.iter().map(|state| state.is_end).collect();

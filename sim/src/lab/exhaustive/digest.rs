@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// 128 bits over text, without the text being built.
+/// A 128-bit hash of formatted text, computed without building the string.
 #[derive(Default)]
 pub(super) struct Digest(pub(super) [u64; 2]);
 
@@ -30,7 +30,7 @@ impl std::fmt::Write for Digest {
         Ok(())
     }
 
-    /// Bodies are printed one character at a time.
+    /// Hashes one character. This is a fast path: `Debug` prints bodies one character at a time.
     fn write_char(&mut self, character: char) -> std::fmt::Result {
         self.add_word(character.into());
         Ok(())

@@ -1,5 +1,6 @@
-//! What kernels say of a process that was killed (`docs/protocol.md` §4.15). Each notice is a step
-//! of its own, so it may arrive after anything else, also after the process has started again.
+//! Kernel notices about a killed process: closed and refused connections (`docs/protocol.md`
+//! §4.15). Each notice is a step of its own, so it may arrive at any time, even after the process
+//! has restarted.
 
 use std::net::SocketAddr;
 
@@ -11,12 +12,13 @@ use crate::network::node_at;
 use crate::protocol::kernel::Notice;
 
 impl Cluster {
-    /// Returns what the process of `node` says of itself, if one runs.
+    /// Returns the member record that `node` has of itself, if its process runs.
     fn running(&self, node: u32) -> Option<Member> {
         Some(self.processes.get(node as usize)?.machine.as_ref()?.local())
     }
 
-    /// The process of `node` is about to end.
+    /// Prepares the crash of `node`: drops its undelivered notices and, if `kills` is set, queues a
+    /// lost-connection notice for every other running node.
     pub(super) fn close_connections(&mut self, node: u32) {
         self.notices.retain(|(to, _)| *to != node);
         let Some(Member { id, epoch, addr, .. }) = self.running(node) else { return };
@@ -42,7 +44,8 @@ impl Cluster {
         self.settle(node)
     }
 
-    /// Fails if `member` is reported as dead by refusal, although that run of `node` goes on.
+    /// Fails if `member` is reported dead by refused connection, while `node` still runs that
+    /// epoch.
     pub(super) fn check_refusal(&self, node: u32, member: &Member) -> Check {
         let is_refused = member.death.as_ref().is_some_and(|death| death.cause == Cause::Refused);
         let runs = || self.running(node).is_some_and(|own| own.epoch == member.epoch);

@@ -1,4 +1,4 @@
-//! Two machines, their applications, and the bytes between them.
+//! Two `Connection` state machines, their simulated applications, and the bytes between them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,33 +19,36 @@ use super::stories::{Ask, Ends, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::base::clock::HostClock;
 
-/// How often a stubborn caller asks: more often than its calls can have waited for room until then.
+/// The most attempts of an `Ask::Stubborn` call. It exceeds the number of times that the call can
+/// have waited for capacity by then.
 const ASKS_MAX: u8 = 6;
 
-/// What an application has under way at one end.
+/// The state of the simulated application at one end: its open calls and its handlers.
 #[derive(Debug, Default)]
 struct App {
-    /// Calls of its own, with what they ask, and the number of the attempt.
+    /// The application's own open calls, each with its `Ask` and the number of the attempt.
     own: BTreeMap<CallId, (Ask, u8)>,
-    /// Calls of handlers: whose, and the request that the handler holds.
+    /// Open calls made by handlers, each with the handler's inbound call and the request it holds.
     nested: BTreeMap<CallId, (InboundId, Bytes)>,
-    /// Handlers that need nothing more to answer: the request that each holds, and its answer.
+    /// Handlers that are ready to answer: the inbound call, its request, and the answer's length.
     running: VecDeque<(InboundId, Bytes, usize)>,
-    /// Chunks that are to be sent, in order, of the streams here, and whether the end follows.
+    /// For each stream, the chunks still to send, in order, and whether to finish it afterwards.
     sending: BTreeMap<StreamRef, (VecDeque<Bytes>, bool)>,
-    /// Answers that wait to be taken, and those that nobody takes.
+    /// Received answers that the application will take. Those in `untaken` are never taken.
     held: VecDeque<(CallId, Held)>,
     untaken: Vec<(CallId, Held)>,
     drops_left: u32,
-    /// One-way messages that have arrived and not begun, and those that handlers hold.
+    /// Received one-way messages whose handler has not begun. Running handlers hold those in
+    /// `kept`.
     letters: VecDeque<Bytes>,
     kept: VecDeque<Bytes>,
-    /// One-way messages that were sent, and that have arrived.
+    /// The number of one-way messages sent. `heard` counts those received.
     told: u8,
     heard: u8,
-    /// A message was dropped, of which nothing tells the task of the connection.
+    /// Whether the connection's task is idle and cannot write. Dropping a message does not wake it.
     is_asleep: bool,
-    /// Nothing may be refused, lost or reordered; and whether something was.
+    /// Whether a refused call counts as a failure. `has_failed` records that, or a one-way message
+    /// that was rejected or out of order.
     is_strict: bool,
     has_failed: bool,
 }
@@ -54,11 +57,12 @@ struct End {
     machine: Connection,
     receiver: Receiver,
     app: App,
-    /// Bytes on their way here.
+    /// The bytes in flight to this end.
     pipe: Vec<u8>,
 }
 
-/// See the [module](self).
+/// The two ends of one connection with their applications, and the current time. See the
+/// [module](self).
 pub(super) struct Pair {
     ends: [End; 2],
     now: Now,
@@ -126,7 +130,7 @@ impl End {
         let (bytes, shape, declared) = match ask {
             Ask::Hops { count, len } => (body(count, len), Shape::UNARY, 0),
             Ask::Stubborn { len } => (body(0, len), Shape::UNARY, 0),
-            // How long the answer is to be.
+            // The second byte is the answer's length, in thousands of bytes.
             Ask::Fetch { thousands, .. } => (vec![0, thousands].into(), Shape::UNARY, 0),
             Ask::Echo { declared, .. } => (body(0, 1), Shape::BIDIRECTIONAL, declared),
             Ask::Tell { len } => {
@@ -160,7 +164,7 @@ impl End {
             }
             Event::Chunk { stream, body, held, .. } => {
                 self.machine.release(now, held);
-                // The handler gives it back; the caller has had what it sent.
+                // The handler echoes the chunk. The caller only consumes the echo.
                 if matches!(stream, StreamRef::Inbound(_)) {
                     self.app.sending.entry(stream).or_default().0.push_back(body);
                     self.send(now, stream);
@@ -173,7 +177,7 @@ impl End {
             Event::Cancelled(id) => {
                 self.app.running.retain(|(of, ..)| *of != id);
                 self.app.sending.remove(&StreamRef::Inbound(id));
-                // The calls of a handler end with it.
+                // Cancel the nested calls that the handler has made.
                 let mine = |of: &(&CallId, &(InboundId, Bytes))| of.1.0 == id;
                 let calls: Vec<_> = self.app.nested.iter().filter(mine).map(|of| *of.0).collect();
                 for call in calls {
@@ -238,7 +242,8 @@ impl End {
         let _ = self.machine.respond(now, id, Ok(Body::Owned(body(b'.', len))));
     }
 
-    /// Sends what a stream may send now. A chunk that is too large ends its call.
+    /// Sends the queued chunks of `stream` until it blocks, and finishes it after the last one. A
+    /// chunk that is too large ends the call.
     fn send(&mut self, now: Now, stream: StreamRef) {
         let Some((chunks, is_last)) = self.app.sending.get_mut(&stream) else { return };
         while let Some(chunk) = chunks.front() {
@@ -284,7 +289,7 @@ impl End {
 }
 
 impl Pair {
-    /// Both have said hello, and each has asked all that it asks.
+    /// Creates both ends, exchanges their hellos, and starts all calls and messages of `story`.
     pub(super) fn new(story: &Story, search: &Search) -> Self {
         let now = HostClock::right().read(0);
         let ends = [0, 1].map(|at| End::new(at, story, search, now));
@@ -336,7 +341,7 @@ impl Pair {
         }
     }
 
-    /// Returns what a search needs to know of the whole pair.
+    /// Returns the summary by which the search compares states and picks steps.
     pub(super) fn summary(&self, hurries_left: u32) -> Summary {
         Summary {
             ends: [0, 1].map(|at| self.end(at)),

@@ -1,7 +1,7 @@
-//! [`Steps`]: runs the real machines, but each step of one end only once.
+//! [`Steps`]: runs the real state machines, and caches the result of each step of one end.
 //!
-//! What an end does depends on its own state, the time and the bytes that it reads. It does not
-//! depend on the other end, so the same step recurs in many states of the pair.
+//! A step of one end depends only on that end's state, the time and the bytes that it reads. So the
+//! same step recurs in many states of the pair.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::pair::Pair;
 use super::summary::{Act, EndSummary, PipeSummary, Summary};
 use super::{Search, Story};
 
-/// What a step of one end depends on: the act, the end's digest, the time, and the pipe it uses.
+/// The cache key of one end's step: the act, the end's hash, the time, and the pipe that it uses.
 type Cause = (Act, u128, Instant, Option<PipeSummary>);
 
 pub(super) struct Steps<'a> {
@@ -19,19 +19,19 @@ pub(super) struct Steps<'a> {
     search: &'a Search,
     known: BTreeMap<Cause, (EndSummary, Option<PipeSummary>)>,
     pair: Pair,
-    /// The acts that `pair` has been through.
+    /// The acts that have been applied to `pair`, in order.
     played: Vec<Act>,
 }
 
 impl<'a> Steps<'a> {
-    /// Also returns the first state.
+    /// Creates an empty step cache for `story`, and returns it with the initial state.
     pub(super) fn new(story: &'a Story, search: &'a Search) -> (Self, Summary) {
         let pair = Pair::new(story, search);
         let first = pair.summary(search.hurries);
         (Self { story, search, known: BTreeMap::new(), pair, played: Vec::new() }, first)
     }
 
-    /// Returns the state after all of `way`, given the state before its last act.
+    /// Returns the state after the path `way`, given the `state` before its last act.
     pub(super) fn after(&mut self, way: &[Act], mut state: Summary) -> Summary {
         let Some(&act) = way.last() else { return state };
         let (ends, pipe) = match act {
@@ -59,8 +59,8 @@ impl<'a> Steps<'a> {
         state
     }
 
-    /// Brings the machines to the end of `way`. They cannot be cloned, so they begin again unless
-    /// they are on that way already.
+    /// Advances `pair` to the end of the path `way`. The state machines cannot be cloned, so they
+    /// are rebuilt unless their history is a prefix of `way`.
     fn play(&mut self, way: &[Act]) {
         if !way.starts_with(&self.played) {
             self.pair = Pair::new(self.story, self.search);

@@ -1,29 +1,29 @@
-//! What two ends ask of each other, and the limits within which they do.
+//! The scenarios of the flow-control search: the calls that each end makes, and their limits.
 
 use std::time::Duration;
 
 use chinwag_core::rpc::Config;
 
-/// A rule of credit that is left out, by the patch of this name in `fuzz/planted/credit`.
+/// A flow-control bug that the patch of the same name in `fuzz/planted/credit` plants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Defect {
-    /// A request that does not fit into the budget waits there until it does.
+    /// A request that exceeds the receiver's budget waits there, instead of being refused.
     BudgetIsWaitedFor,
-    /// A call waits for room for ever.
+    /// A call waits for capacity without a time limit.
     RoomWaitHasNoEnd,
-    /// The window of answers is not opened, so that earlier answers keep later ones out.
+    /// The window for answers is not opened, so untaken answers block later ones.
     UntakenStays,
-    /// A chunk may be longer than what its stream is promised.
+    /// A chunk may be longer than the memory reserved for its stream.
     ChunkExceedsReserve,
-    /// A stream is promised nothing.
+    /// No memory is reserved for a stream.
     NoReserve,
-    /// What waits for room counts against what waits for the socket.
+    /// Calls that wait for capacity count against the limit on bytes that wait for the socket.
     OneLimitForAll,
-    /// One-way messages that have begun stay in their window.
+    /// One-way messages still occupy their window after their handlers have begun.
     WindowStaysShut,
-    /// A sender that waits for request budget does not ask for a report.
+    /// A sender that waits for request budget does not ask its peer for a capacity report.
     NobodyAsks,
-    /// The first request of a depth may not go beyond the request budget.
+    /// The first request at each nesting depth may not exceed the request budget.
     NoRoomForDeeper,
 }
 
@@ -42,47 +42,49 @@ impl Defect {
     ];
 }
 
-/// What one end asks of the other.
+/// A call or message that one end sends to the other.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ask {
-    /// A call of so many bytes, whose handler calls back with as many so many times.
+    /// A call of `len` bytes that starts a chain of `count` nested calls back, each of `len` bytes.
     Hops { count: u8, len: usize },
-    /// The same without handlers that call, made again when it is refused.
+    /// A plain call of `len` bytes that is retried when it fails, up to `ASKS_MAX` attempts.
     Stubborn { len: usize },
-    /// A call whose answer has so many thousand bytes; nobody takes it, or somebody does.
+    /// A call whose answer has `thousands` × 1,000 bytes. The caller takes it only if `is_taken`.
     Fetch { thousands: u8, is_taken: bool },
-    /// A bidirectional stream of so many chunks, all of which come back.
+    /// A bidirectional stream of `chunks` chunks of `len` bytes, which the handler echoes.
+    /// `declared` is the chunk limit that the call declares.
     Echo { chunks: u8, len: usize, declared: u32 },
-    /// A one-way message of so many bytes. Its handler drops it some time after it has begun.
+    /// A one-way message of `len` bytes. Its handler drops it in a later step than it begins.
     Tell { len: usize },
 }
 
-/// Which ends report their room.
+/// The ends that send capacity reports (`Room` frames).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ends {
     Neither,
     Dialer,
-    /// Then a story has ended only if nothing was refused, lost or reordered.
+    /// Both ends report. A scenario then succeeds only if nothing is refused, lost or reordered.
     Both,
 }
 
-/// Two ends of one configuration, and what each asks.
+/// A scenario of the search: the configuration of both ends, and the calls that each makes.
 #[derive(Clone, Debug)]
 pub struct Story {
     /// A short description of the story.
     pub name: &'static str,
     pub(super) config: Config,
-    /// Of the dialler and of the acceptor.
+    /// The calls and messages of the dialler, and those of the acceptor.
     pub(super) asks: [&'static [Ask]; 2],
     pub(super) ends: Ends,
-    /// The rule without which it gets stuck.
+    /// The planted defect that makes this scenario get stuck, if there is one.
     pub needs: Option<Defect>,
 }
 
-/// A body that is charged: more than 8 KiB.
+/// A body length that counts against the request budget: more than 8 KiB.
 const LARGE: usize = 8_500;
 
-/// Limits as small as they may be, and timers of which only those of credit are near.
+/// Returns a configuration with the smallest limits. Keepalives are so far off that only
+/// flow-control timers fire.
 fn tiny() -> Config {
     let far = Duration::from_secs(1_000_000);
     Config {
@@ -99,14 +101,14 @@ fn tiny() -> Config {
     }
 }
 
-/// A stream that has the only slot, and calls that wait for it.
+/// A stream that takes the only call slot, and two calls that wait for the slot.
 const WAITS_FOR_A_STREAM: &[Ask] = &[
     Ask::Echo { chunks: 3, len: 30_000, declared: 0 },
     Ask::Stubborn { len: 50_000 },
     Ask::Stubborn { len: 50_000 },
 ];
 
-/// Every story: one for each rule of credit, and all kinds of calls at once.
+/// Returns all scenarios: at least one for each flow-control rule, and mixes of all kinds of calls.
 pub fn stories() -> Vec<Story> {
     let mut all = of_calls();
     all.extend(of_streams());
@@ -209,8 +211,8 @@ fn of_streams() -> Vec<Story> {
     ]
 }
 
-/// The wait for a stream's slot at one end only, which is small enough to be searched to its end.
-/// No timer ends the wait, so the stream has to get on by itself.
+/// Returns a scenario in which only one end waits for a stream's slot, small enough to search
+/// completely. No timer ends the wait, so the stream must make progress by itself.
 fn one_sided_wait() -> Story {
     Story {
         name: "calls of one end that wait for the slot of a stream",

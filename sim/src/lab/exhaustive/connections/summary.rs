@@ -1,4 +1,4 @@
-//! [`Summary`]: a state of two ends, as far as a search has to know it.
+//! [`Summary`]: a state of both ends, reduced to the hashes and flags that the search needs.
 
 use std::time::Duration;
 
@@ -6,32 +6,33 @@ use chinwag_core::time::Instant;
 
 use super::super::digest::Digest;
 
-/// Bytes on their way from one end beyond which it writes nothing more: a socket's buffer.
+/// The size of the simulated socket buffer: an end does not write with this many bytes in flight.
 const PIPE_LEN: usize = 32 * 1024;
-/// Time after which nothing moves any more.
+/// The time limit of a search. Timers from this time on never fire.
 const HORIZON: Duration = Duration::from_secs(3_600);
 
-/// What can happen next, at one end or at both.
+/// One step of the search. The number is the end that acts: 0 for the dialler, 1 for the acceptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Act {
-    /// The end writes once.
+    /// The end writes its pending output.
     Write(usize),
-    /// The given side reads once.
+    /// The end reads once from the bytes in flight.
     Read(usize),
-    /// The application of the given side takes one event.
+    /// The end's application takes one event from its connection.
     Hear(usize),
-    /// The next one-way message begins. Without one, the handler that has run for longest answers.
+    /// The handler of the next one-way message begins. If there is no such message, the oldest
+    /// running call handler answers.
     Answer(usize),
-    /// The oldest answer that waits for its caller is taken. Without one, the oldest one-way
-    /// message is dropped whose handler has begun.
+    /// The application takes its oldest received answer. If there is none, the oldest running
+    /// one-way handler drops its message.
     Take(usize),
-    /// The oldest call is given up.
+    /// The application cancels its oldest call.
     Drop(usize),
     /// Time passes until the next timer.
     Pass,
 }
 
-/// Every act.
+/// All possible acts, in the order in which the search tries them.
 pub(super) const ACTS: [Act; 13] = [
     Act::Write(0),
     Act::Write(1),
@@ -48,10 +49,10 @@ pub(super) const ACTS: [Act; 13] = [
     Act::Pass,
 ];
 
-/// One machine with its application.
+/// The summary of one end: the hash of its state machine and application, and its possible acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndSummary {
-    /// The hash of all that can matter later.
+    /// The hash of all state of this end that can affect later steps.
     pub(super) digest: u128,
     pub(super) timer: Option<Instant>,
     pub(super) can_write: bool,
@@ -59,11 +60,11 @@ pub(super) struct EndSummary {
     pub(super) can_answer: bool,
     pub(super) can_take: bool,
     pub(super) can_drop: bool,
-    /// Every call has ended, and the connection is still there.
+    /// Whether every call of this end has ended, without a failure, and the connection is open.
     pub(super) has_ended: bool,
 }
 
-/// The bytes on their way to one end.
+/// The hash and the length of the bytes in flight to one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PipeSummary {
     pub(super) digest: u64,
@@ -93,7 +94,8 @@ impl Summary {
         }
     }
 
-    /// Moves the time on to the next timer. What the ends do then is not part of this.
+    /// Advances the time to the next timer, without firing it. Uses up one of `hurries_left` if
+    /// other steps were possible.
     pub(super) fn pass_time(&mut self) {
         self.hurries_left -= u32::from(!self.is_at_rest());
         self.now = self.next_timer().unwrap_or(self.now);
@@ -103,17 +105,18 @@ impl Summary {
         next_timer(self.ends.map(|end| end.timer), self.now)
     }
 
-    /// Whether only time can pass, or a call be given up.
+    /// Returns whether no step is possible, other than passing time or cancelling a call.
     fn is_at_rest(&self) -> bool {
         !ACTS.iter().any(|&act| !matches!(act, Act::Pass | Act::Drop(_)) && self.can(act))
     }
 
-    /// Whether nothing can happen any more, except that a call is given up.
+    /// Returns whether no step is possible, other than cancelling a call.
     pub(super) fn is_over(&self) -> bool {
         self.is_at_rest() && !self.can(Act::Pass)
     }
 
-    /// Whether every call has ended, and nothing is on its way.
+    /// Returns whether this is a final state: every call has ended, and no work or bytes are
+    /// pending.
     pub(super) fn is_done(&self) -> bool {
         self.ends.iter().all(|end| end.has_ended) && self.is_at_rest()
     }
@@ -129,7 +132,8 @@ impl Summary {
     }
 }
 
-/// Returns the earliest of `timers` after `now`. One that is due has done nothing and is ignored.
+/// Returns the earliest of `timers` after `now` and before `HORIZON`. A timer that is still due has
+/// already fired without effect, and is ignored.
 pub(super) fn next_timer(timers: [Option<Instant>; 2], now: Instant) -> Option<Instant> {
     timers.into_iter().flatten().filter(|&at| at > now && at < Instant::ZERO + HORIZON).min()
 }
