@@ -1,4 +1,4 @@
-//! Whether the nodes agree on who is there, as seen from outside.
+//! Queries that compare the nodes' views with each other and with the real membership.
 
 use chinwag_core::membership::Membership;
 
@@ -11,29 +11,30 @@ use crate::checker::oracles::Oracles;
 use crate::checker::views::id;
 
 impl World {
-    /// Why the views of the well are not the truth, if they are not.
+    /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
+    /// if they match.
     pub fn unconverged(&self) -> Option<String> {
         self.oracles.unconverged(self.now, &self.well_views())
     }
 
-    /// How many others every node sees, all added up: n (n - 1) where n nodes see each other.
+    /// Returns the sum of the live peers in all views. It is n × (n - 1) if n nodes see each other.
     pub fn sights(&self) -> u64 {
         self.machines().map(|machine| machine.live_count() as u64).sum()
     }
 
-    /// Returns the machines that run, in the order of their nodes.
+    /// Returns the state machines of the running processes, ordered by node index.
     pub(crate) fn machines(&self) -> impl Iterator<Item = &Membership> {
         self.hosts.iter().filter_map(|host| host.machine.as_ref())
     }
 
-    /// How many of the first `observers` nodes have `subject` in their view.
+    /// Returns how many of the first `observers` nodes have `subject` in their view.
     pub fn seen_by(&self, observers: u32, subject: u32) -> usize {
         let machines =
             self.hosts[..observers as usize].iter().filter_map(|host| host.machine.as_ref());
         machines.filter(|machine| machine.member(id(subject)).is_some()).count()
     }
 
-    /// The nodes that are in quarantine at present (`docs/protocol.md` §4.16).
+    /// Returns the indexes of the nodes that are in quarantine now (`docs/protocol.md` §4.16).
     pub fn quarantined(&self) -> Vec<u32> {
         let is_out = |host: &Host| {
             let death = host.machine.as_ref().and_then(|machine| machine.local().death);
@@ -42,7 +43,8 @@ impl World {
         (0..self.count()).filter(|&node| is_out(&self.hosts[node as usize])).collect()
     }
 
-    /// Whether the well can find each other at all.
+    /// Returns whether all healthy nodes can find each other, through the seeds and the peer
+    /// addresses that they know.
     pub fn can_meet(&self) -> bool {
         let well: Vec<u32> = self.well_views().iter().map(|(node, _)| *node).collect();
         let known = |a: u32, b| Some(self.hosts[a as usize].machine.as_ref()?.get(id(b))?.addr);
@@ -53,7 +55,7 @@ impl World {
 
 impl Simulation for World {
     type View = Membership;
-    /// The longest round of a node that thinks the worst of itself, and a few more of the others.
+    /// Covers one probe round at the worst awareness score, and a few more rounds of other nodes.
     const STAYS_FOR: u64 = 15_000_000_000;
 
     fn now(&self) -> u64 {

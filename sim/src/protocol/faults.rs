@@ -1,4 +1,4 @@
-//! Beginning and ending what the plan says.
+//! Begins and ends the faults of the plan, and starts and stops processes.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::fault::{Fault, Impostor, Return, Timed};
 use crate::protocol::host::Payload;
 
 impl World {
-    /// The process of `node` starts.
+    /// Starts a new membership state machine on the host of `node`, unless one runs there.
     pub(super) fn start(&mut self, node: u32) -> Check {
         let host = &mut self.hosts[node as usize];
         if host.machine.is_some() {
@@ -101,15 +101,15 @@ impl World {
         if is_up { self.put_in(node, &fault) } else { Ok(()) }
     }
 
-    /// Ends the process of `node` now. With `is_off` its host is gone too, so that nobody closes or
-    /// refuses connections there.
+    /// Crashes the process of `node` now. With `is_off`, its host goes down too, and so neither
+    /// closes nor refuses connections.
     pub fn crash(&mut self, node: u32, is_off: bool) {
         self.hosts[node as usize].is_off = is_off;
         self.oracles.deaths.is(node, Truth::Down(self.now));
         self.stop(node, "crash");
     }
 
-    /// Ends whatever process runs on the host of `node`.
+    /// Ends the process on the host of `node`, even an impostor. `why` goes into the trace.
     fn stop(&mut self, node: u32, why: &str) {
         self.close_connections(node);
         self.hosts[node as usize].stop();
@@ -117,7 +117,8 @@ impl World {
         self.trace.record(self.now, node, || RecordKind::Stop { why: why.into() });
     }
 
-    /// A cut that comes and goes turns, until its fault has ended.
+    /// Toggles the flapping network cut of fault `number` and schedules the next toggle, unless the
+    /// fault has ended.
     pub(super) fn flap(&mut self, number: usize) {
         let Timed { until, fault: Fault::Flap { every, .. }, .. } = self.plan.faults[number] else {
             return;
@@ -155,7 +156,8 @@ impl World {
         }
     }
 
-    /// The process of `node`, which has died, starts again.
+    /// Restarts the crashed process of `node` with the port and clock that `how` gives. Stops an
+    /// impostor on its host first.
     fn come_back(&mut self, node: u32, how: Return) -> Check {
         if self.hosts[node as usize].impostor.is_some() {
             self.stop(node, "not its own process");
@@ -170,7 +172,7 @@ impl World {
         self.start(node)
     }
 
-    /// What a user of the node does.
+    /// Executes the user command that fault `number` stands for: leave, set metadata or broadcast.
     fn command(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
         let Some(node) = fault.node() else { return Ok(()) };
@@ -183,7 +185,7 @@ impl World {
             Fault::Leave(_) => machine.leave(now),
             Fault::Metadata(_) => {
                 let changed = machine.local().metadata.with("edit", &number.to_string());
-                // A node that has left refuses; there is nobody to notify.
+                // A node that has left returns an error, which needs no handling here.
                 let _ = machine.set_metadata(now, changed.unwrap_or_default());
             }
             Fault::Broadcast(_) => {
@@ -198,7 +200,8 @@ impl World {
         self.settle(node).map(|_| ())
     }
 
-    /// A process that stood still runs again: its timers first, or what waits in its sockets.
+    /// Resumes `node` after a pause, unless another pause is active. A random choice decides
+    /// whether it first handles its timers or its queued payloads.
     fn resume(&mut self, node: u32) -> Check {
         if self.hosts[node as usize].conditions.is_paused() {
             return Ok(());
@@ -243,7 +246,8 @@ impl World {
         Ok(())
     }
 
-    /// A payload waits in the sockets of `node`.
+    /// Queues `payload` in the inbox of `node`, which cannot read it now. A datagram is dropped if
+    /// the inbox is full.
     pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
         let host = &mut self.hosts[node as usize];
         let is_slow = host.conditions.read_interval().is_some();
@@ -257,7 +261,7 @@ impl World {
         }
     }
 
-    /// A slow reader comes to its next payload in a while.
+    /// Schedules the next read of the slow reader `node`, if a payload waits and none is scheduled.
     fn read_later(&mut self, node: u32) {
         let host = &mut self.hosts[node as usize];
         let Some(every) =

@@ -1,4 +1,4 @@
-//! One virtual host with one process on it: what a driver would do around [`Membership`].
+//! One simulated host with one process: the state that a driver would keep around [`Membership`].
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -14,36 +14,35 @@ use crate::fault::Impostor;
 use crate::fault::conditions::Conditions;
 use crate::network::{FIRST_PORT, INBOX_LEN_MAX, addr};
 
-/// Payloads kept to be used again at most, and the room of each: a quiet thousand of nodes has
-/// fewer under way, and tables are rare.
+/// The most payloads kept for reuse. An idle cluster of 1,000 nodes has fewer in flight. Buffers
+/// above `SPARE_LEN_MAX` bytes are not kept, because only the rare member tables need them.
 const SPARES_MAX: usize = 4_096;
 const SPARE_LEN_MAX: usize = 2_048;
 
-/// A payload under way, or waiting to be read.
+/// A datagram or stream message that is in flight or waiting to be read.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
     pub(crate) from: u32,
-    /// Which run of the sender sent it.
+    /// The sender's `Host::generation` (start count) when it sent the payload.
     pub(crate) generation: u32,
-    /// As the connection's hello says; of a datagram only the address counts.
+    /// The sender, as a connection's hello would name it. For a datagram only the address is used.
     pub(crate) peer: StreamPeer,
     pub(crate) transmit: Transmit,
     pub(crate) sent_at: u64,
-    /// Numbers it within the run; copies share it.
+    /// The payload's id in the trace. Duplicates of a datagram share it.
     pub(crate) number: u64,
     pub(crate) bytes: Vec<u8>,
-    /// Of the bytes.
+    /// The hash of `bytes`.
     pub(crate) digest: u64,
 }
 
-/// Payloads that have arrived and are used again, so that a run that is under way allocates nothing
-/// for them.
+/// A pool of delivered payloads, reused so that a running simulation does not allocate new ones.
 #[derive(Debug, Default)]
 #[expect(clippy::vec_box, reason = "a payload moves through queues and inboxes as one word")]
 pub(crate) struct Spares(Vec<Box<Payload>>);
 
 impl Spares {
-    /// A payload whose fields are of an earlier one, but for its bytes: it has none.
+    /// Returns a pooled or new payload with empty `bytes`. Its other fields are stale.
     pub(crate) fn take(&mut self) -> Box<Payload> {
         self.0.pop().unwrap_or_else(|| {
             let addr = first_addr(0);
@@ -71,33 +70,33 @@ impl Spares {
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) machine: Option<Membership>,
-    /// The whole host is gone, and with it who would refuse connections.
+    /// Whether the whole host is down, so that dials to it time out instead of being refused.
     pub(crate) is_off: bool,
     pub(crate) hlc: Arc<SharedHlc>,
     pub(crate) clock: HostClock,
-    /// How often its process has been started.
+    /// The number of times that a process has started on this host.
     pub(crate) generation: u32,
     pub(crate) started_at: u64,
     pub(crate) port: u16,
     pub(crate) conditions: Conditions,
-    /// A reading of one payload is in the queue.
+    /// Whether the next read of a slow reader is already scheduled.
     pub(crate) is_reading: bool,
     inbox: VecDeque<Box<Payload>>,
     inbox_len: usize,
     #[expect(clippy::vec_box, reason = "as in `Spares`")]
     pub(crate) unsent: Vec<Box<Payload>>,
-    /// Numbers of faults that are commands to the process, to be done when it runs again.
+    /// The fault numbers of the user commands that are queued until the paused process resumes.
     pub(crate) commands: Vec<usize>,
-    /// Early wake-ups that were asked about.
+    /// The number of random choices drawn for early timers. It keys the next such choice.
     pub(crate) wakes: u32,
-    /// The version of the view that the oracles have seen, and that of the local record; they look
-    /// at what has changed.
+    /// The view's version when the oracles last checked the view. `own_version` is the same for the
+    /// node's own record. Both let them skip unchanged state.
     pub(crate) version: u64,
     pub(crate) own_version: u64,
     pub(crate) changes: u64,
     pub(crate) persisted: Timestamp,
     pub(crate) crashed_by: Option<usize>,
-    /// Who runs here, if it is not the node's own process.
+    /// The impostor that runs here in place of the node's own process, if any.
     pub(crate) impostor: Option<Impostor>,
 }
 
@@ -127,7 +126,7 @@ impl Host {
         }
     }
 
-    /// The process is gone, and everything in its sockets with it.
+    /// Ends the process, and discards its unread and unsent payloads and its queued commands.
     pub(crate) fn stop(&mut self) {
         self.machine = None;
         self.impostor = None;
@@ -141,22 +140,23 @@ impl Host {
         self.clock.read(at)
     }
 
-    /// The epoch of a process that starts now.
+    /// Returns the epoch of a process that starts at true time `at`, by this host's wall clock.
     pub(crate) fn epoch(&self, at: u64) -> Epoch {
         Epoch::at(self.now(at).wall)
     }
 
-    /// Whether it takes in what comes as it comes.
+    /// Returns whether the process reads payloads on arrival: it is not paused, blocked or slow.
     pub(crate) fn reads_at_once(&self) -> bool {
         self.conditions.can_read() && self.conditions.read_interval().is_none()
     }
 
-    /// Whether something waits to be read.
+    /// Returns whether a payload is waiting in the inbox.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.inbox.is_empty()
     }
 
-    /// Whether it is up and reachable by the others, as far as its own process goes.
+    /// Returns whether the host is healthy: its own node runs, has not left, and is neither paused
+    /// nor blocked from I/O. Network faults are not considered.
     pub(crate) fn is_well(&self) -> bool {
         let is_own = self.impostor.is_none();
         is_own
@@ -164,7 +164,7 @@ impl Host {
             && self.machine.as_ref().is_some_and(|machine| !machine.has_left())
     }
 
-    /// What comes waits to be read; false if there is no room for it.
+    /// Appends `payload` to the inbox. Returns `false` if it is a datagram that does not fit.
     pub(crate) fn hold(&mut self, payload: Box<Payload>) -> bool {
         if payload.transmit.plane == Plane::Datagram {
             if self.inbox_len + payload.bytes.len() > INBOX_LEN_MAX {
@@ -176,7 +176,7 @@ impl Host {
         true
     }
 
-    /// The payload that has waited longest.
+    /// Removes and returns the oldest payload of the inbox.
     pub(crate) fn take_one(&mut self) -> Option<Box<Payload>> {
         let payload = self.inbox.pop_front()?;
         if payload.transmit.plane == Plane::Datagram {
@@ -185,14 +185,14 @@ impl Host {
         Some(payload)
     }
 
-    /// What has waited, in order.
+    /// Removes and returns all payloads of the inbox, oldest first.
     pub(crate) fn take_inbox(&mut self) -> VecDeque<Box<Payload>> {
         self.inbox_len = 0;
         std::mem::take(&mut self.inbox)
     }
 }
 
-/// Where a node starts.
+/// Returns the address at which `node` first starts.
 pub(crate) fn first_addr(node: u32) -> SocketAddr {
     addr(node, FIRST_PORT)
 }

@@ -1,6 +1,6 @@
-//! Processes that run in the place of a node and are not its own: a second node of another one's
-//! id, and a node of another cluster. No oracle follows what they believe; what the others believe
-//! of them is held to the truth.
+//! Impostors: processes that run on a host in place of its own node. An impostor either duplicates
+//! another node's id or belongs to another cluster. The oracles do not check an impostor's view,
+//! only what the other nodes believe about it.
 
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use crate::fault::{Fault, Impostor};
 use crate::protocol::host::Payload;
 
 impl World {
-    /// Another process begins to run in the place of `node`, which has just died, if the fault is
-    /// of that kind.
+    /// Starts the impostor of `fault`, if it has one, in place of `node`, which has just crashed.
     pub(super) fn put_in(&mut self, node: u32, fault: &Fault) -> Check {
         let Some(impostor) = fault.puts_in() else { return Ok(()) };
         let host = &mut self.hosts[node as usize];
@@ -23,8 +22,9 @@ impl World {
         self.start(node)
     }
 
-    /// Whether the process on the host of `node` does not take this from a connection: the hello
-    /// was of another cluster, or meant for another node.
+    /// Returns whether the process on the host of `node` rejects the connection of this stream
+    /// payload: the hello is from another cluster, or meant for another node id. Reports a foreign
+    /// cluster to the state machine.
     pub(super) fn turns_away(&mut self, node: u32, payload: &Payload) -> bool {
         let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
         let (from, own) = (is_foreign(payload.from), is_foreign(node));

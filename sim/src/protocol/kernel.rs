@@ -1,5 +1,5 @@
-//! What hosts say of processes: a kernel closes the connections of one that has ended and refuses
-//! new ones; it does neither for one that stands still (`docs/protocol.md` §4.15).
+//! The simulated kernels. A kernel closes the connections of an ended process and refuses new ones.
+//! It does neither for a paused process (`docs/protocol.md` §4.15).
 
 use std::net::SocketAddr;
 
@@ -14,17 +14,17 @@ use crate::checker::views::id;
 use crate::fault::conditions::POWER_CUT;
 use crate::network::LATENCY_MIN;
 
-/// A dial that nobody answers is given up after this long, as the driver does.
+/// Nanoseconds after which an unanswered dial fails, as in the driver.
 const DIAL_TIMEOUT: u64 = 1_500_000_000;
-/// What a process that stands still has not read is looked at again after this long.
+/// Nanoseconds after which a notice to a paused or blocked process is retried.
 const LATER: u64 = 20_000_000;
 
-/// What a node learns of a connection.
+/// A notification from the kernel to a node about one of its connections.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Notice {
-    /// The connection with this peer has ended without a goodbye.
+    /// The connection to this peer has ended without a go-away frame.
     Lost(StreamPeer),
-    /// What came of dialling this address.
+    /// The result of dialling this address.
     Dialed(SocketAddr, Dialed),
 }
 
@@ -38,7 +38,7 @@ impl Notice {
 }
 
 impl World {
-    /// Does the dials that the machine of `node` wants.
+    /// Performs the dials that the state machine of `node` requests, and schedules their results.
     pub(super) fn dial_wanted(&mut self, node: u32) {
         while let Some(machine) = &mut self.hosts[node as usize].machine
             && let Some(addr) = machine.poll_dial()
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    /// What comes of dialling `to` from `node`.
+    /// Returns the result of a dial from `node` to the address `to`, under the current faults.
     fn dial(&mut self, node: u32, to: SocketAddr) -> Dialed {
         let Some(there) = self.network.addresses.host_at(self.now, to) else {
             return Dialed::Failed;
@@ -72,8 +72,8 @@ impl World {
         Dialed::Refused
     }
 
-    /// The process of `node` has just ended: its host closes its connections, unless the host is
-    /// gone as well.
+    /// Schedules a lost-connection notice for each peer connected to `node`, whose process is
+    /// ending. Peers get none if the host is down too.
     pub(super) fn close_connections(&mut self, node: u32) {
         let others = 0..self.count();
         for other in others.filter(|&other| other != node) {
@@ -83,7 +83,8 @@ impl World {
         }
     }
 
-    /// Whether one of the two keeps a connection with the other.
+    /// Returns whether `other` runs, and either node keeps a lifeline (idle connection) to the
+    /// other.
     fn are_connected(&self, node: u32, other: u32) -> bool {
         let keeps = |one: u32, other: u32| {
             let machine = self.hosts[one as usize].machine.as_ref();
@@ -93,7 +94,8 @@ impl World {
         self.hosts[other as usize].machine.is_some() && (keeps(node, other) || keeps(other, node))
     }
 
-    /// `other` learns that its connection with `node` has ended, if anything crosses between them.
+    /// Schedules a notice to `other` that its connection to `node` has ended, unless the host of
+    /// `node` is down or the path is cut.
     pub(super) fn break_connection(&mut self, node: u32, other: u32) {
         let host = &self.hosts[node as usize];
         let Some(machine) = &host.machine else { return };
@@ -111,7 +113,8 @@ impl World {
         self.queue.push(self.now + takes, WorldEvent::Notice(node, generation, Box::new(said)));
     }
 
-    /// A notice comes to the run `generation` of `node`.
+    /// Delivers the notice `said` to `node`. Drops it if process number `generation` has ended, and
+    /// retries later if the process cannot read.
     pub(super) fn take_notice(&mut self, node: u32, generation: u32, said: Box<Notice>) -> Check {
         let host = &self.hosts[node as usize];
         if host.generation != generation || host.machine.is_none() {
@@ -125,7 +128,8 @@ impl World {
         self.feed(node, |machine, now| said.deliver(machine, now))
     }
 
-    /// Whether the host of a process that dies is gone as well, so that nobody refuses there.
+    /// Decides at random whether the host of the crashing `node` goes down too, and so refuses no
+    /// connections.
     pub(super) fn loses_power(&mut self, node: u32) -> bool {
         let nth = self.hosts[node as usize].generation;
         self.choose(Site::PowerCut, node, nth, POWER_CUT) > 0

@@ -1,4 +1,5 @@
-//! The protocol level: bare machines, their network and clocks, and one queue of what happens next.
+//! The protocol level of the simulator: bare membership state machines without the driver, their
+//! network and clocks, and one event queue.
 
 mod agreement;
 mod faults;
@@ -31,42 +32,41 @@ pub use crate::checker::tally::{EVENT_NAMES, Tally};
 use crate::fault::Plan;
 use crate::network::{FIRST_PORT, Network, SEEDS, node_at};
 
-/// A stream that cannot deliver fails to its sender after this long, as a dial or a write that
-/// times out does.
+/// Nanoseconds after which an undeliverable stream payload fails, like a dial or write timeout.
 const STREAM_TIMEOUT: u64 = 3_000_000_000;
-/// A stream that is stopped on its way tries again after this long.
+/// Nanoseconds after which a blocked stream payload is retried.
 const STREAM_RETRY: u64 = 200_000_000;
-/// A proxy resets a connection this long after something was sent on it to a host that is down.
+/// Nanoseconds after which a proxy resets a connection that carries data to a host that is down.
 const PROXY_RESETS_AFTER: u64 = 5_000_000;
-/// Up to this many nodes, every change of a view is compared with the whole snapshot; beyond, one
-/// in so many times more.
+/// Controls how often the oracles compare a node's whole snapshot: at one in `(nodes / this)²` view
+/// changes, and at every change in small clusters.
 const SNAPSHOT_EVERY_UP_TO: usize = 16;
 
-/// What a world is made of.
+/// The parameters of a simulated cluster at protocol level.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The number of nodes.
     pub nodes: usize,
-    /// The number of seeds that every node is given. They are the first nodes.
+    /// The number of seed addresses that every node joins through. The first nodes are the seeds.
     pub seeds: usize,
     /// The configuration of each node.
     pub config: Config,
     /// Nanoseconds between one node's start and the next's.
     pub start_every: u64,
-    /// Lines of the story to keep; 0 for none.
+    /// The number of most recent log lines of the run to keep, or 0 for none.
     pub story_lines: usize,
-    /// Whether the oracles look.
+    /// Whether the oracles (the checks that every run must pass) are enabled.
     pub checks: bool,
     /// Whether a trace is kept.
     pub traces: bool,
-    /// Nodes that never start: those that a failure does not need. The others keep their index,
-    /// and so their choices.
+    /// The nodes that never start, because a failure reproduces without them. The other nodes keep
+    /// their indexes, and so their random choices.
     pub absent: Vec<u32>,
-    /// A defect put in on purpose, to see the oracles detect defects.
+    /// A defect to inject, to show that the oracles detect it.
     pub mutant: Option<Mutant>,
 }
 
-/// Five nodes that start 10 ms after one another, with all oracles and nothing kept.
+/// Five nodes that start 10 ms apart, with all oracles, and without a log or a trace.
 impl Default for Setup {
     fn default() -> Self {
         Self {
@@ -84,13 +84,13 @@ impl Default for Setup {
 }
 
 impl Setup {
-    /// Returns a cluster for measuring: its nodes start 1 ms apart, and no oracle looks.
+    /// Returns a setup for measurements: the nodes start 1 ms apart, and the oracles are off.
     pub fn unchecked(nodes: usize, config: Config) -> Self {
         Self { nodes, config, start_every: 1_000_000, checks: false, ..Self::default() }
     }
 }
 
-/// What happens.
+/// An event in the simulator's queue, handled when its time comes.
 #[derive(Debug)]
 enum WorldEvent {
     Arrive(Box<Payload>),
@@ -101,23 +101,23 @@ enum WorldEvent {
     Read(u32),
     StreamFailed(Box<StreamFailed>),
     ProxyGivesUp(Box<Payload>),
-    /// A kernel has something to say to this node, in this run of it.
+    /// A kernel notice arrives: the node, its start count (`Host::generation`), and the notice.
     Notice(u32, u32, Box<kernel::Notice>),
-    /// A slow look-up of this node, in this run of it, is answered.
+    /// A slow look-up of the seeds is answered: the node, and its start count.
     Seeds(u32, u32),
 }
 
-/// The sender of a stream payload is to learn that it went nowhere.
+/// A notification to the sender of a stream payload that the delivery has failed.
 #[derive(Debug)]
 struct StreamFailed {
     node: u32,
     generation: u32,
     to: Destination,
-    /// Whether the host refused: it is there, and nothing listens.
+    /// Whether the connection was refused: the host is up, but no process listens.
     is_refused: bool,
 }
 
-/// Somebody has declared somebody dead.
+/// A record that one node has declared another node dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeclaredDeath {
     /// The time of the declaration, in nanoseconds of true time.
@@ -126,11 +126,11 @@ pub struct DeclaredDeath {
     pub observer: u32,
     /// The index of the node that was declared dead.
     pub subject: u32,
-    /// Which word of its own: epoch and incarnation.
+    /// The epoch and the incarnation in which the subject was declared dead.
     pub life: (u64, u32),
 }
 
-/// A virtual cluster.
+/// A simulated cluster of bare membership state machines, with its network, faults and oracles.
 pub struct World {
     setup: Setup,
     plan: Plan,
@@ -140,7 +140,7 @@ pub struct World {
     timers: Timers,
     spares: Spares,
     hosts: Vec<Host>,
-    /// The network, and what it has done to payloads.
+    /// The simulated network, with the counts of the faults that it has applied.
     pub network: Network,
     hash: TraceHash,
     oracles: Oracles,
@@ -148,20 +148,20 @@ pub struct World {
     machines: Machines,
     suspicions: Suspicions,
     tally: Tally,
-    /// What happened, if it is kept.
+    /// The record of the run's events. It stays empty unless `Setup::traces` is set.
     pub trace: Trace,
-    /// Payloads put on their way.
+    /// The number of payloads handed to the network so far. It gives each its id in the trace.
     carried: u64,
     seed: u64,
-    /// Whom events of the present step were about.
+    /// The nodes that the events of the current step were about. Their records are checked next.
     reported: Vec<u32>,
-    /// Every death that was declared, if they are written down.
+    /// The declared deaths, or `None` until `record_deaths` is called.
     declared_deaths: Option<Vec<DeclaredDeath>>,
 }
 
 impl World {
-    /// A world in which nothing has happened yet. `seed` is of the machines; all else is left to
-    /// `choices`.
+    /// Creates a world, and schedules the starts of its nodes and the faults of `plan`. `seed`
+    /// seeds the state machines. All other random decisions come from `choices`.
     pub fn new(setup: Setup, plan: Plan, seed: u64, choices: Box<dyn Choices>) -> Self {
         let nodes = setup.nodes;
         let drift_max = u64::try_from(DRIFT_MAX_DEFAULT.as_micros()).unwrap_or(u64::MAX);
@@ -208,10 +208,10 @@ impl World {
         u32::try_from(self.hosts.len()).expect("nodes are counted in 32 bits")
     }
 
-    /// Runs up to and including true nanosecond `until`.
+    /// Handles all events up to and including true (simulator) time `until`, in nanoseconds.
     ///
     /// # Errors
-    /// The first [`Violation`](crate::checker::Violation); the world stands where it happened.
+    /// The first [`Violation`](crate::checker::Violation). The world stops at the time of it.
     pub fn run_until(&mut self, until: u64) -> Check {
         loop {
             let queued = self.queue.next().unwrap_or((u64::MAX, u64::MAX));
@@ -272,7 +272,8 @@ impl World {
         }
     }
 
-    /// Gives the machine of `node` an input. Returns false if none runs there.
+    /// Calls `handle` on the state machine of `node`, with that node's time. Returns `false` if no
+    /// process runs there.
     fn input(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> bool {
         let host = &mut self.hosts[node as usize];
         let now = host.now(self.now);
@@ -282,12 +283,13 @@ impl World {
         true
     }
 
-    /// Gives the machine of `node` an input and drains it, if one runs there.
+    /// Calls `handle` on the state machine of `node`, if one runs, and then drains its output.
     fn feed(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> Check {
         if self.input(node, handle) { self.settle(node).map(drop) } else { Ok(()) }
     }
 
-    /// A payload has come to the end of its way.
+    /// Handles a payload that reaches its destination: delivers, queues, retries, fails or drops
+    /// it.
     fn arrive(&mut self, payload: Box<Payload>) -> Check {
         let to = payload.transmit.to.addr;
         let node = self.network.addresses.host_at(self.now, to);
@@ -329,7 +331,7 @@ impl World {
                         .push(self.now + PROXY_RESETS_AFTER, WorldEvent::ProxyGivesUp(payload));
                     Ok(())
                 }
-                // The host is there, and nothing listens.
+                // No process listens. The host refuses the connection, unless it is down too.
                 Some(node) => self.fail_stream_as(&payload, !self.hosts[node as usize].is_off),
                 None => self.fail_stream(&payload),
             },
@@ -340,27 +342,28 @@ impl World {
         }
     }
 
-    /// Present true time, nanoseconds.
+    /// Returns the true time: nanoseconds since the simulation began, free of any host's clock
+    /// error.
     pub const fn now(&self) -> u64 {
         self.now
     }
 
-    /// The hash of everything so far.
+    /// Returns the hash of all events so far.
     pub const fn hash(&self) -> TraceHash {
         self.hash
     }
 
-    /// What the run has come to.
+    /// Returns the counts of events and traffic so far.
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// Writes down every death that is declared from now on.
+    /// Starts recording every declared death, and discards earlier records.
     pub fn record_deaths(&mut self) {
         self.declared_deaths = Some(Vec::new());
     }
 
-    /// The deaths written down since [`World::record_deaths`] or since they were last taken.
+    /// Takes the deaths recorded since [`World::record_deaths`], or since the last call.
     pub fn take_deaths(&mut self) -> Vec<DeclaredDeath> {
         self.declared_deaths.as_mut().map(std::mem::take).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! The defects that only the protocol level can put in: it has the machine's bytes in hand.
+//! Injected defects that only the protocol level can apply, because they alter raw payloads.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,8 @@ use chinwag_core::wire::datagram::STAMP_AT;
 use crate::checker::mutant::{Defect, Mutation};
 
 impl Mutation {
-    /// What the machine takes for a payload of the node with the id `from`, if it takes it.
+    /// Returns the bytes that `node` receives from `from`, as altered by its injected defect.
+    /// Returns `None` if the defect drops the payload.
     pub(crate) fn input<'a>(
         &self,
         node: u32,
@@ -29,7 +30,8 @@ impl Mutation {
         Some(bytes)
     }
 
-    /// What it sends instead of a payload, if it does.
+    /// Returns the payloads that the injected defect of `node` sends in place of `bytes`. Returns
+    /// `None` if the payload goes out unchanged.
     pub(crate) fn output(
         &mut self,
         node: u32,
@@ -49,7 +51,7 @@ impl Mutation {
                 bytes[STAMP_AT].copy_from_slice(&(raw + (10_000_000 << 12)).to_le_bytes());
             }
             Defect::TalksTooLong if is_datagram => bytes.resize(bytes.len() + 1_400, 0),
-            // Stamps rise from copy to copy, or another oracle would be the first to see it.
+            // Give each copy a later timestamp, or the clock oracle would catch the defect first.
             Defect::Chatters => {
                 let raw = bytes[STAMP_AT].try_into().map_or(0, u64::from_le_bytes);
                 let copy = |more: u64| {
@@ -64,7 +66,7 @@ impl Mutation {
         Some(vec![bytes])
     }
 
-    /// How well it thinks it is.
+    /// Returns the awareness (local health) `score` of `node`, as altered by its injected defect.
     pub(crate) fn awareness(&self, node: u32, now: u64, score: u8) -> u8 {
         if self.has(node, now, Defect::Despairs) { u8::MAX } else { score }
     }

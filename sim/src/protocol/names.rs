@@ -1,4 +1,4 @@
-//! What a machine is given when it asks for the addresses of its seeds.
+//! Simulated look-ups of the seeds' addresses.
 
 use super::{World, WorldEvent};
 use crate::base::clock::nanos;
@@ -6,7 +6,7 @@ use crate::checker::Check;
 use crate::fault::Answers;
 
 impl World {
-    /// The machine of `node` asks.
+    /// Answers the seed look-up of `node`: at once, later or never, as its active faults decide.
     pub(super) fn look_up(&mut self, node: u32) {
         let names = self.seeds();
         let host = &mut self.hosts[node as usize];
@@ -18,7 +18,7 @@ impl World {
                 let answer = WorldEvent::Seeds(node, host.generation);
                 return self.queue.push(self.now + nanos(after), answer);
             }
-            // The seeds have one name here, which finds what the first would.
+            // Treat the seeds as one name, which resolves as the first seed's name would.
             Some(Answers::Changing | Answers::Foreign) => 1,
             _ => names.len(),
         };
@@ -28,14 +28,15 @@ impl World {
         self.input(node, |machine, now| machine.handle_seeds(now, &seeds));
     }
 
-    /// A slow answer comes, to the run that has asked.
+    /// Delivers the result of a slow look-up to `node`, unless process number `generation` has
+    /// ended.
     pub(super) fn seeds_come(&mut self, node: u32, generation: u32) -> Check {
         let host = &self.hosts[node as usize];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
         if host.conditions.is_paused() {
-            // It waits in the process.
+            // Retry until the process resumes.
             self.queue.push(self.now + 100_000_000, WorldEvent::Seeds(node, generation));
             return Ok(());
         }

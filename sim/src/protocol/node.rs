@@ -1,4 +1,4 @@
-//! What the world does around one machine: feeds it, drains it, and shows the oracles what it did.
+//! Drives one state machine: gives it input, drains its output, and passes both to the oracles.
 
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
@@ -19,16 +19,17 @@ use crate::checker::{Check, Violation};
 use crate::network::{Fate, StreamFate};
 use crate::protocol::host::Payload;
 
-/// The state of a machine that has been drained.
+/// The result of draining a state machine's output.
 pub(super) struct Settled {
-    /// The payloads that went out.
+    /// The number of payloads that the state machine sent.
     sent: u32,
-    /// Its next deadline.
+    /// The state machine's next deadline, by its own clock.
     due: Option<Instant>,
 }
 
 impl World {
-    /// The machine of `node` takes a payload in.
+    /// Passes `payload` to the state machine of `node`, checks how it was handled, and drains the
+    /// output.
     pub(super) fn receive(&mut self, node: u32, payload: &Payload) -> Check {
         let Payload { transmit, peer, bytes, .. } = payload;
         let what = 5 << 32 | u64::from(transmit.plane == Plane::Stream) << 31 | u64::from(node);
@@ -67,7 +68,8 @@ impl World {
         self.settle(node).map(|_| ())
     }
 
-    /// A timer of `node` fires.
+    /// Fires the timer of `node`, drains the output, and checks that an early wake-up changed
+    /// nothing.
     pub(super) fn wake(&mut self, node: u32) -> Check {
         self.timers.clear(node);
         let host = &mut self.hosts[node as usize];
@@ -93,7 +95,8 @@ impl World {
         }
     }
 
-    /// Does what a driver does after every input.
+    /// Drains the payloads, events, look-ups and dials of `node`, as a driver does after every
+    /// input. Then runs the oracles and sets the node's timer.
     pub(super) fn settle(&mut self, node: u32) -> Result<Settled, Violation> {
         let mut sent = 0;
         let mut polls = 0;
@@ -127,7 +130,7 @@ impl World {
         Ok(Settled { sent, due })
     }
 
-    /// Shows the oracles the whole view where it changed.
+    /// Passes the view of `node` to the oracles, if it has changed since the last check.
     fn look(&mut self, node: u32) -> Check {
         let nodes = self.setup.nodes;
         let host = &mut self.hosts[node as usize];
@@ -197,7 +200,7 @@ impl World {
             if let Some(stamp) = stamp {
                 self.clocks.sent(node, now.wall, stamp)?;
             }
-            // A life may be reported before the step that began it is over.
+            // A peer may report a new incarnation before this step ends, so record it now.
             if let Some(machine) = &host.machine
                 && machine.version() != host.own_version
             {
@@ -216,19 +219,20 @@ impl World {
         Ok(())
     }
 
-    /// Whether the connection that this was sent on is no more.
+    /// Returns whether the connection of `payload` has ended since it was sent, by a reset or by a
+    /// restart of the receiver `node`.
     pub(super) fn is_broken(&self, node: u32, payload: &Payload) -> bool {
         let has_restarted = self.hosts[node as usize].started_at > payload.sent_at;
         has_restarted || self.network.was_reset(payload.from, node, payload.sent_at)
     }
 
-    /// Puts a payload on its way.
+    /// Hands a payload of `node` to the network, and schedules its arrival or its failure.
     pub(super) fn carry(&mut self, node: u32, mut payload: Box<Payload>) {
         let host = &self.hosts[node as usize];
         let Some(machine) = &host.machine else { return };
         let transmit = payload.transmit;
         let is_stream = transmit.plane == Plane::Stream;
-        // A datagram says no more of its sender than its address.
+        // A datagram reveals only its sender's address, so id and epoch are placeholders.
         let (who, epoch) = if is_stream {
             let local = machine.local();
             (local.id, local.epoch)
@@ -289,7 +293,7 @@ impl World {
         }
     }
 
-    /// A copy of a datagram is under way, and what becomes of it is known.
+    /// Applies the damage in `fate` to one copy of a datagram, and schedules its arrival.
     fn arrive_as(&mut self, fate: Fate, mut payload: Box<Payload>) {
         fate.damage(&mut payload.bytes);
         if fate.cut_to.is_some() || fate.flips.is_some() {
@@ -329,7 +333,8 @@ impl World {
         self.oracles.event(at, node, event, host.is_well() && subject.is_some_and(is_well))
     }
 
-    /// Writes the clock's bound down where the node does so.
+    /// Stores the bound that the HLC of `node` asks to have persisted. Also ends the process once
+    /// it has finished leaving.
     fn persist(&mut self, node: u32, wall: WallTime) {
         let host = &mut self.hosts[node as usize];
         self.clocks.shows(node, wall);
@@ -346,7 +351,7 @@ impl World {
         }
     }
 
-    /// Moves the node's timer to where the machine wants it.
+    /// Sets the timer of `node` to its state machine's next deadline, or clears it during a pause.
     pub(super) fn rearm(&mut self, node: u32) {
         self.arm(node, self.due(node));
     }
@@ -375,12 +380,13 @@ impl World {
         }
     }
 
-    /// The sender of a stream payload learns, in a moment, that it went nowhere.
+    /// Drops a stream payload, and notifies its sender of the failure 0.5 ms later.
     pub(super) fn fail_stream(&mut self, payload: &Payload) -> Check {
         self.fail_stream_as(payload, false)
     }
 
-    /// As [`fail_stream`](Self::fail_stream), and whether the connection was refused.
+    /// Like [`fail_stream`](Self::fail_stream), but also reports a refused connection if
+    /// `is_refused`.
     pub(super) fn fail_stream_as(&mut self, payload: &Payload, is_refused: bool) -> Check {
         self.record_drop(payload, "stream failed");
         let Payload { from, generation, transmit, .. } = *payload;
@@ -398,7 +404,8 @@ fn stamp_of(bytes: &[u8]) -> Option<Timestamp> {
     Some(Timestamp::from_raw(u64::from_le_bytes(raw.try_into().ok()?)))
 }
 
-/// Whether a payload was dropped by its header, before its stamp counts.
+/// Returns whether the counters show that a payload was dropped for its header, so that its
+/// timestamp was not processed.
 fn was_dropped(before: &Stats, after: &Stats) -> bool {
     let of = |stats: &Stats| {
         stats.malformed + stats.foreign_version + stats.foreign_cluster + stats.misdirected

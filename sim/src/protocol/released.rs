@@ -1,4 +1,4 @@
-//! Names that programs of earlier releases use, and the simulator itself does not.
+//! Items kept for programs written against earlier releases. The simulator does not use them.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -20,7 +20,7 @@ pub type Burial = DeclaredDeath;
 #[deprecated(note = "use `EVENT_NAMES`")]
 pub const TOLD: [&str; 8] = EVENT_NAMES;
 
-/// Keeps the fields `views` and `deaths`.
+/// Keeps `world.views` and `world.deaths` working, which are fields of the oracles.
 ///
 /// ```
 /// use chinwag_sim::checker::{deaths::Deaths, views::Views};
@@ -44,22 +44,22 @@ impl DerefMut for World {
 }
 
 impl World {
-    /// Whether the plan has no fault.
+    /// Returns whether the plan has no fault.
     pub fn is_faultless(&self) -> bool {
         self.plan.faults.is_empty()
     }
 
-    /// Whether the plan forges bytes.
+    /// Returns whether the plan has a fault that corrupts bytes.
     pub fn forges(&self) -> bool {
         self.plan.forges()
     }
 
-    /// Whether a fault between nodes never ends.
+    /// Returns whether the plan has a network fault that never ends.
     pub fn disturbs_for_ever(&self) -> bool {
         self.plan.disturbs_for_ever()
     }
 
-    /// Whether a fault that may keep nodes apart never ends.
+    /// Returns whether the plan has a fault that may partition nodes and never ends.
     pub fn parts_for_ever(&self) -> bool {
         self.plan.parts_for_ever()
     }
@@ -92,12 +92,12 @@ impl World {
         self.trace.record(self.now, None, || violation.record());
     }
 
-    /// Takes the last lines of the story.
+    /// Takes the most recent log lines of the run.
     pub fn take_story(&mut self) -> Vec<String> {
         std::mem::take(&mut self.oracles.story).into_lines()
     }
 
-    /// Takes the choices other than 0, if they are recorded.
+    /// Takes the tape: the run's random choices other than 0. Returns `None` if none is recorded.
     pub fn take_tape(&mut self) -> Option<Tape> {
         self.choices.take_tape()
     }
