@@ -1,4 +1,4 @@
-//! [`Response`]: how a call ended; and [`HandlerFuture`], which produces one.
+//! [`Response`]: the outcome of a call; and [`HandlerFuture`], which runs a handler to produce one.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -15,7 +15,7 @@ use crate::base::runtime::BoxFuture;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 
-/// How a call ended, with what travels beside the result.
+/// The outcome of a call: its body or error status, with its headers and attachments.
 #[derive(Debug)]
 pub(crate) struct Response<B = Bytes> {
     pub(crate) headers: Headers,
@@ -23,10 +23,11 @@ pub(crate) struct Response<B = Bytes> {
     pub(crate) result: Result<B, Status>,
 }
 
-/// The response of a handler, before a connection has taken it.
+/// A handler's response before it is passed to a connection. Its body may still be in a scratch
+/// buffer.
 pub(crate) type Answer = Response<Packed>;
 
-/// What came back from a call that succeeded.
+/// The headers, body and attachments of a successful reply.
 pub(crate) struct ReplyParts {
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
@@ -42,12 +43,13 @@ impl<B> From<Status> for Response<B> {
 }
 
 impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
-    /// The end of a handler that is dropped at its deadline.
+    /// Returns the `DeadlineExceeded` response for a handler that is dropped at its deadline.
     pub(crate) fn late() -> Self {
         Status::new(Code::DeadlineExceeded, "the deadline passed while the call ran").into()
     }
 
-    /// Applies a connection's limits to the answer of a node to itself.
+    /// Applies a connection's size limits to the response of a node's call to itself. Returns the
+    /// response, or a `TooLarge` one if it exceeds `limits`.
     pub(crate) fn within(self, limits: &Config) -> Response {
         let sizes = [
             (self.len(), limits.message_len_max as usize, "bytes"),
@@ -62,13 +64,14 @@ impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
         Status::new(Code::TooLarge, why).having_run().into()
     }
 
-    /// Bytes of the bodies, those beside the answer included.
+    /// Returns the length of the body plus all attachments, in bytes.
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.result.as_ref().map_or(0, |body| body.len()) + self.attachments.bytes_len()
     }
 
-    /// Its parts. A failure keeps the headers in its status.
+    /// Splits a successful response into its parts. For a failure, returns the status with the
+    /// response's headers.
     #[inline]
     pub(crate) fn into_parts(self) -> Result<ReplyParts, Status> {
         let Self { headers, attachments, result } = self;
@@ -85,26 +88,27 @@ impl<B: Deref<Target = [u8]> + Into<Bytes>> Response<B> {
 }
 
 thread_local! {
-    /// The depth of the calls that are made on this thread now.
+    /// The nesting depth that a call gets if it is made on this thread now: 0 outside a handler.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
 }
 
-/// Returns the depth of a call that is made now, through whichever client: 0 unless a handler is
-/// being polled (docs/protocol.md §5.12.2).
+/// Returns the nesting depth for a call made now, through any client: 0 unless a handler is being
+/// polled on this thread (docs/protocol.md §5.12.2).
 #[inline]
 pub(crate) fn depth_here() -> u8 {
     DEPTH.get()
 }
 
-/// A handler's future. A panic in it becomes a status.
+/// A wrapper of a handler's future. It turns a panic into an `Internal` status, and sets the
+/// nesting depth for the calls that the handler makes.
 pub(crate) struct HandlerFuture {
     future: Option<BoxFuture<Answer>>,
-    /// The depth of the calls that it makes.
+    /// The nesting depth of the calls that the handler makes.
     depth: u8,
 }
 
 impl HandlerFuture {
-    /// `depth` is that of the call which it answers.
+    /// Wraps a handler's `future`. `depth` is the nesting depth of the call that it answers.
     pub(crate) fn new(future: BoxFuture<Answer>, depth: u8) -> Self {
         Self { future: Some(future), depth: depth.saturating_add(1) }
     }
@@ -119,9 +123,9 @@ impl Future for HandlerFuture {
         let Some(future) = &mut self.future else {
             return Poll::Ready(Status::new(Code::Internal, "the handler has ended").into());
         };
-        // The future is not touched again after a panic, only dropped: nobody sees a broken
-        // invariant of its own. What it shares with others is the service's to keep whole,
-        // as it is with any task that panics.
+        // Unwind safety: after a panic the future is only dropped, so its broken invariants are
+        // never observed. The service must keep its shared state consistent, as with any task that
+        // panics.
         let around = DEPTH.replace(depth);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx)));
         DEPTH.set(around);
@@ -145,7 +149,8 @@ impl HandlerFuture {
     }
 }
 
-/// A handler may also be dropped in the connection's task, which continues after a panic.
+/// Catches a panic in the handler's destructor. The drop may run in the connection's task, which
+/// must keep running.
 impl Drop for HandlerFuture {
     #[inline]
     fn drop(&mut self) {

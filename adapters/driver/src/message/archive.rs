@@ -1,9 +1,9 @@
-//! How a typed message becomes bytes, and where the memory for that comes from.
+//! Serializes typed messages into bytes, and manages the buffers for that.
 //!
 //! ```text
 //!   short: a thread's scratch buffer --copied--> the connection's buffer
 //!   kept:  a thread's scratch buffer --copied--> a thread's chunk, many messages to an allocation
-//!   long:  the scratch buffer itself, given away; the next one is one that came back
+//!   long:  the scratch buffer itself is handed over; the thread takes another from the pool
 //! ```
 
 use std::cell::Cell;
@@ -21,45 +21,47 @@ use crate::message::buffers::{self, Buffer};
 use crate::message::cause;
 use crate::message::method::Payload;
 
-/// Bytes of a chunk: what a short message keeps alive until it is sent.
+/// The bytes of one shared allocation for short messages. One unsent message keeps all of it alive.
 const CHUNK_LEN: usize = 16 * 1024;
 
-/// What a thread's scratch buffer is made for at most; longer messages grow theirs.
+/// The most bytes that a scratch buffer is preallocated with. A longer message grows its buffer.
 const HINT_MAX: usize = 2 * 1024 * 1024;
 
-/// What a thread keeps at hand.
+/// The buffers that a thread reuses to serialize messages.
 #[derive(Default)]
 struct Scratch {
     archive: Buffer,
-    /// rkyv's own scratch space, which it would otherwise look for in another thread-local. The
-    /// mutex is never locked: it makes a [`Packed`] `Sync`.
+    /// rkyv's scratch space, kept here to save a second thread-local access. The mutex is never
+    /// locked: it only makes a [`Packed`] `Sync`.
     arena: Mutex<Arena>,
-    /// The rest of the chunk.
+    /// The unused rest of the allocation into which short messages are copied.
     chunk: BytesMut,
-    /// The length that the next long message is expected to have. It falls by half at most, so that
-    /// lengths that alternate do not grow a buffer each time.
+    /// The expected length of the next long message, in bytes. It falls by at most half per
+    /// message, so that alternating lengths do not regrow a buffer each time.
     hint: usize,
 }
 
 thread_local! {
-    /// `None` while it is in use: serializing calls the user's code, which may come here again.
+    /// This thread's buffers, or `None` while they are in use. Serializing runs user code, which
+    /// may serialize another message.
     static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
 }
 
-/// The bytes of a message on their way to a connection.
+/// A serialized message that has not been passed to a connection yet. A short one may still hold
+/// its thread's scratch buffer.
 pub struct Packed(Place);
 
 enum Place {
-    /// A short archive that still lies in its thread's scratch buffer.
+    /// A short serialized message that is still in the scratch buffer.
     Scratch(ScratchGuard),
     Shared(Bytes),
 }
 
-/// A thread's [`Scratch`] while it is in use. Its drop gives that to the thread which runs it.
+/// A [`Scratch`] that was taken from its thread. It goes to whichever thread drops the guard.
 struct ScratchGuard(Option<Box<Scratch>>);
 
-/// Encodes `payload`. Drop or [share](Packed::share) the result before any wait: until then, other
-/// messages of this thread need a new scratch buffer.
+/// Serializes `payload`. Drop or [share](Packed::share) the result before any `await`: until then,
+/// other messages on this thread must allocate a new scratch buffer.
 #[inline(always)]
 pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
     let mut guard = ScratchGuard(SCRATCH.take());
@@ -74,7 +76,7 @@ pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
 impl Packed {
     pub(crate) const EMPTY: Self = Self(Place::Shared(Bytes::new()));
 
-    /// Copies the bytes out of the scratch buffer, if they are there.
+    /// Releases the scratch buffer, if the message is still in it, by copying the message out.
     #[inline]
     pub(crate) fn share(&mut self) {
         if let Place::Scratch(guard) = &mut self.0 {
@@ -82,7 +84,7 @@ impl Packed {
         }
     }
 
-    /// Returns bytes that can be kept.
+    /// Returns the message as owned `Bytes`. It is copied if it is still in the scratch buffer.
     pub(crate) fn to_bytes(&self) -> Bytes {
         match &self.0 {
             Place::Scratch(_) => Bytes::copy_from_slice(self),
@@ -90,7 +92,8 @@ impl Packed {
         }
     }
 
-    /// Returns the body for a connection, which copies a short one anyway.
+    /// Returns the message as a connection's `Body`. A short one is borrowed, because the
+    /// connection copies it anyway.
     #[inline]
     pub(crate) fn to_body(&self) -> Body<'_> {
         match &self.0 {
@@ -145,12 +148,13 @@ impl ScratchGuard {
 impl Drop for ScratchGuard {
     #[inline]
     fn drop(&mut self) {
-        // A thread that is ending has no place for it.
+        // If the thread is exiting, its thread-local is gone, and the buffers are just dropped.
         _ = SCRATCH.try_with(|place| self.0 = place.replace(self.0.take()));
     }
 }
 
-/// Returns why `payload` was not encoded.
+/// Returns a description of why serializing `payload` failed with `error`. Serializes it again to
+/// find the cause.
 #[cold]
 pub fn explain_payload<T: Payload>(payload: &T, error: &Error) -> String {
     cause::explain(error, &|| drop(pack(payload)))
@@ -173,12 +177,13 @@ impl Scratch {
         self.arena.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives the buffer of a long message away.
+    /// Turns the buffer of a long message into `Bytes`, and updates `hint`. Copies only if the
+    /// buffer is mostly empty.
     fn share(&mut self) -> Bytes {
         let mut buffer = std::mem::take(&mut self.archive);
         self.arena().shrink();
         self.hint = buffer.len().max(self.hint / 2).min(HINT_MAX);
-        // A message that waits must not hold many times its length.
+        // A queued message must not pin a buffer of many times its length.
         if buffer.len() < buffer.capacity() / 4 {
             let mut fitting = Buffer::with_capacity(buffer.len());
             fitting.extend_from_slice(&buffer);
@@ -187,7 +192,7 @@ impl Scratch {
         buffers::share(buffer)
     }
 
-    /// Returns a copy of the short message in the archive.
+    /// Copies the short message in `archive` into `chunk`, and returns the copy.
     #[inline]
     fn copy(&mut self) -> Bytes {
         let bytes = &self.archive[..];

@@ -1,11 +1,11 @@
-//! [`Attachments`]: the bytes that travel beside a body.
+//! [`Attachments`]: raw byte buffers that are sent along with a message's body.
 
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 
-/// A list of attachments in one word. Few calls have any, and a call's parts are moved and dropped
-/// many times on their way.
+/// A list of attachments, stored in one pointer. It is small because few calls have any, and a
+/// call's parts are moved and dropped many times.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::box_collection, reason = "8 bytes where a vector has 24")]
 pub(crate) struct Attachments(Option<Box<Vec<Bytes>>>);
@@ -13,7 +13,7 @@ pub(crate) struct Attachments(Option<Box<Vec<Bytes>>>);
 impl Attachments {
     pub(crate) const NONE: Self = Self(None);
 
-    /// Returns the bytes of all of them.
+    /// Returns the total length of all attachments, in bytes.
     #[inline]
     pub(crate) fn bytes_len(&self) -> usize {
         self.0.as_ref().map_or(0, |all| all.iter().map(Bytes::len).sum())
@@ -24,7 +24,7 @@ impl From<Vec<Bytes>> for Attachments {
     #[inline]
     fn from(all: Vec<Bytes>) -> Self {
         if all.capacity() == 0 {
-            // It owns nothing, and its drop would be a call.
+            // The vector owns no memory, so skip the function call to its destructor.
             std::mem::forget(all);
             return Self::NONE;
         }

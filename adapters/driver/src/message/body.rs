@@ -1,4 +1,4 @@
-//! Bodies outside of calls, for an extension that carries its users' messages in its own.
+//! Encodes and decodes bodies outside of calls, for extensions that embed their users' messages.
 //!
 //! Send the [`fingerprint`] beside the bytes, and compare it before you [`decode`] them. Otherwise
 //! one type can be read as another.
@@ -31,26 +31,26 @@ pub fn encode<B: Body>(body: &B) -> Result<Bytes, EncodeError> {
     body.encode().map_err(EncodeError)
 }
 
-/// Validates bytes that [`encode`] has made. Typed bytes are copied if they do not begin at a
-/// multiple of 16; [`Raw`](crate::Raw) bytes are returned as they are.
+/// Validates bytes made by [`encode`], and returns the received body. Typed bytes are copied if
+/// they are not aligned to 16; [`Raw`](crate::Raw) bytes are returned as they are.
 ///
 /// # Errors
-/// [`Malformed`] if the bytes are no `B`.
+/// [`Malformed`] if the bytes are not a valid `B`.
 pub fn decode<B: Body>(bytes: Bytes) -> Result<Received<B>, Malformed> {
     B::receive(bytes)
 }
 
-/// Returns a hash of the layout of `B` at every depth, or of its codec. It is the same in every
-/// build that can read the bytes of this one.
+/// Returns a hash of the layout of `B` at every depth, or of its codec. Builds that can read each
+/// other's bytes get the same hash.
 pub fn fingerprint<B: Described>() -> u64 {
-    /// Keeps the hash apart from those of a method of the same type.
+    /// The cache key for the hashes of `B` alone. It differs from the key of `B` as a method.
     struct Alone<B>(PhantomData<B>);
     let deep = Layouts { request: B::DEEP, ..Layouts::NONE }.hashes_of::<Alone<B>>();
     let deep = deep.get(CallPart::Request).map_or(0, |hash| u32::from_le_bytes(hash.to_bytes()));
     (const { half::<B>("") } >> 32 << 32) | u64::from(deep)
 }
 
-/// A value that cannot be encoded.
+/// The error for a value that cannot be encoded.
 #[derive(thiserror::Error)]
 #[error("the value cannot be encoded: {0}")]
 pub struct EncodeError(#[source] Box<dyn Error + Send + Sync>);

@@ -1,5 +1,5 @@
-//! The buffers of long messages, used again once they are sent. Fresh pages cost several times
-//! what writing a message into old ones does.
+//! A process-wide pool that reuses the buffers of long messages after they are sent. Faulting in
+//! fresh pages costs several times as much as writing a message into used ones.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,31 +17,31 @@ const CLASSES: usize = usize::BITS as usize;
 
 static IDLE: Mutex<Pool> = Mutex::new(Pool::new());
 
-/// Bytes of the buffers of long messages that are being sent.
+/// The total capacity, in bytes, of the buffers of long messages that are being sent.
 static IN_USE_LEN: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns an empty buffer with room for `len` bytes.
+/// Returns an empty buffer with a capacity of at least `len` bytes, from the pool if possible.
 pub(super) fn take(len: usize) -> Buffer {
     let idle = lock(&IDLE).take(len);
     idle.unwrap_or_else(|| Buffer::with_capacity(len))
 }
 
-/// Keeps a buffer for later messages.
+/// Returns `buffer` to the pool for reuse. Frees buffers if the pool exceeds its limit.
 pub(super) fn give(mut buffer: Buffer) {
     buffer.clear();
-    // As much as is being sent is about to be encoded again.
+    // Keep as many bytes as are being sent now: about that many will soon be encoded again.
     let len_max = IN_USE_LEN.load(Ordering::Relaxed).max(ARCHIVES_LEN_MAX);
-    // Giving pages back to the system takes long, so it is done under no lock.
+    // Freeing pages is slow, so drop the evicted buffers after the lock is released.
     let _freed = { lock(&IDLE).give(buffer, len_max) };
 }
 
-/// Returns the buffer's content. The buffer comes back when that is dropped.
+/// Wraps `buffer` as `Bytes` without a copy. It returns to the pool when the last clone is dropped.
 pub(super) fn share(buffer: Buffer) -> Bytes {
     IN_USE_LEN.fetch_add(buffer.capacity(), Ordering::Relaxed);
     Bytes::from_owner(InUse(buffer))
 }
 
-/// A long message that is being sent.
+/// The buffer of a long message that is being sent. Dropping it returns the buffer to the pool.
 struct InUse(Buffer);
 
 impl AsRef<[u8]> for InUse {
@@ -60,7 +60,7 @@ impl Drop for InUse {
 /// Idle buffers by size class: the binary logarithm of their capacity.
 struct Pool {
     classes: [Vec<Buffer>; CLASSES],
-    /// Bytes of their capacities.
+    /// The total capacity of the idle buffers, in bytes.
     len: usize,
 }
 
@@ -73,15 +73,17 @@ impl Pool {
         Self { classes: [const { Vec::new() }; CLASSES], len: 0 }
     }
 
-    /// Takes a buffer for `len` bytes from the lowest class that has one on top.
+    /// Takes a buffer of at least `len` bytes from the smallest size class whose newest buffer
+    /// fits.
     fn take(&mut self, len: usize) -> Option<Buffer> {
         let fits =
             |class: &usize| self.classes[*class].last().is_some_and(|it| it.capacity() >= len);
         self.pop((class_of(len)..CLASSES).find(fits)?)
     }
 
-    /// Keeps `buffer`, and at most `len_max` bytes in all. Other classes give way first, since the
-    /// next messages are likely to be as long as this one. Returns those that are not kept.
+    /// Adds `buffer`, and trims the pool to `len_max` bytes. Returns the evicted buffers. Other
+    /// size classes are evicted first, because the next messages are likely to be as long as this
+    /// one.
     fn give(&mut self, buffer: Buffer, len_max: usize) -> Vec<Buffer> {
         if buffer.capacity() > len_max {
             let mut freed = self.trim(0, len_max);
@@ -94,7 +96,8 @@ impl Pool {
         self.trim(class, len_max)
     }
 
-    /// Takes buffers out until `len_max` bytes are left, those of the class `last` last.
+    /// Removes buffers until at most `len_max` bytes are left, and returns them. The size class
+    /// `last` is evicted last.
     fn trim(&mut self, last: usize, len_max: usize) -> Vec<Buffer> {
         let mut freed = Vec::new();
         let mut classes = (last + 1..CLASSES).chain(0..=last).peekable();

@@ -1,5 +1,6 @@
-//! Why rkyv failed. Without debug assertions its error is empty, and programs name that error type
-//! in their bounds. So a failed operation runs once more, and the code that fails leaves a note.
+//! Finds out why an rkyv operation failed. Without debug assertions rkyv's error is empty, and its
+//! type cannot change, because programs name it in their bounds. So a failed operation runs again,
+//! and the failing code writes the cause into a thread-local note.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -13,11 +14,12 @@ struct Note {
 }
 
 thread_local! {
-    /// Present only while [`explain`] runs.
+    /// The failed field and the cause, as recorded so far. It is `Some` only while [`explain`]
+    /// runs.
     static NOTE: RefCell<Option<Note>> = const { RefCell::new(None) };
 }
 
-/// Returns the cause of `error`. `again` repeats the operation that returned it.
+/// Returns a description of the cause of `error`. `again` must repeat the failed operation.
 #[cold]
 pub(super) fn explain(error: &rancor::Error, again: &dyn Fn()) -> String {
     let outer = NOTE.replace(Some(Note::default()));
@@ -30,14 +32,14 @@ pub(super) fn explain(error: &rancor::Error, again: &dyn Fn()) -> String {
     }
 }
 
-/// Notes that the operation failed in `field`, unless it failed in a field inside that one.
+/// Records that the operation failed in `field`, unless a field nested in it is already recorded.
 #[cold]
 pub(super) fn in_field(field: &'static str) {
     with_note(|note| _ = note.field.get_or_insert(field));
 }
 
-/// The same for a field with the wrapper `W`. rkyv's own wrappers leave no note, but these two fail
-/// for one reason each.
+/// Records that the operation failed in `field`, which has the rkyv wrapper `W`. rkyv's wrappers
+/// record no cause, so this supplies it for `AsString` and `AsUnixTime`, which have only one each.
 #[cold]
 pub fn in_wrapped_field<W: ?Sized>(field: &'static str) {
     let reasons = [
@@ -54,7 +56,7 @@ pub fn in_wrapped_field<W: ?Sized>(field: &'static str) {
     in_field(field);
 }
 
-/// Notes `why`, and returns it as rkyv's error.
+/// Records `why` as the cause of the failure, and returns it as an rkyv error.
 #[cold]
 pub(super) fn fail<E: Source>(why: impl Display) -> E {
     let why = why.to_string();
@@ -63,7 +65,7 @@ pub(super) fn fail<E: Source>(why: impl Display) -> E {
 }
 
 fn with_note(change: impl FnOnce(&mut Note)) {
-    // The note is gone if the thread is ending.
+    // The thread-local is gone if the thread is exiting.
     _ = NOTE.try_with(|note| note.borrow_mut().as_mut().map(change));
 }
 

@@ -37,7 +37,7 @@ pub use json::{Json, JsonCodec};
 #[cfg(feature = "prost")]
 pub use proto::{Proto, ProtoCodec};
 
-/// Why a [`Codec`] failed. The peer sees the text of an error in decoding.
+/// The error of a [`Codec`]. The text of a decoding error is sent to the peer.
 pub type CodecError = Box<dyn Error + Send + Sync>;
 
 /// A format for values of the type `T`.
@@ -47,7 +47,7 @@ pub type CodecError = Box<dyn Error + Send + Sync>;
     note = "`Proto` needs `prost::Message` and `Default`"
 )]
 pub trait Codec<T>: 'static {
-    /// The format's name. Both ends of a call compare it, so it never changes.
+    /// The format's name. Both ends of a call compare it, so it must never change.
     const NAME: &'static str;
 
     /// Returns the bytes of `value`.
@@ -56,19 +56,20 @@ pub trait Codec<T>: 'static {
     /// The format cannot hold the value. It is not sent.
     fn encode(value: &T) -> Result<Vec<u8>, CodecError>;
 
-    /// Returns the value in `bytes`, which the connection limits to `message_len_max`. A peer
-    /// chooses them: limit the depth of recursion, and do not allocate by a length that they claim.
+    /// Decodes a value from `bytes`, which the connection limits to `message_len_max`. The bytes
+    /// are untrusted: limit the depth of recursion, and do not allocate by a length that they
+    /// claim.
     ///
     /// # Errors
-    /// The bytes are no such value.
+    /// The bytes are not a valid `T` in this format.
     fn decode(bytes: Bytes) -> Result<T, CodecError>;
 }
 
-/// A `T` that travels in the format `C`. Senders and receivers both have this type, and read the
-/// value through [`Deref`]. Cloning counts a reference.
+/// A `T` that is sent in the format `C`. Senders and receivers both use this type, and read the
+/// value through [`Deref`]. Cloning only increments a reference count.
 ///
-/// Like a [`View`](crate::View), a received one holds its bytes, which count against the node's
-/// budgets. Use [`Encoded::into_inner`] to keep the value for long.
+/// Like a [`View`](crate::View), a received value holds its encoded bytes, which count against the
+/// node's memory budgets. Use [`Encoded::into_inner`] to keep the value for long.
 pub struct Encoded<T, C> {
     value: Arc<T>,
     _charged: Bytes,
@@ -94,7 +95,7 @@ impl<T, C> Encoded<T, C> {
         Arc::unwrap_or_clone(self.value)
     }
 
-    /// Returns the value as it is held.
+    /// Returns the shared pointer to the value, without cloning the value.
     pub fn into_arc(self) -> Arc<T> {
         self.value
     }
@@ -120,7 +121,8 @@ impl<T: Send + Sync + 'static, C: Codec<T>> Described for Encoded<T, C> {}
 
 impl<T, C> Sealed for Encoded<T, C> {}
 
-/// The layout of an encoded body, which is the name of its codec.
+/// A marker type whose layout is the name of the codec `C`. It stands for an encoded body when
+/// layouts are compared.
 struct Format<T, C>(PhantomData<(T, C)>);
 
 impl<T: 'static, C: Codec<T>> Layout for Format<T, C> {

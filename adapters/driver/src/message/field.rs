@@ -1,9 +1,9 @@
-//! What `#[message]` needs to declare the fields and variants of an archived type.
+//! Helpers for the code that `#[message]` generates for the fields and variants of archived types.
 
 use rkyv::Archive;
 use rkyv::with::ArchiveWith;
 
-/// A type that a message can hold.
+/// A type that can be a field of a message. The trait exists to give a clear compiler error.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a field of a message",
     label = "this type cannot be sent as it is",
@@ -18,7 +18,8 @@ pub trait Field {}
 #[diagnostic::do_not_recommend]
 impl<T: Archive> Field for T {}
 
-/// A type that the wrapper `W` archives.
+/// A field type that the rkyv wrapper `W` can archive. The trait exists to give a clear compiler
+/// error.
 #[diagnostic::on_unimplemented(
     message = "the wrapper `{W}` does not archive `{Self}`",
     label = "this type does not fit the field's wrapper",
@@ -29,17 +30,18 @@ pub trait FieldWith<W> {}
 #[diagnostic::do_not_recommend]
 impl<T, W: ArchiveWith<T>> FieldWith<W> for T {}
 
-/// Compiles only for a `Field`.
+/// Asserts at compile time that `T` can be a field of a message.
 pub const fn is_field<T: Field>() {}
 
-/// Compiles only for a `FieldWith`.
+/// Asserts at compile time that the wrapper `W` can archive `T`.
 pub const fn is_field_with<T: FieldWith<W>, W>() {}
 
-/// `T`, once the constant that calls [`is_field`] has compiled. If it has not, the compiler takes
-/// this type for an error that it has reported, and says nothing about rkyv's many uses of it.
+/// An alias of `T` that depends on a constant which calls [`is_field`]. If that constant fails to
+/// compile, the compiler treats this type as an error already reported. That suppresses the
+/// follow-up errors from rkyv's many uses of the type.
 pub type Checked<T, const IS_FIELD: bool> = <T as Same<IS_FIELD>>::Type;
 
-/// The identity function of types.
+/// Maps every type to itself, so that `Checked` can depend on a constant.
 pub trait Same<const IS_FIELD: bool> {
     /// The type itself.
     type Type;
@@ -49,8 +51,9 @@ impl<T> Same<true> for T {
     type Type = T;
 }
 
-/// Returns the tags of an archived enum, whose variants have the `written` discriminants. A tag has
-/// one byte. If a discriminant does not fit, the variants are numbered from 0 in the same order.
+/// Returns the one-byte tags of an archived enum. `written` has each variant's explicit
+/// discriminant, if any. If all discriminants fit in a byte, they are the tags. Otherwise the
+/// variants are numbered from 0 in the order of their discriminants.
 pub const fn tags<const N: usize>(written: [Option<i128>; N]) -> [u8; N] {
     let (mut values, mut all_fit, mut at) = ([0; N], true, 0);
     while at < N {

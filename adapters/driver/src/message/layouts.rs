@@ -1,4 +1,4 @@
-//! [`Layouts`]: the deep layouts that a method declares, and their hashes, computed once.
+//! [`Layouts`]: the deep layouts that a method declares, and a cache of their hashes.
 
 use std::any::TypeId;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
@@ -52,7 +52,7 @@ impl Layouts {
         Self::NONE.with_error::<E>().hashes(TypeId::of::<fn() -> E>()).get(CallPart::Error)
     }
 
-    /// Fills the parts that are not known with those of `other`.
+    /// Returns these layouts, with each missing part taken from `other`.
     pub(super) const fn or(self, other: Self) -> Self {
         const fn or(one: Option<TypeLayout>, other: Option<TypeLayout>) -> Option<TypeLayout> {
             if one.is_some() { one } else { other }
@@ -81,22 +81,24 @@ impl Layouts {
         ]
     }
 
-    /// Returns `fingerprint` with the hashes of these layouts, which must be the same in every
-    /// call with the same `Key`.
+    /// Returns `fingerprint` with the hashes of these layouts added. The hashes are cached by the
+    /// type `Key`, so one `Key` must always be used with the same layouts.
     #[inline]
     pub(super) fn stamp<Key: 'static>(&self, fingerprint: Fingerprint) -> Fingerprint {
         fingerprint.with_layouts(self.hashes_of::<Key>())
     }
 
-    /// Returns the hashes of these layouts, which must be the same in every call with the same
-    /// `Key`.
+    /// Returns the hashes of these layouts. They are cached by the type `Key`, so one `Key` must
+    /// always be used with the same layouts.
     #[inline]
     pub(super) fn hashes_of<Key: 'static>(&self) -> LayoutHashes {
         self.hashes(TypeId::of::<Key>())
     }
 
-    /// Rust has no generic statics, so the hashes are in a table for the whole process. It only
-    /// grows, by one entry for each type, and a look-up takes no lock.
+    /// Returns the cached hashes for `key`, and computes them on first use.
+    ///
+    /// Rust has no generic statics, so the cache is one table for the whole process. It only grows,
+    /// by one entry for each type, and a look-up takes no lock.
     #[inline]
     fn hashes(&self, key: TypeId) -> LayoutHashes {
         static TABLE: [OnceLock<Box<Entry>>; BUCKETS] = [const { OnceLock::new() }; BUCKETS];
@@ -111,7 +113,9 @@ impl Layouts {
         }
     }
 
-    /// Describing a type is user code, so it runs before the slot is locked.
+    /// Computes the hashes and stores them in `slot`. Returns the slot's entry, which another
+    /// thread may have filled first. Hashing runs user code, so it is done before the slot is
+    /// locked.
     #[cold]
     fn enter<'a>(&self, key: TypeId, slot: &'a OnceLock<Box<Entry>>) -> &'a Entry {
         let known = self.parts().into_iter().filter_map(|(part, layout)| Some((part, layout?)));
@@ -128,7 +132,7 @@ struct Entry {
     next: OnceLock<Box<Self>>,
 }
 
-/// A `TypeId` is a hash already, so any byte of it will do.
+/// A hasher that keeps only the last byte. That is enough because a `TypeId` is already a hash.
 #[derive(Default)]
 struct LastByte(u8);
 

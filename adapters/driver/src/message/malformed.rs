@@ -1,20 +1,21 @@
-//! [`Malformed`]: why bytes are not the body that was expected.
+//! [`Malformed`]: the error for bytes that are not the expected body.
 
 use std::error::Error;
 use std::fmt;
 
 use crate::base::limits::DEPTH_MAX;
 
-/// Characters of a codec's error that are sent to the peer. The error may quote the whole body.
+/// The most characters of a codec's error that are sent to the peer. The full error may quote the
+/// whole body.
 const CODEC_ERROR_LEN_MAX: usize = 300;
 
 const NO_ARCHIVE: &str = "its bytes are no archive of the type that is expected";
 
-/// The bytes are not a body of the type asked for.
+/// The error for bytes that are not a valid body of the expected type.
 ///
-/// What it prints says where and why decoding stopped. That text travels to the peer in a
-/// [`Status`](crate::Status), so it says nothing of this process. With debug assertions, `source`
-/// adds what rkyv found, with the addresses it found it at.
+/// Its `Display` text says where and why decoding stopped. That text is sent to the peer in a
+/// [`Status`](crate::Status), so it reveals nothing about this process. With debug assertions,
+/// `source` adds rkyv's own error, which includes memory addresses.
 #[derive(Debug)]
 pub struct Malformed {
     fault: Fault,
@@ -23,7 +24,7 @@ pub struct Malformed {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// Fewer bytes than the outermost type has.
+    /// The body has `len` bytes, fewer than the `len_min` that its outermost type needs.
     #[error("{NO_ARCHIVE}, which has at least {len_min} bytes, and not {len}")]
     Short { len: usize, len_min: usize },
     #[error(
@@ -32,13 +33,13 @@ pub(crate) enum Fault {
         DEPTH_MAX.get() - 2
     )]
     TooDeep,
-    /// Validation stopped in the value that begins at byte `at`, behind `depth` pointers.
+    /// Validation failed in the value that begins at byte `at`, `depth` pointers below the root.
     #[error(
         "{NO_ARCHIVE}: the value at byte {at} of {len}, at depth {depth}, has an invalid pointer, \
          length, variant or text"
     )]
     Invalid { at: usize, len: usize, depth: usize },
-    /// A chunk where there is to be none.
+    /// A chunk arrived in a stream direction that carries none.
     #[error("nothing is streamed in this direction")]
     Unexpected,
     #[error("its bytes are not the {codec} that is expected: {why}")]
@@ -46,8 +47,9 @@ pub(crate) enum Fault {
 }
 
 impl Malformed {
-    /// Without debug assertions rkyv's error is empty. Its type cannot be exchanged, because
-    /// programs name it in their bounds.
+    /// Creates the error for a failed rkyv validation. Keeps rkyv's error `found` only with debug
+    /// assertions, because it is empty otherwise. Its type cannot be replaced, because programs
+    /// name it in their bounds.
     pub(crate) fn of_archive(fault: Fault, found: rkyv::rancor::Error) -> Self {
         Self { fault, found: (size_of_val(&found) > 0).then_some(found) }
     }

@@ -1,5 +1,5 @@
-//! What travels: [`Body`], which is a typed [`Payload`] or [`Raw`] bytes; [`Method`] and
-//! [`Message`], which name it; and the fingerprint that keeps two layouts of one name apart.
+//! The traits of messages. A [`Body`] is a typed [`Payload`] or [`Raw`] bytes. [`Method`] and
+//! [`Message`] give bodies a method name. A fingerprint detects two layouts under one name.
 
 use bytes::Bytes;
 use chinwag_core::id::{fnv1a, fnv1a_from};
@@ -21,9 +21,9 @@ use crate::message::view::{ALIGN, View};
 use crate::message::width::Check;
 use crate::message::{archive, width};
 
-/// What a message's body can be: any [`Payload`], which is received as a [`View`] of it; [`Raw`],
-/// which is received as the [`Bytes`] it is; or [`Encoded`](crate::Encoded), which holds a serde or
-/// prost type. Nothing else implements it.
+/// A type that can be the body of a message: any [`Payload`], which is received as a [`View`];
+/// [`Raw`], which is received as [`Bytes`]; or [`Encoded`](crate::Encoded), which holds a serde or
+/// prost type. The trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the body of a message",
     label = "this type cannot be sent",
@@ -35,39 +35,43 @@ pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
     /// The type in which the receiver gets the body.
     type Received: Clone + Send + Sync + 'static;
 
-    /// Size and alignment of what is read at the other end; part of a method's fingerprint.
+    /// The size and alignment of the archived type, in bytes. They are part of a method's
+    /// fingerprint.
     #[doc(hidden)]
     const LAYOUT: [usize; 2];
 
-    /// Whether there are any: of [`Never`] there are not.
+    /// Whether a stream direction of this type carries chunks. It is `false` only for [`Never`].
     #[doc(hidden)]
     const IS_CHUNK: bool = true;
 
-    /// Whether what comes is validated: raw bytes are not.
+    /// Whether received bytes are validated. Raw bytes are not.
     #[doc(hidden)]
     const IS_VALIDATED: bool = true;
 
-    /// The deep layout that the body has whether or not its method declares one: its codec.
+    /// The deep layout that names an encoded body's codec. It applies even if the method declares
+    /// no layouts.
     #[doc(hidden)]
     const CODEC: Option<TypeLayout> = None;
 
-    /// The bytes that travel.
+    /// Returns the body's bytes for the wire.
     #[doc(hidden)]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
-    /// The same for a sender that hands them to a connection at once.
+    /// Like `encode`, but may leave the bytes in the thread's scratch buffer. It is for senders
+    /// that pass them to a connection at once.
     #[doc(hidden)]
     #[inline]
     fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
         self.encode().map(Packed::from)
     }
 
-    /// What the bytes are, once they are known to be that.
+    /// Validates or decodes received `bytes`, and returns them as the receiver's type.
     #[doc(hidden)]
     fn receive(bytes: Bytes) -> Result<Self::Received, Malformed>;
 }
 
-/// Returns the bytes of `body`, unless `check` finds a number in it that does not fit.
+/// Serializes `body`. Fails if `check` finds a `usize` or `isize` that does not fit its archived
+/// width.
 #[inline(always)]
 pub(crate) fn encode_checked<B: Body>(
     check: Check<B>,
@@ -77,7 +81,7 @@ pub(crate) fn encode_checked<B: Body>(
     body.__pack()
 }
 
-/// What the receiver of a `B` gets: a [`View`] of a typed body, [`Bytes`] of a raw one.
+/// The type in which a `B` is received: a [`View`] of a typed body, or [`Bytes`] for a raw one.
 pub type Received<B> = <B as Body>::Received;
 
 #[diagnostic::do_not_recommend]
@@ -102,13 +106,13 @@ impl<T: Payload> Body for T {
     }
 }
 
-/// The chunks of a direction in which nothing is streamed; see [`Streaming`].
+/// The chunk type of a stream direction that carries no chunks; see [`Streaming`].
 #[derive(Clone, Copy, Debug)]
 pub enum Never {}
 
 impl Body for Never {
     type Received = Self;
-    /// No archive is that, and no raw bytes.
+    /// The layout of an empty type such as `()`. It differs from that of raw bytes.
     const LAYOUT: [usize; 2] = [0, 1];
     const IS_CHUNK: bool = false;
 
@@ -121,14 +125,14 @@ impl Body for Never {
     }
 }
 
-/// Bytes as a body: sent as they are and received as they are, neither validated nor copied on the
-/// way through chinwag. The receiver's [`Bytes`] begin at a multiple of 16.
+/// A body of raw bytes, which chinwag neither validates nor copies. The receiver's [`Bytes`] are
+/// aligned to 16.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 
 impl Body for Raw {
     type Received = Bytes;
-    /// No archive has a size of 0 and an alignment of 0.
+    /// No archived type has an alignment of 0, so this cannot match a typed body.
     const LAYOUT: [usize; 2] = [0, 0];
     const IS_VALIDATED: bool = false;
 
@@ -153,7 +157,7 @@ impl From<Vec<u8>> for Raw {
     }
 }
 
-/// A [`Body`] that [`Layouts::of`] can describe: all but the rkyv types without a [`Layout`].
+/// A [`Body`] that [`Layouts::of`] can describe: every body except rkyv types without a [`Layout`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a body with a known layout",
     label = "this type cannot be sent",
@@ -161,7 +165,7 @@ impl From<Vec<u8>> for Raw {
     note = "wrap a serde type in `Json` or `Cbor`, a prost type in `Proto`, and bytes in `Raw`"
 )]
 pub trait Described: Body {
-    /// The layout, unless the body is untyped.
+    /// The body's deep layout, or `None` if the body is untyped.
     #[doc(hidden)]
     const DEEP: Option<TypeLayout> = Self::CODEC;
 }
@@ -182,7 +186,7 @@ pub(super) mod sealed {
     impl Sealed for super::Never {}
 }
 
-/// A type that can be sent and read in place: every rkyv type with the usual derives has it.
+/// A type that can be sent and read in place. Every rkyv type with the usual derives implements it.
 ///
 /// ```
 /// #[derive(rkyv::Archive, rkyv::Serialize)]
@@ -216,37 +220,37 @@ impl<T> Payload for T where
 {
 }
 
-/// A request that is its own method: the method's name and what it answers with. Every message is a
-/// [`Method`].
+/// A request type that also defines its method: the method's name and its reply type. Every message
+/// is a [`Method`].
 ///
-/// The name is written down, never taken from the type: types move between modules, and names on
-/// the wire must not.
+/// The name is explicit, and never derived from the type: types move between modules, but names on
+/// the wire must not change.
 pub trait Message: Payload + Sized {
-    /// What the method answers.
+    /// The type of the handler's reply.
     type Reply: Body;
 
     /// The method's name within its service. At most
     /// [`NAME_LEN_MAX`](chinwag_core::rpc::config::NAME_LEN_MAX) bytes.
     const NAME: &'static str;
 
-    /// A hash of the name and of the archived layouts of request and reply. It travels with every
-    /// call, so that two builds that disagree get a `SchemaMismatch` instead of garbage. It sees
-    /// only size and alignment of the outermost types; [`Message::LAYOUTS`] sees the rest.
-    /// The upper 32 bits stand for the request and
-    /// the lower 32 for the reply, so that a failed call says which of them differs; keep to that
-    /// where you write one down.
+    /// A hash of the name and of the archived layouts of request and reply. It is sent with every
+    /// call, so that two builds that disagree get a `SchemaMismatch` instead of garbage. It covers
+    /// only the size and alignment of the outermost types; [`Message::LAYOUTS`] covers the rest.
+    ///
+    /// The upper 32 bits stand for the request and the lower 32 for the reply, so that a failed
+    /// call can say which differs. Keep that split if you set a fingerprint yourself.
     const FINGERPRINT: Fingerprint = Fingerprint::new(fingerprint::<Self, Self::Reply>(Self::NAME));
 
     /// The deep layouts of the call's parts: [`Layouts::of`], or [`Layouts::of_stream`] for a
-    /// method that streams. `#[message]` sets them. Default: none, and then a change that keeps the
-    /// fingerprint is read as other data.
+    /// method that streams. `#[message]` sets them. The default is none: a changed type with the
+    /// same fingerprint is then misread without an error.
     const LAYOUTS: Layouts = Layouts::NONE;
 
-    /// Whether handling it twice is as good as once. Such calls may be retried although the first
-    /// attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
+    /// Whether handling the message twice has the same effect as once. Such calls may be retried
+    /// although the first attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
     const IDEMPOTENT: bool = false;
 
-    /// Searches a reply for a `usize` that does not fit.
+    /// Returns the check for a `usize` in a reply that does not fit its archived width, if any.
     #[doc(hidden)]
     #[inline]
     fn __check_reply() -> Check<Self::Reply> {
@@ -254,8 +258,8 @@ pub trait Message: Payload + Sized {
     }
 }
 
-/// A method: what goes in, what comes out, and its name. Every [`Message`] is one; a method whose
-/// request is [`Raw`] is written on a marker type:
+/// A method: its request type, its reply type and its name. Every [`Message`] is one. A method
+/// whose request is [`Raw`] is declared on a marker type:
 ///
 /// ```
 /// use chinwag::{Method, Raw};
@@ -282,25 +286,25 @@ pub trait Method: 'static {
     /// The name of the method; see [`Message::NAME`].
     const NAME: &'static str;
 
-    /// As [`Message::FINGERPRINT`]. The layout of raw bytes is not known: what they hold is between
-    /// the two ends.
+    /// The method's fingerprint; see [`Message::FINGERPRINT`]. It does not cover the content of raw
+    /// bytes: the two ends must agree on that themselves.
     const FINGERPRINT: Fingerprint =
         Fingerprint::new(fingerprint::<Self::Request, Self::Reply>(Self::NAME));
 
-    /// As [`Message::LAYOUTS`].
+    /// The deep layouts of the call's parts; see [`Message::LAYOUTS`].
     const LAYOUTS: Layouts = Layouts::NONE;
 
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
 
-    /// Searches a request for a `usize` that does not fit.
+    /// Returns the check for a `usize` in a request that does not fit its archived width, if any.
     #[doc(hidden)]
     #[inline]
     fn __check_request() -> Check<Self::Request> {
         None
     }
 
-    /// Searches a reply for a `usize` that does not fit.
+    /// Returns the check for a `usize` in a reply that does not fit its archived width, if any.
     #[doc(hidden)]
     #[inline]
     fn __check_reply() -> Check<Self::Reply> {
@@ -352,12 +356,12 @@ pub trait Streaming: Method {
     /// The type of the chunks that the handler sends.
     type Out: Body;
 
-    /// Bytes of the largest chunk, encoded and with what is attached to it, that either end sends;
-    /// a larger one is `TooLarge`. Each node promises room for so much to each open direction of a
-    /// stream, and refuses streams when it has promised all it may (`docs/protocol.md` §5.12.5).
+    /// The largest chunk that either end may send, in bytes, encoded and with its attachments. A
+    /// larger one fails as `TooLarge`. Each node reserves this much memory for each open direction
+    /// of a stream, and refuses streams when it can reserve no more (`docs/protocol.md` §5.12.5).
     const CHUNK_LEN_MAX: u32 = chinwag_core::rpc::config::CHUNK_LEN_DEFAULT;
 
-    /// The method's fingerprint with the layouts of both: what travels with the call.
+    /// The fingerprint sent with a streaming call: the method's, mixed with both chunk layouts.
     #[doc(hidden)]
     const STREAM_FINGERPRINT: Fingerprint = {
         let unary = Self::FINGERPRINT.get();
@@ -371,14 +375,16 @@ pub trait Streaming: Method {
     #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
 
-    /// Searches a chunk of the caller for a `usize` that does not fit.
+    /// Returns the check for a `usize` in a caller's chunk that does not fit its archived width, if
+    /// any.
     #[doc(hidden)]
     #[inline]
     fn __check_in() -> Check<Self::In> {
         None
     }
 
-    /// Searches a chunk of the handler for a `usize` that does not fit.
+    /// Returns the check for a `usize` in a handler's chunk that does not fit its archived width,
+    /// if any.
     #[doc(hidden)]
     #[inline]
     fn __check_out() -> Check<Self::Out> {
@@ -400,19 +406,19 @@ impl Layouts {
         Self { incoming: M::In::DEEP, outgoing: M::Out::DEEP, ..Self::of::<M>() }
     }
 
-    /// What `M` declares, and the codecs of its bodies.
+    /// Returns the layouts that `M` declares. An undeclared request or reply gets its codec's.
     pub(crate) const fn in_call<M: Method>() -> Self {
         M::LAYOUTS.or(Self { request: M::Request::CODEC, reply: M::Reply::CODEC, ..Self::NONE })
     }
 
-    /// The same with the codecs of its chunks.
+    /// Returns the layouts of `in_call`. An undeclared chunk type also gets its codec's layout.
     pub(crate) const fn in_stream<M: Streaming>() -> Self {
         let chunks = Self { incoming: M::In::CODEC, outgoing: M::Out::CODEC, ..Self::NONE };
         Self::in_call::<M>().or(chunks)
     }
 }
 
-/// The fingerprint of a call of `M`, with the hashes of its deep layouts.
+/// Returns the fingerprint for a unary call of `M`, with the hashes of its deep layouts.
 #[inline]
 pub(crate) fn call_fingerprint<M: Method>() -> Fingerprint {
     if const { Layouts::in_call::<M>().is_empty() } {
@@ -421,18 +427,18 @@ pub(crate) fn call_fingerprint<M: Method>() -> Fingerprint {
     const { &Layouts::in_call::<M>() }.stamp::<M>(M::FINGERPRINT)
 }
 
-/// The same for a call that streams.
+/// Returns the fingerprint for a streaming call of `M`, with the hashes of its deep layouts.
 pub(crate) fn stream_fingerprint<M: Streaming>() -> Fingerprint {
     Layouts::in_stream::<M>().stamp::<fn(M)>(M::STREAM_FINGERPRINT)
 }
 
-/// The fingerprint of the method `name` whose request and reply are [`Raw`].
+/// Returns the fingerprint of the method `name` whose request and reply are [`Raw`].
 pub(crate) const fn raw_fingerprint(name: &str) -> Fingerprint {
     Fingerprint::new(fingerprint::<Raw, Raw>(name))
 }
 
-/// The request's half of the fingerprint in the upper 32 bits, and the reply's in the lower, so
-/// that the node that refuses a call can tell which of them differs.
+/// Computes the fingerprint of the method `name`: the request's hash in the upper 32 bits, and the
+/// reply's in the lower. So a node that refuses a call can tell which of them differs.
 const fn fingerprint<Request: Body, Reply: Body>(name: &str) -> u64 {
     halves(half::<Request>(name), half::<Reply>(name))
 }
@@ -441,14 +447,14 @@ const fn halves(request: u64, reply: u64) -> u64 {
     (request >> 32 << 32) | (reply >> 32)
 }
 
-/// FNV-1a over the name, then size and alignment of a body as it is read, then rkyv's format,
-/// mixed so that the upper half has all of it.
+/// Hashes one body for a fingerprint: FNV-1a over `name`, the archived size and alignment of `T`,
+/// and rkyv's format. The result is mixed, so that its upper 32 bits depend on all input.
 pub(super) const fn half<T: Body>(name: &str) -> u64 {
     let parts = [
         T::LAYOUT[0],
         T::LAYOUT[1],
-        // Pointer width and alignment of the format, then its byte order: rkyv's features, unified
-        // over the user's build.
+        // The format's pointer width, alignment and byte order. They depend on rkyv's features,
+        // which Cargo unifies over the user's build.
         size_of::<Archived<usize>>(),
         align_of::<Archived<u64>>(),
         <Archived<u32> as ByteOrder>::BIG as usize,
@@ -465,8 +471,8 @@ const fn mixed(mut hash: u64, parts: &[usize]) -> u64 {
     hash
 }
 
-/// Which of rkyv's byte orders a build has: its features are not visible to `cfg` here, but the
-/// types they choose are.
+/// Detects the byte order that rkyv is built with. `cfg` cannot see rkyv's features here, but the
+/// archived integer type reveals them.
 trait ByteOrder {
     const BIG: bool;
 }

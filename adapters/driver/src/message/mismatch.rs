@@ -3,7 +3,8 @@
 
 use chinwag_core::rpc::{CallPart, Code, Fingerprint, MethodName, Status};
 
-/// Returns why `call` must not reach a handler that has the fingerprint `own`.
+/// Compares the fingerprint of `call` with the handler's, `own`. Fails as `SchemaMismatch` if they
+/// differ, or if `is_strict` and the caller has omitted a layout that the handler knows.
 pub(crate) fn check(call: MethodName<'_>, own: Fingerprint, is_strict: bool) -> Result<(), Status> {
     let MethodName { service, method, fingerprint: theirs } = call;
     if theirs == own {
@@ -39,7 +40,7 @@ pub(crate) fn check(call: MethodName<'_>, own: Fingerprint, is_strict: bool) -> 
     Err(Status::new(Code::SchemaMismatch, text))
 }
 
-/// Logs that a peer's calls of a method run with layouts that only this node knows.
+/// Logs the parts of `call` that run unchecked, because the caller has sent no layout for them.
 pub(crate) fn log_unchecked(call: MethodName<'_>, own: Fingerprint) {
     let MethodName { service, method, fingerprint } = call;
     let parts = list(own.layouts().unknown_to(fingerprint.layouts()));

@@ -1,4 +1,4 @@
-//! What a call carries: messages, their encoding, and views of what was received.
+//! The content of calls: message types, their encoding, and views of received messages.
 
 pub(crate) mod answer;
 pub(crate) mod archive;

@@ -1,4 +1,4 @@
-//! [`View`]: a received message, read where it lies.
+//! [`View`]: a received message, read in place.
 #![allow(unsafe_code)] // See `Deref` and `Stop`.
 
 use std::cmp::Ordering;
@@ -23,26 +23,26 @@ use crate::message::cause;
 use crate::message::malformed::{Fault, Malformed};
 use crate::message::method::Payload;
 
-/// The alignment a message is read at: that of `u128`, the widest primitive an archive holds. The
-/// root's own alignment is not enough, since what it points to may need more.
+/// The alignment at which a message is read: that of `u128`, the widest primitive in an archive.
+/// The root's own alignment is not enough, because the values that it points to may need more.
 pub(crate) const ALIGN: usize = 16;
 
-/// The alignment of the copy that is read if that of the wire is not enough: that of a page, since
-/// what an archive points to does not say what it needs.
+/// The alignment of the fallback copy, for messages that need more than `ALIGN`. It is a whole
+/// page, because an archive does not say which alignment its nested values need.
 const WIDE_ALIGN: usize = 4096;
 
-/// A message as it was received: validated once, never copied, read through [`Deref`] as
+/// A received message: validated once, never copied, and read through [`Deref`] as
 /// [`Archived<T>`](rkyv::Archived).
 ///
-/// Cloning counts a reference. The bytes stay alive as long as any clone does, so a small view may
-/// keep a receive buffer alive: take what is needed out of it ([`View::into_owned`], or
-/// [`View::bytes`]) to keep it for long.
+/// Cloning only increments a reference count. The bytes live as long as any clone does, so a small
+/// view may keep a whole receive buffer alive. To keep data for long, take it out of the view
+/// ([`View::into_owned`], or [`View::bytes`]).
 ///
 /// A view is compared, hashed and displayed as its archived value is. `#[message(derive(..))]`
 /// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
 pub struct View<T: Archive> {
     bytes: Bytes,
-    /// `Send` and `Sync` exactly as a shared pointer to the archived value would be.
+    /// Makes the view `Send` and `Sync` exactly when an `Arc` of the archived value is.
     archived: PhantomData<Arc<T::Archived>>,
 }
 
@@ -50,9 +50,9 @@ impl<T: Payload> View<T> {
     /// Validates `bytes` as an archive of `T` that ends where `bytes` end.
     ///
     /// Never panics. Fails when `bytes` are short, malformed, or nested deeper than [`DEPTH_MAX`].
-    /// Bytes that do not start at a multiple of 16 are copied to one first; what a connection
-    /// receives does, and is not copied. A type that points to one that is aligned to more than 16
-    /// is read in a copy too, unless the bytes happen to be aligned well enough.
+    /// Bytes that are not aligned to 16 are copied first. Bytes from a connection are aligned, and
+    /// are not copied. A type that points to a value with an alignment above 16 is also read from a
+    /// copy, unless the bytes happen to be aligned well enough.
     ///
     /// A type that is itself aligned to more than 16 does not compile:
     ///
@@ -72,8 +72,8 @@ impl<T: Payload> View<T> {
         }
     }
 
-    /// Validates a widely aligned copy of bytes that are not valid where they lie. Whether the
-    /// alignment was the reason cannot be seen. Of malformed bytes this doubles the work.
+    /// Retries a failed validation on a page-aligned copy of `bytes`. rkyv's error does not say
+    /// whether alignment was the cause, so malformed bytes are validated twice.
     #[cold]
     fn realigned(bytes: &Bytes, stop: Stop) -> Result<Self, Malformed> {
         if is_at(bytes, WIDE_ALIGN) {
@@ -84,7 +84,7 @@ impl<T: Payload> View<T> {
         Ok(Self { bytes: copy, archived: PhantomData })
     }
 
-    /// Whether these are valid where they lie.
+    /// Validates `bytes` in place as an archive of `T`, nested at most `depth_max` deep.
     #[inline]
     fn check(bytes: &[u8], depth_max: NonZeroUsize) -> Result<(), Stop> {
         let archive = ArchiveValidator::with_max_depth(bytes, Some(depth_max));
@@ -98,8 +98,8 @@ impl<T: Payload> View<T> {
     #[cold]
     fn explain(bytes: &[u8], stop: Stop) -> Malformed {
         let (len, len_min) = (bytes.len(), size_of::<T::Archived>());
-        // A stop at the deepest level does not say where it was. With one more level it does,
-        // unless the depth was the reason.
+        // A failure at the depth limit has no position. Validating with one more level gives one,
+        // unless the depth itself was the cause.
         let at = stop.at.or_else(|| Self::check(bytes, DEPTH_MAX.saturating_add(1)).err()?.at);
         let fault = match at {
             _ if len < len_min => Fault::Short { len, len_min },
@@ -121,7 +121,7 @@ impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> View<T> {
     /// ```
     ///
     /// # Errors
-    /// The wrapper of a field, such as [`AsText`](crate::with::AsText), refuses what was sent.
+    /// A field's wrapper, such as [`AsText`](crate::with::AsText), rejects the received value.
     pub fn into_owned(self) -> Result<T, Malformed> {
         self.owned()
     }
@@ -134,18 +134,19 @@ impl<T: Payload<Archived: Deserialize<T, HighDeserializer<Error>>>> View<T> {
     }
 }
 
-/// Where validation stopped.
+/// A failed validation: rkyv's error, and the position in the archive where it occurred.
 struct Stop {
     error: Error,
-    /// The offset of the innermost value that was being checked; `None` at the deepest level.
+    /// The byte offset of the innermost value being checked, or `None` at the depth limit.
     at: Option<usize>,
-    /// The pointers that lead to that value.
+    /// The number of pointers between the root and that value.
     depth: usize,
 }
 
 impl Stop {
-    /// A validator that fails does not leave the levels that it has entered. Entering further ones
-    /// shows how many were left, and where the last one begins.
+    /// Recovers the position of `error` from the `validator` that has failed. A failed validator
+    /// stays inside the levels that it has entered. Entering more levels reveals where the
+    /// innermost one begins, and how many remain until `depth_max`.
     #[cold]
     fn of(
         error: Error,
@@ -164,7 +165,7 @@ impl Stop {
 }
 
 impl<T: Archive> View<T> {
-    /// The bytes below. A byte field can be kept without a copy:
+    /// Returns the message's underlying bytes. A byte field can be kept without a copy:
     /// `view.bytes().slice_ref(&view.body)`.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
@@ -222,15 +223,16 @@ impl<T: Archive<Archived: fmt::Display>> fmt::Display for View<T> {
     }
 }
 
-/// Its length alone: archived types need not be printable. `(*view)` is what can be.
+/// Prints only the length, because archived types need not implement `Debug`. Print `*view` to see
+/// the value.
 impl<T: Archive> fmt::Debug for View<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "View({} bytes)", self.bytes.len())
     }
 }
 
-/// A copy that keeps what it was made of, so that this stays charged for as long as the copy is
-/// held (docs/protocol.md §5.12.4).
+/// An aligned copy of a message. It holds the original bytes, so that the message counts against
+/// the receiver's memory budget for as long as the copy lives (docs/protocol.md §5.12.4).
 struct Copied<const ALIGN_OF: usize> {
     copy: rkyv::util::AlignedVec<ALIGN_OF>,
     _charged: Bytes,

@@ -7,7 +7,7 @@
 //! | in another body of a method that a macro declares | the method's `__check_*` functions |
 //! | alone, or in one `Option` or `Vec`, as any body | `Body::encode`, with [`check_exact`] |
 //!
-//! No bound on a body or a field may ask for [`Widths`], since types of other crates lack it. So
+//! No bound on a body or a field may require [`Widths`], since types of other crates lack it. So
 //! [`plan`] finds out at compile time how much of a type can be searched.
 
 use std::num::{NonZeroIsize, NonZeroUsize};
@@ -20,7 +20,7 @@ use crate::message::{cast, cause};
 mod builtin;
 pub(crate) mod plan;
 
-/// A number that does not fit its archived type.
+/// The error for a `usize` or `isize` value that does not fit its narrower archived type.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "{}the `{from}` {value} does not fit the {bits} bits that it has in a message: use `{wide}`",
@@ -30,21 +30,23 @@ pub(crate) mod plan;
 pub struct TooWide {
     field: Option<&'static str>,
     value: i128,
-    /// The number's type, and the type that holds all of its values.
+    /// The name of the number's type. `wide` names the type to use instead, which holds all values.
     from: &'static str,
     wide: &'static str,
 }
 
-/// Searches a value. `None` stands for a type that has no such numbers.
+/// A function that searches a `T` for a `usize` or `isize` that is too wide to archive. It is
+/// `None` if there is nothing to check in `T`.
 pub type Check<T> = Option<fn(&T) -> Result<(), TooWide>>;
 
-/// A type whose `usize` and `isize` values can all be found. A `#[message]` type reports only those
-/// in its type parameters, because its `Serialize` checks the others.
+/// A type whose `usize` and `isize` values can all be checked against their archived width. A
+/// `#[message]` type checks only those in its type parameters here, because its `Serialize` checks
+/// the others.
 pub trait Widths {
-    /// Whether there can be any.
+    /// Whether the type can contain a `usize` or `isize` to check.
     const HAS_ANY: bool = false;
 
-    /// Returns the first number that does not fit.
+    /// Fails with the first `usize` or `isize` that does not fit its archived width.
     #[inline]
     fn check(&self) -> Result<(), TooWide> {
         Ok(())
@@ -67,14 +69,15 @@ macro_rules! numbers {
             }
         })*
 
-        /// Returns whether [`check_exact`] knows `T`.
+        /// Returns whether `T` is one of the types that [`check_exact`] checks.
         #[inline]
         pub(super) fn is_exact<T: ?Sized>() -> bool {
             $(cast::is::<T, $type>() || cast::is::<T, Option<$type>>()
                 || cast::is::<T, Vec<$type>>())||*
         }
 
-        /// Checks a value of any type, if it is such a number, or an `Option` or a `Vec` of them.
+        /// Checks `value` if `T` is exactly a pointer-sized integer, or an `Option` or a `Vec` of
+        /// one. Any other type passes.
         #[inline]
         pub(super) fn check_exact<T: ?Sized>(value: &T) -> Result<(), TooWide> {
             if !is_exact::<T>() {
@@ -98,13 +101,14 @@ numbers! {
     NonZeroIsize as isize => FixedIsize, "NonZeroI64";
 }
 
-/// Searches `value`.
+/// Runs the width `check` on `value`. Passes if there is no check.
 #[inline]
 pub(crate) fn check<T: ?Sized>(check: Check<T>, value: &T) -> Result<(), TooWide> {
     check.map_or(Ok(()), |check| check(value))
 }
 
-/// Searches `value`, which is called `field` in the error.
+/// Runs the width check `search` on `value`. An error names `field`, unless it already names a
+/// nested field.
 #[inline]
 pub fn check_named<T: ?Sized>(
     search: Check<T>,
@@ -114,8 +118,9 @@ pub fn check_named<T: ?Sized>(
     check(search, value).map_err(|found| TooWide { field: found.field.or(Some(field)), ..found })
 }
 
-/// Searches a field for a serializer whose error is `E`. Only chinwag's error type can be made
-/// here: a bound on `E` would break the programs that serialize a message generically.
+/// Runs the width check `search` on a field, for a serializer whose error type is `E`. It can only
+/// fail if `E` is `rancor::Error`, which chinwag uses: a bound on `E` would break programs that
+/// serialize a message generically.
 #[inline]
 pub fn check_field<T: ?Sized, E>(
     search: Check<T>,

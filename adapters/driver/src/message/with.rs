@@ -10,7 +10,7 @@
 //! | an `Option`, a `Vec` or an array of those | [`Map`], as in `Map<AsText>` | the container |
 //! | a map of those | [`MapKV`], as in `MapKV<Identity, AsText>` | the map |
 //! | a set or a map whose archive lacks a derived trait | [`AsVec`] | a list |
-//! | a field that stays at home | [`Skip`] | nothing |
+//! | a field that is not sent | [`Skip`] | nothing |
 
 use std::fmt::Display;
 use std::marker::PhantomData;
@@ -80,7 +80,7 @@ fn parse<T: FromStr<Err: Display>, E: Source>(text: &str) -> Result<T, E> {
 #[derive(Debug)]
 pub struct AsEncoded<C>(PhantomData<C>);
 
-/// A field with [`AsEncoded`], as it is read in place.
+/// The archived form of a field with [`AsEncoded`]: its encoded bytes.
 #[derive(rkyv::Portable, rkyv::bytecheck::CheckBytes)]
 #[bytecheck(crate = rkyv::bytecheck)]
 #[repr(C)]
@@ -93,7 +93,7 @@ impl<T, C: Codec<T>> ArchivedEncoded<T, C> {
     /// Decodes the field.
     ///
     /// # Errors
-    /// The bytes are no such value.
+    /// The bytes are not a valid `T` in the format `C`.
     pub fn decode(&self) -> Result<T, crate::message::codec::CodecError> {
         C::decode(Bytes::copy_from_slice(&self.bytes))
     }

@@ -1,9 +1,9 @@
 //! [`Cbor`]: serde types as CBOR.
 //!
-//! Plain CBOR is what cbor4ii writes. It has the same bytes for `()` and an empty list, and for
+//! Plain CBOR is the output of cbor4ii. It has the same bytes for `()` and an empty list, and for
 //! `None` and `Some(None)`. It also asks types for their compact form, but serde expects the
-//! readable one inside tagged enums and flattened structs. A value that plain CBOR would change
-//! travels in the [exact] form instead.
+//! readable one inside tagged enums and flattened structs. A value that plain CBOR would change is
+//! sent in the [exact] form instead.
 
 mod exact;
 mod read;
@@ -21,9 +21,9 @@ use self::exact::Style;
 use super::survey::Survey;
 use super::{Codec, CodecError, Encoded};
 
-/// A serde type as CBOR, nested at most 256 deep. Like JSON it names fields and variants, so none
-/// is taken for another. Unlike JSON it holds bytes, every float, nested options, and maps with any
-/// key.
+/// A serde type as CBOR, nested at most 256 deep. Like JSON, it sends the names of fields and
+/// variants, so they cannot be confused. Unlike JSON, it supports byte strings, every float, nested
+/// options, and maps with any key.
 ///
 /// A value that plain CBOR would change, such as `Some(None)`, is sent in a tagged form. Releases
 /// up to 0.1.2 refuse that form.
@@ -47,14 +47,15 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for CborCodec {
     }
 }
 
-/// Returns whether plain CBOR may change the value.
+/// Returns whether the surveyed value has parts that a round trip through plain CBOR may change.
 fn is_fragile(survey: &Survey) -> bool {
     let Survey { units, some_nones, wide_integers, bytes, odd_keys, two_forms, .. } = survey;
     let parts = [units, some_nones, wide_integers, bytes, odd_keys, two_forms];
     survey.is_deep || parts.iter().any(|parts| !parts.is_empty())
 }
 
-/// Returns the bytes of the first form in which `value` arrives unchanged.
+/// Returns `value` in the first form that survives a round trip: `plain`, exact compact, or exact
+/// readable. Compares each decoded copy with `sent`, the survey of `value`.
 fn choose_form<T: Serialize + DeserializeOwned>(
     value: &T,
     sent: &Survey,
@@ -87,7 +88,7 @@ fn choose_form<T: Serialize + DeserializeOwned>(
     }
 }
 
-/// Surveys `value` without the numbers of its maps and keys, which CBOR never changes.
+/// Surveys `value`, but zeroes the counts of maps and keys, which CBOR never changes.
 fn survey<T: Serialize>(value: &T) -> Result<Survey, CodecError> {
     Ok(Survey { keys: 0, maps: 0, ..Survey::of(value)? })
 }
@@ -108,7 +109,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     }
 }
 
-/// Returns the value at the start of `bytes`, and the bytes after it.
+/// Decodes one value of plain CBOR from the start of `bytes`. Returns it and the remaining bytes.
 fn decode_plain<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(T, SliceReader<'_>), DecodeError<Never>> {

@@ -40,7 +40,7 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
 
 const NON_FINITE: &str = "NaN or infinity";
 
-/// Returns the parts that JSON may change, each with its name.
+/// Returns the survey's tallies of the parts that JSON may change, each with a name for errors.
 fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
     [
         (&survey.non_finite, NON_FINITE),
@@ -53,10 +53,10 @@ fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
     ]
 }
 
-/// Fails if JSON has changed a part of the value.
+/// Compares the surveys of a value and of its decoded `copy`. Fails if JSON has changed a part.
 fn compare(sent: &Survey, mut copy: Survey) -> Result<(), CodecError> {
-    // JSON never thins out a map, so the type has done that itself. A map that is missing whole is
-    // no such case: a flattened `Option` becomes `None` if its keys cannot be read.
+    // JSON never drops map entries, so the type itself has dropped them. That does not cover a map
+    // that is missing entirely: a flattened `Option` becomes `None` if its keys cannot be read.
     if sent.has_only_lost_entries(&copy) {
         copy.odd_keys = sent.odd_keys;
     }

@@ -5,7 +5,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 
 use super::{Codec, CodecError, Encoded};
 
-/// The depth up to which prost decodes every message. Its limit is a little higher.
+/// The nesting depth up to which prost decodes every message. prost's limit is a little higher.
 const DEPTH_SAFE: usize = 90;
 
 /// A prost type as protobuf, nested at most 100 deep. A deeper value is not sent.
@@ -34,10 +34,10 @@ impl<T: prost::Message + Default> Codec<T> for ProtoCodec {
     }
 }
 
-/// Returns whether the fields in `bytes` may be nested more than `levels` deep. Without the schema
-/// a text can look like a message, so `true` is not certain.
+/// Returns whether the protobuf fields in `bytes` may be nested more than `levels` deep. Without
+/// the schema a string can look like a message, so `true` may be a false positive.
 fn may_be_deeper(mut bytes: &[u8], mut levels: usize) -> bool {
-    // Every level takes a byte or more.
+    // Every level takes at least one byte, so shorter input cannot be too deep.
     while bytes.len() > levels {
         let Ok((_, wire_type)) = decode_key(&mut bytes) else { return false };
         let len = match wire_type {

@@ -1,9 +1,9 @@
-//! [`Survey`]: the parts of a serde value that a format may change.
+//! [`Survey`]: counts the *fragile* parts of a serde value, which a format may change.
 //!
-//! Numbers, texts, lists and structs survive every format, so most values are sent unchecked. A
-//! value with a fragile part is decoded at the sender, and the surveys of the value and of the copy
-//! are compared. That needs no `PartialEq`, and does not depend on the order of a hash map. It also
-//! ignores the ordinary fields that a type drops on purpose.
+//! Ordinary numbers, strings, lists and structs survive every format, so most values are sent
+//! unchecked. A value with a fragile part is decoded at the sender, and the surveys of the value
+//! and of the copy are compared. That needs no `PartialEq`, and does not depend on the order of a
+//! hash map. It also ignores the ordinary fields that a type drops on purpose.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -12,34 +12,35 @@ use chinwag_core::rng::mix;
 use serde::de::value::Error;
 use serde::ser::{self, Error as _, Serialize, Serializer};
 
-/// The depth up to which every format decodes every value.
+/// The nesting depth up to which every format decodes every value.
 const DEPTH_SAFE: u32 = 100;
 
-/// The depth at which a survey stops, to protect the stack. No format decodes such a value.
+/// The nesting depth beyond which a survey fails, to protect the stack. No format decodes such a
+/// value.
 const DEPTH_MAX: u32 = 1_024;
 
-/// The only `f32` whose shortest decimal form gives another `f32` when it is read as an `f64`
-/// first. serde reads it so inside tagged enums and flattened structs.
+/// The only `f32` that changes when its shortest decimal form is parsed as an `f64` and then
+/// narrowed. serde parses floats that way inside tagged enums and flattened structs.
 const ROUNDED_TWICE: f32 = 7.038_531e-26;
 
-/// The fragile parts of one value.
+/// A summary of the parts of one value that a format may change, tallied by kind.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) struct Survey {
     /// `()` and unit structs.
     pub(super) units: Tally,
-    /// `Some(None)`, with any number of layers.
+    /// `None` inside one or more layers of `Some`.
     pub(super) some_nones: Tally,
-    /// `Some(())`, with any number of layers.
+    /// `()` inside one or more layers of `Some`.
     pub(super) some_units: Tally,
     /// NaN and the infinities.
     pub(super) non_finite: Tally,
-    /// Numbers that tagged enums and flattened structs cannot take: `i128` and `u128`.
+    /// `i128` and `u128` values, which serde cannot read inside tagged enums and flattened structs.
     pub(super) wide_integers: Tally,
     /// Occurrences of [`ROUNDED_TWICE`].
     pub(super) rounded_twice: Tally,
     /// Byte strings.
     pub(super) bytes: Tally,
-    /// Map keys that are not texts.
+    /// Map keys that are not strings.
     pub(super) odd_keys: Tally,
     /// The number of all map keys.
     pub(super) keys: u64,
@@ -51,17 +52,18 @@ pub(super) struct Survey {
     pub(super) is_deep: bool,
 }
 
-/// The parts of one kind. Two tallies are equal if they hold the same parts, in any order.
+/// The count and the combined hash of a value's parts of one kind. Two tallies are equal if they
+/// hold the same parts, in any order.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Tally {
     count: u64,
     hash_sum: u64,
-    /// The struct field that holds the first part.
+    /// The name of the first struct field that holds such a part, for error messages.
     field: Option<&'static str>,
 }
 
 impl Survey {
-    /// Surveys `value` in its readable form.
+    /// Returns the survey of `value`, serialized in its human-readable form.
     ///
     /// # Errors
     /// The value refuses to be serialized, or is nested too deeply for every format.
@@ -71,7 +73,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Returns whether `copy` has the same maps with fewer entries, and no key has become a text.
+    /// Returns whether `copy` differs by lost map entries: it has as many maps, fewer keys, and no
+    /// more string keys than `self`.
     #[cfg(feature = "json")]
     pub(super) fn has_only_lost_entries(&self, copy: &Self) -> bool {
         let text_keys = |survey: &Self| survey.keys.saturating_sub(survey.odd_keys.count);
@@ -84,7 +87,7 @@ impl Tally {
         self.count == 0
     }
 
-    /// Returns words for an error message that say where the first part is.
+    /// Returns a phrase for an error message that names the first part's field, or an empty string.
     pub(super) fn location(&self) -> String {
         self.field.map_or_else(String::new, |field| format!(" in the field `{field}`"))
     }
@@ -107,12 +110,12 @@ impl PartialEq for Tally {
 #[derive(Clone, Copy, Default)]
 struct Place {
     depth: u32,
-    /// The number of `Some` directly around the part.
+    /// The number of `Some` layers directly around the part.
     somes: u32,
     is_key: bool,
     /// The innermost struct field around the part.
     field: Option<&'static str>,
-    /// Whether a value around the part has asked if the format is human-readable.
+    /// Whether the part or an enclosing value has called `is_human_readable`, and so has two forms.
     has_two_forms: bool,
 }
 
@@ -144,13 +147,14 @@ impl<'a> Surveyor<'a> {
         Ok(())
     }
 
-    /// Notes a part that has no elements and is no text.
+    /// Records a part that is neither a string nor a container.
     fn scalar(mut self, content: &[u8]) -> Result<(), Error> {
         self.note_odd_key();
         self.text(content)
     }
 
-    /// Notes a part that JSON writes as `null`. `wrapped` counts it if it is inside a `Some`.
+    /// Records a part that JSON writes as `null`. If the part is inside a `Some`, adds it to the
+    /// tally that `wrapped` selects.
     fn null(mut self, wrapped: fn(&mut Survey) -> &mut Tally) -> Result<(), Error> {
         let somes = self.place.get().somes;
         if somes > 0 {
@@ -165,7 +169,8 @@ impl<'a> Surveyor<'a> {
         }
     }
 
-    /// Returns the current place, `levels` deeper.
+    /// Returns the current position, `levels` deeper. Sets `is_deep` beyond `DEPTH_SAFE`, and fails
+    /// beyond `DEPTH_MAX`.
     fn deeper(&mut self, levels: u32) -> Result<Place, Error> {
         let depth = self.place.get().depth + levels;
         if depth > DEPTH_MAX {
@@ -345,7 +350,7 @@ impl Elements<'_> {
     }
 }
 
-/// Implements one of serde's traits for elements, whose `$method` calls `$ours`.
+/// Implements serde's compound serializer traits for `Elements`. Each `$method` calls `$ours`.
 macro_rules! elements {
     ($($trait:ident::$method:ident => $ours:ident($($name:ident)?);)*) => {$(
         impl ser::$trait for Elements<'_> {

@@ -13,12 +13,13 @@ use chinwag_core::{clock, id};
 
 use super::{TooWide, Widths, check_exact};
 
-/// A container, seen through its type argument number `AT`. The key of a map is 0 and its value 1.
+/// A container whose values of type argument number `AT` can be visited. For a map, 0 selects the
+/// keys and 1 the values.
 pub trait Holds<const AT: usize> {
-    /// The type argument.
+    /// The type argument number `AT`.
     type Item: ?Sized;
 
-    /// Calls `check` with each value of that type.
+    /// Calls `check` on each contained `Item`, and stops at the first error.
     fn each(&self, check: impl Fn(&Self::Item) -> Result<(), TooWide>) -> Result<(), TooWide>;
 }
 
@@ -50,7 +51,8 @@ impl<T: Widths + ?Sized> Widths for Weak<T> {
     }
 }
 
-/// `[generics] type, value: number argument => its values in the value, ..`
+/// Implements `Holds` and `Widths` for a container. The syntax is `[generics] type, name: index
+/// argument => iterable of its values, ..`.
 macro_rules! container {
     (@holds [$($generics:tt)*] $type:ty, $this:ident, $at:tt $item:ident $items:expr) => {
         impl<$($generics)*> Holds<$at> for $type {
@@ -107,7 +109,7 @@ container!([T] Bound<T>, it: 0 T => match it {
     Bound::Unbounded => None,
 });
 
-/// Implements the traits for each prefix of the list.
+/// Implements `Holds` and `Widths` for tuples of every length up to that of the given list.
 macro_rules! tuples {
     ([$($at:tt $item:ident)*]) => {};
     ([$($at:tt $item:ident)*] $next_at:tt $next:ident $($rest:tt)*) => {

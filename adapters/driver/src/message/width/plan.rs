@@ -1,4 +1,5 @@
-//! Chooses at compile time how the value of a field is searched, with no bound on its type.
+//! Chooses at compile time how to search a field for too wide `usize` and `isize` values (its
+//! *plan*), without any bound on the field's type.
 //!
 //! A macro writes `Of::<T>::TYPE.at::<0>().plan(..)` for each type argument that it sees. Method
 //! resolution follows [`Deref`] from one probe to the next, until the bounds of a `plan` hold:
@@ -8,7 +9,7 @@
 //! | [`AsKnown`] | has [`Widths`], also behind an alias | searches all of it |
 //! | [`AsContainer`] | is a container of unknown or generic types | applies the argument's plan |
 //! | [`AsCollection`] | is a list or a map of another crate | iterates over it |
-//! | [`AsUnknown`] | is any other, such as a type parameter | compares its id with the numbers' |
+//! | [`AsUnknown`] | is any other, such as a type parameter | checks it if its `TypeId` is known |
 //!
 //! All of these types are empty, and the closures only carry types: nothing calls them.
 
@@ -24,72 +25,75 @@ use rkyv::{Archive, with};
 use super::builtin::Holds;
 use super::{Check, TooWide, Widths, check_exact, is_exact};
 
-/// A way to search a `T`. rkyv's wrappers are plans too, for the fields that they archive.
+/// A strategy to search a `T` for too wide `usize` and `isize` values. rkyv's wrappers are plans
+/// too, for the fields that they archive.
 pub trait Plan<T: ?Sized> {
-    /// Returns whether a search can find anything.
+    /// Returns whether this plan can find any `usize` or `isize` in a `T`.
     fn has_any() -> bool;
 
-    /// Returns the first number that does not fit.
+    /// Fails with the first `usize` or `isize` in `value` that does not fit its archived width.
     fn check(value: &T) -> Result<(), TooWide>;
 }
 
-/// The type `T`, before a plan is chosen.
+/// A marker for the type `T`, from which macro code starts to choose a plan.
 pub struct Of<T: ?Sized>(PhantomData<T>);
 
 impl<T: ?Sized> Of<T> {
-    /// The only value.
+    /// The only value of this marker type.
     pub const TYPE: Self = Self(PhantomData);
 
-    /// Begins to probe the type argument number `AT`.
+    /// Returns the first probe (candidate plan) for type argument number `AT` of `T`.
     #[inline]
     pub fn at<const AT: usize>(&self) -> AsKnown<T, AT> {
         AsKnown(AsContainer(AsCollection(AsUnknown(PhantomData))))
     }
 
-    /// Begins to probe a field with `#[rkyv(with = W)]`.
+    /// Returns the first probe (candidate plan) for a field with `#[rkyv(with = W)]`.
     #[inline]
     pub fn with<W>(&self) -> WithKnown<T, W> {
         WithKnown(WithUnknown(PhantomData))
     }
 
-    /// Ends the descent.
+    /// Returns the plan that looks no deeper into `T`: it checks only what `check_exact` knows.
     #[inline]
     pub fn exact(self) -> Planned<T, Exact<0>> {
         Planned(PhantomData)
     }
 }
 
-/// The plan `P` for the type `T`.
+/// A marker that the plan `P` was chosen for the type `T`.
 pub struct Planned<T: ?Sized, P>(PhantomData<(P, T)>);
 
 impl<T: ?Sized, P: Plan<T>> Planned<T, P> {
-    /// Adds the plan for another type argument.
+    /// Combines this plan with `Q`, the plan for another type argument of `T`.
     #[inline]
     pub fn and<Q>(self, _: Planned<T, Q>) -> Planned<T, (P, Q)> {
         Planned(PhantomData)
     }
 
-    /// Returns the search.
+    /// Returns the plan's check function, or `None` if it can find nothing in a `T`.
     #[inline]
     pub fn check(self) -> Check<T> {
         if P::has_any() { Some(P::check) } else { None }
     }
 }
 
-/// The first probe.
+/// The first probe (candidate plan). It applies if `T` implements `Widths`.
 pub struct AsKnown<T: ?Sized, const AT: usize>(AsContainer<T, AT>);
-/// The second probe.
+/// The second probe. It applies if `T` is a known container (`Holds`) of other types.
 pub struct AsContainer<T: ?Sized, const AT: usize>(AsCollection<T, AT>);
-/// The third probe.
+/// The third probe. It applies if `T` is an iterable collection from another crate.
 pub struct AsCollection<T: ?Sized, const AT: usize>(AsUnknown<T, AT>);
-/// The last probe.
+/// The last probe. It applies to every type, and checks only what `check_exact` knows.
 pub struct AsUnknown<T: ?Sized, const AT: usize>(PhantomData<T>);
 
-/// `probe [its bounds] |the type that it descends into| plan, else the next probe`
+/// Defines a probe's `plan` method, and its `Deref` to the next probe. The syntax is `probe
+/// [bounds] |type to descend into| plan, else next probe`.
 macro_rules! probe {
     ($probe:ident [$($bounds:tt)*] |$item:ty| $plan:ty $(, else $next:ident)?) => {
         impl<T: ?Sized, const AT: usize> $probe<T, AT> where $($bounds)* {
-            /// Returns the plan. The closure has that of the type argument.
+            /// Returns this probe's plan. The closure is never called: its type supplies `P`, the
+            /// plan of the type argument.
             #[inline]
             pub fn plan<P>(
                 &self,
@@ -115,13 +119,14 @@ probe!(AsContainer [T: Holds<AT>] |<T as Holds<AT>>::Item| Each<AT, P>, else AsC
 probe!(AsCollection [Iterated<AT>: Plan<T>] |()| Iterated<AT>, else AsUnknown);
 probe!(AsUnknown [] |()| Exact<AT>);
 
-/// The first probe of a field with a wrapper.
+/// The first probe of a field with a wrapper. It applies if the wrapper `W` is a `Plan`.
 pub struct WithKnown<T: ?Sized, W>(WithUnknown<T, W>);
-/// The last one. A wrapper of the user's chooses its own widths, so its field is not searched.
+/// The fallback probe of a field with an unknown wrapper. Such a wrapper chooses its own integer
+/// widths, so the field is not searched.
 pub struct WithUnknown<T: ?Sized, W>(PhantomData<(W, T)>);
 
 impl<T: ?Sized, W: Plan<T>> WithKnown<T, W> {
-    /// Returns the plan.
+    /// Returns the wrapper `W` as the field's plan.
     #[inline]
     pub fn plan(&self) -> Planned<T, W> {
         Planned(PhantomData)
@@ -129,7 +134,7 @@ impl<T: ?Sized, W: Plan<T>> WithKnown<T, W> {
 }
 
 impl<T: ?Sized, W> WithUnknown<T, W> {
-    /// Returns the plan.
+    /// Returns the plan that skips the field.
     #[inline]
     pub fn plan(&self) -> Planned<T, with::Skip> {
         Planned(PhantomData)
@@ -145,16 +150,17 @@ impl<T: ?Sized, W> Deref for WithKnown<T, W> {
     }
 }
 
-/// Searches the whole type. Like the next two, it does so once: as the plan of argument 0.
+/// The plan that searches the whole value through `Widths`. Like `Exact` and `Iterated`, it acts
+/// only if `AT` is 0, so that a type with several arguments is searched once.
 pub struct Whole<const AT: usize>;
-/// Searches the type if [`check_exact`] knows it.
+/// The plan that checks the value only if [`check_exact`] knows its type.
 pub struct Exact<const AT: usize>;
-/// Searches the items of a collection.
+/// The plan that iterates over a collection, and searches each item.
 pub struct Iterated<const AT: usize>;
-/// Applies `P` to the values of one type argument.
+/// The plan that applies `P` to each contained value of type argument number `AT`.
 pub struct Each<const AT: usize, P>(PhantomData<P>);
 
-/// `[generics] plan, type [bounds]: whether it has any, |value| search;`
+/// Implements `Plan`. The syntax is `[generics] plan, type [bounds]: has_any, |value| check;`.
 macro_rules! plans {
     ($([$($generics:tt)*] $plan:ty, $type:ty [$($bounds:tt)*]:
         $has_any:expr, |$value:ident| $check:expr;)*) => {$(
@@ -184,7 +190,7 @@ plans! {
     [T: ?Sized, P, Q] (P, Q), T [P: Plan<T>, Q: Plan<T>]:
         P::has_any() || Q::has_any(), |it| P::check(it).and_then(|()| Q::check(it));
 
-    // A poisoned lock is rkyv's to report.
+    // Skip a poisoned lock: rkyv reports it when it serializes the value.
     [T] with::Lock, Mutex<T> [T: Widths]:
         T::HAS_ANY, |it| it.lock().map_or(Ok(()), |it| it.check());
     [T] with::Lock, RwLock<T> [T: Widths]:
@@ -193,7 +199,7 @@ plans! {
     [O] with::AtomicLoad<O>, AtomicIsize []: true, |it| it.load(Ordering::Relaxed).check();
 }
 
-/// `[generics] wrapper => the plan that it follows;`
+/// Implements `Plan` for rkyv wrappers, by delegation. The syntax is `[generics] wrapper => plan;`.
 macro_rules! wrappers {
     ($([$($generics:tt)*] $wrapper:ty => $plan:ty;)*) => {$(
         plans! {
@@ -222,10 +228,11 @@ wrappers! {
     [C] crate::message::with::AsEncoded<C> => Nothing;
 }
 
-/// The plan for a value whose numbers do not reach the archive as numbers.
+/// The plan that checks nothing, for values whose numbers are not archived as numbers. `Exact` is
+/// inactive for any argument but 0.
 type Nothing = Exact<1>;
 
-/// An archived collection, whose items are archived as they are.
+/// An archived collection that stores its items in their ordinary archived form.
 pub trait Collection {}
 
 impl<T> Collection for rkyv::vec::ArchivedVec<T> {}

@@ -1,5 +1,5 @@
-//! The bytes of the exact form of CBOR. It is valid CBOR (RFC 8949), and differs from the plain
-//! form in four ways:
+//! The *exact form* of CBOR, which preserves values that plain CBOR would change. It is valid CBOR
+//! (RFC 8949), and differs from the plain form in four ways:
 //!
 //! - It begins with the tag of its [`Style`], which a plain decoder refuses.
 //! - A unit is `undefined`.
@@ -13,7 +13,8 @@ pub(super) const NONE: u8 = 0xf6;
 pub(super) const UNIT: u8 = 0xf7;
 pub(super) const SOME: &[u8] = b"\xdachws";
 
-/// The form that is asked of values which have two, such as addresses.
+/// The serde representation used for types that have a compact and a human-readable one, such as IP
+/// addresses.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Style {
     Compact,
@@ -28,7 +29,8 @@ impl Style {
         }
     }
 
-    /// Returns the style and the content of `bytes`, or `None` if they are plain CBOR.
+    /// Splits the style's tag off `bytes`, and returns the style and the rest. Returns `None` for
+    /// plain CBOR.
     pub(super) fn strip(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let strip = |style: Self| Some((style, bytes.strip_prefix(style.tag())?));
         strip(Self::Compact).or_else(|| strip(Self::Readable))

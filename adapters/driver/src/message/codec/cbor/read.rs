@@ -1,5 +1,5 @@
-//! The deserializer of the [exact form](super::exact). cbor4ii reads its numbers and texts, and
-//! counts the depth.
+//! The deserializer of the [exact form](super::exact) of CBOR. cbor4ii reads the numbers and
+//! strings, and tracks the nesting depth.
 
 use cbor4ii::core::dec::{Read as _, Reference};
 use cbor4ii::core::error::Never;
@@ -15,7 +15,7 @@ use super::exact::{END, LIST, MAP, NONE, SOME, Style, UNIT};
 
 type Error = DecodeError<Never>;
 
-/// Returns the value at the start of `bytes`, and the bytes after it.
+/// Decodes one value from the start of `bytes`. Returns it and the remaining bytes.
 pub(super) fn from_slice<T: DeserializeOwned>(
     bytes: &[u8],
     style: Style,
@@ -43,7 +43,7 @@ impl<'de> Reader<'de> {
         is_next
     }
 
-    /// Runs `read` one level deeper.
+    /// Runs `read` one nesting level deeper. Fails if that exceeds the depth limit.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if !self.bytes.step_in() {
             return Err(Error::custom("it is nested too deeply"));

@@ -1,4 +1,5 @@
-//! The serializer of the [exact form](super::exact). cbor4ii writes its numbers and texts.
+//! The serializer of the [exact form](super::exact) of CBOR. cbor4ii writes the numbers and
+//! strings.
 
 use cbor4ii::core::utils::IoWriter;
 use serde::de::value::Error;
@@ -17,10 +18,10 @@ struct Writer {
     style: Style,
 }
 
-/// An open list or map.
+/// The serializer of the elements of a list or map that is still open.
 struct Elements<'a> {
     writer: &'a mut Writer,
-    /// The bytes that close it, and the map of a variant around it.
+    /// The bytes that close the list or map, and the enclosing map if it is an enum variant's.
     ends: &'static [u8],
 }
 
@@ -166,7 +167,8 @@ impl Elements<'_> {
     }
 }
 
-/// Implements serde's traits for elements. Each method writes its arguments in their order.
+/// Implements serde's compound serializer traits for `Elements`. Each method writes the field's
+/// name, if it has one, and then the value.
 macro_rules! elements {
     ($($trait:ident { $($method:ident($($name:ident)?))* })*) => {$(
         impl ser::$trait for Elements<'_> {
