@@ -1,4 +1,4 @@
-//! [`Stats`]: what a node has counted.
+//! [`Stats`]: a snapshot of a node's counters and gauges.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,48 +12,49 @@ use crate::stats::health::Health;
 use crate::stats::latency::Latency;
 use crate::stats::view::ViewStats;
 
-/// What a node has counted since it started, and how much it holds.
+/// A snapshot of a node's counters since it started, and of its current gauges.
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Stats {
-    /// The view, in numbers.
+    /// A numeric summary of the node's member list.
     pub view: ViewStats,
     /// Whether the node is live and ready.
     pub health: Health,
-    /// The membership machine's counters.
+    /// The counters of the membership state machine.
     pub membership: membership::Stats,
-    /// Connections now, either way, those still being set up included.
+    /// The current inbound and outbound connections, including those still being set up.
     pub connections: usize,
     /// The number of connections dialled.
     pub dialed: u64,
-    /// Dials that did not get as far as the peer's hello.
+    /// Dials that failed before the peer's hello arrived.
     pub dials_failed: u64,
-    /// Of those, dials to addresses of seeds.
+    /// The failed dials that went to a seed's address. They also count in `dials_failed`.
     pub seed_dials_failed: u64,
-    /// Look-ups of seeds that failed, gave nothing, or were not answered in time.
+    /// Name look-ups of seeds that failed, returned no address, or timed out.
     pub lookups_failed: u64,
     /// The number of connections accepted.
     pub accepted: u64,
-    /// Connections turned away because there were too many.
+    /// Inbound connections refused because the node had too many.
     pub connections_refused: u64,
     /// The number of failures to accept a connection.
     pub accepts_failed: u64,
-    /// Calls begun here, those to this node itself included.
+    /// Calls that this node has made, including those to itself.
     pub calls_out: u64,
-    /// Calls and one-way messages that came from others.
+    /// Calls and one-way messages received from peers.
     pub calls_in: u64,
-    /// Calls of others whose handler had to wait and became a task.
+    /// Inbound calls whose handler did not finish at once, and was spawned as a task.
     pub handlers_spawned: u64,
-    /// Gossip frames shed because the node task was behind.
+    /// Gossip frames dropped because the node task could not keep up.
     pub gossip_shed: u64,
-    /// Datagrams that the system refused to send.
+    /// Datagrams that the operating system refused to send.
     pub datagrams_unsent: u64,
-    /// Datagrams sealed and opened, and those refused, by reason. All zero without a secret.
+    /// Datagrams encrypted, decrypted, and refused (by reason). All zero without a cluster secret.
     pub seal: seal::Stats,
-    /// Handshakes of encrypted connections that came to nothing, either way: another secret, say.
+    /// Failed handshakes of encrypted connections, inbound or outbound. One cause is a peer with
+    /// another secret.
     pub handshakes_refused: u64,
-    /// Connections that were not encrypted, either way, while the node was
+    /// Unencrypted connections, inbound or outbound, made while the node was
     /// [transitional](seal::Mode::Transitional).
     pub connections_plain: u64,
     /// When the node's certificate became valid, in seconds since 1970. Zero without one.
@@ -61,14 +62,15 @@ pub struct Stats {
     /// When the node's certificate, or another one of its chain, expires, in seconds since 1970.
     /// Zero without one.
     pub certificate_not_after: u64,
-    /// Attempts at calls beyond the first, on other members.
+    /// Retries of calls on other members. First attempts do not count.
     pub retries: u64,
-    /// Retries that were not made because the budget for them was spent.
+    /// Retries that were not made because the retry budget was spent.
     pub retries_unaffordable: u64,
-    /// One-way messages that this node has accepted, and that may not have begun.
+    /// One-way messages that this node accepted for sending, but whose handler may never have
+    /// begun.
     pub one_ways_lost: u64,
-    /// Each method that this node has called, then each it has offered; sorted by service within
-    /// each.
+    /// The statistics of each method: first those that this node has called, then those that it has
+    /// offered. Each group is sorted by service.
     pub methods: Vec<MethodStats>,
     /// The metrics that [`Node::counter`](crate::Node::counter) and
     /// [`Node::gauge`](crate::Node::gauge) have added.
@@ -82,8 +84,8 @@ impl Stats {
         self.extensions.iter().find(|metric| metric.name == name).map(|metric| metric.value)
     }
 
-    /// What `method` of `service` has counted on that side; `None` if it was never called, or
-    /// offered, here.
+    /// Returns the statistics of `method` of `service` on the side `role`. Returns `None` if this
+    /// node has never called it (outbound) or offered it (inbound).
     pub fn method(&self, role: Role, service: &str, method: &str) -> Option<&MethodStats> {
         let is_it = |m: &&MethodStats| m.role == role && m.service == service && m.method == method;
         self.methods.iter().find(is_it)
@@ -109,8 +111,8 @@ impl Role {
     pub const Callee: Self = Self::Inbound;
 }
 
-/// What one method has counted, of outbound or of inbound calls. Calls of a node to itself count as
-/// both.
+/// The statistics of one method's outbound calls, or of its inbound calls. A node's call to itself
+/// counts on both sides.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -121,23 +123,24 @@ pub struct MethodStats {
     pub service: &'static str,
     /// The name of the method.
     pub method: &'static str,
-    /// Calls that have begun. Of inbound calls, those that reached the handler.
+    /// Calls that have begun. Inbound calls count only if they reached the handler.
     pub calls: u64,
-    /// Of those, how many have not ended. At the caller, those that wait for a free slot of their
-    /// connection count.
+    /// Calls that have begun and not ended. This includes outbound calls that wait for a free slot
+    /// of their connection.
     pub in_flight: u64,
-    /// One-way messages sent, or handled.
+    /// One-way messages sent (outbound) or handled (inbound).
     pub one_ways: u64,
-    /// Failures, by code, in order of the codes. A call given up by its caller is `Cancelled`.
+    /// The number of failures for each code, sorted by code. A call that its caller dropped counts
+    /// as `Cancelled`.
     #[cfg_attr(feature = "serde", serde(serialize_with = "by_code"))]
     pub errors: Vec<(Code, u64)>,
-    /// Bytes of bodies received: of replies to outbound calls, of requests of inbound ones.
+    /// Bytes of bodies received: replies for outbound calls, requests for inbound ones.
     pub bytes_in: u64,
-    /// Bytes of bodies sent: of requests of outbound calls, of replies to inbound ones.
+    /// Bytes of bodies sent: requests for outbound calls, replies for inbound ones.
     pub bytes_out: u64,
-    /// How long calls took that have ended, however they did. At the caller from the call to its
-    /// end; of inbound calls from when its connection began to handle what it had read to when
-    /// the answer was queued.
+    /// The durations of all ended calls, failures included. An outbound call is timed from its
+    /// start to its end. An inbound call is timed from when its connection began to process the
+    /// received bytes until the answer was queued.
     pub latency: Latency,
 }
 
@@ -151,10 +154,12 @@ fn by_name<S: serde::Serializer>(metrics: &[ExtensionMetric], to: S) -> Result<S
     to.collect_map(metrics.iter().map(|metric| (metric.name, metric.value)))
 }
 
-/// The driver's own counters, each an atomic of its own: none is on a path where that shows.
+/// The driver's node-wide counters. Each is one unsharded atomic, because none is on a path where
+/// contention matters.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Calls of `Node::record_metrics`.
+    /// The number of times that `Node::record_metrics` was called. Only the first call takes
+    /// effect.
     #[cfg(feature = "metrics")]
     pub(crate) recorders: AtomicU64,
     pub(crate) dialed: Count,

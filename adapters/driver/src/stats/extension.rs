@@ -8,8 +8,8 @@ use crate::base::debug_as_display;
 use crate::base::sync::lock;
 use crate::stats::metric::{Metric, MetricKind};
 
-/// A number that only rises; see [`Node::counter`](crate::Node::counter). Clones share the number.
-/// The default one belongs to no node.
+/// A metric that only rises; see [`Node::counter`](crate::Node::counter). Clones share the value. A
+/// default counter is not registered with any node.
 #[derive(Clone, Debug, Default)]
 pub struct Counter(Arc<AtomicU64>);
 
@@ -25,8 +25,8 @@ impl Counter {
     }
 }
 
-/// A number that goes up and down; see [`Node::gauge`](crate::Node::gauge). Clones share the
-/// number. The default one belongs to no node.
+/// A metric that can rise and fall; see [`Node::gauge`](crate::Node::gauge). Clones share the
+/// value. A default gauge is not registered with any node.
 #[derive(Clone, Debug, Default)]
 pub struct Gauge(Arc<AtomicU64>);
 
@@ -42,38 +42,38 @@ impl Gauge {
     }
 }
 
-/// A [`Counter`] or a [`Gauge`] in [`Stats`](crate::Stats).
+/// The reading of a [`Counter`] or a [`Gauge`] in [`Stats`](crate::Stats).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtensionMetric {
     /// The name that queries use.
     pub name: &'static str,
-    /// One sentence for people.
+    /// A one-sentence description, exported as the metric's help text.
     pub help: &'static str,
-    /// Whether it is a counter or a gauge.
+    /// Whether the metric is a counter or a gauge.
     pub kind: MetricKind,
     /// The value when the statistics were read.
     pub value: u64,
 }
 
-/// A metric was not added.
+/// The reason why a metric could not be added to a node.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetricError {
-    /// The name breaks the rules of Prometheus.
+    /// The name breaks Prometheus's naming rules.
     #[error(
         "{0:?} is no name for this metric: use a-z, 0-9 and `_`, begin with a letter, and end a \
          counter, but no gauge, with `_total`"
     )]
     BadName(&'static str),
-    /// The name belongs to a metric of the node itself, or to one of another kind.
+    /// The name collides with a built-in metric, or with an added metric of another kind.
     #[error("the metric {0:?} collides with one that the node has: choose another name")]
     Taken(&'static str),
 }
 
 debug_as_display!(MetricError);
 
-/// The added metrics of one node, by their names without `_total`.
+/// The counters and gauges that were added to one node, keyed by name without `_total`.
 #[derive(Debug, Default)]
 pub(crate) struct ExtensionMetrics(Mutex<BTreeMap<&'static str, Added>>);
 
@@ -124,7 +124,7 @@ impl ExtensionMetrics {
     }
 }
 
-/// Returns the name under which OpenMetrics describes a metric.
+/// Returns the OpenMetrics family name of a metric: `name` without the suffix `_total`.
 pub(super) fn family(name: &str) -> &str {
     name.strip_suffix("_total").unwrap_or(name)
 }

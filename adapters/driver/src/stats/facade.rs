@@ -1,4 +1,5 @@
-//! [`Facade`]: [`Stats`] for whatever recorder a program has given to the crate `metrics`.
+//! [`Facade`]: exports [`Stats`] to the recorder that a program has installed for the crate
+//! `metrics`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,28 +10,27 @@ use metrics::{Label, Unit, counter, gauge, histogram};
 use crate::stats::counters::{MethodStats, Role, Stats};
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 
-/// Hands the statistics of a node on to the recorder of the crate `metrics`, under the names of
+/// An exporter of a node's statistics to the recorder of the crate `metrics`, under the names of
 /// [`Metric`].
 ///
-/// Counters rise by what the node has counted since the last time. `Counter::absolute` keeps the
-/// maximum, so it would freeze after a restart of the node within the process. Durations become
-/// entries of a histogram, each as long as the bucket that the node counted it in: at most an
-/// eighth too long.
+/// Counters are incremented by their rise since the last export. `Counter::absolute` keeps the
+/// maximum, so it would freeze after a restart of the node within the process. Each duration is
+/// recorded as the upper bound of its bucket, which is at most an eighth too long.
 #[derive(Debug)]
 pub(crate) struct Facade {
-    /// Tells the nodes of one process apart.
+    /// The label `node_id`, which distinguishes the nodes of one process.
     node: Label,
-    /// The names of the metrics that the recorder has a description of.
+    /// The names of the metrics whose description was already sent to the recorder.
     described: BTreeSet<&'static str>,
-    /// The counts that were recorded before.
+    /// The value of each counter at the last export, by name and labels.
     counted: BTreeMap<(&'static str, Vec<Label>), u64>,
-    /// Durations that were recorded before, by method.
+    /// The count of each latency bucket at the last export, by role, service and method.
     recorded: BTreeMap<(Role, &'static str, &'static str), BTreeMap<Duration, u64>>,
 }
 
 impl Facade {
     pub(crate) fn new(node: NodeId) -> Self {
-        // Not `node`, which Kubernetes setups use for the host.
+        // The label is not called `node`, which Kubernetes setups use for the host.
         let node = Label::new("node_id", node.to_string());
         Self {
             node,
@@ -69,7 +69,7 @@ impl Facade {
         }
     }
 
-    /// Those that are new since the last time.
+    /// Adds the call durations of `method` that are new since the last export to its histogram.
     fn record_durations(&mut self, metric: &Metric, method: &MethodStats) {
         let histogram = histogram!(metric.name, self.labels(method));
         let key = (method.role, method.service, method.method);
@@ -125,8 +125,8 @@ impl Facade {
     }
 }
 
-/// Returns by how much `count` is above `known`, and remembers it. A count that has fallen began
-/// again at zero.
+/// Returns the increase from `known` to `count`, and stores `count` in `known`. A lower `count`
+/// means that the counter restarted at zero, so all of it is returned.
 fn rise(known: &mut u64, count: u64) -> u64 {
     count.checked_sub(std::mem::replace(known, count)).unwrap_or(count)
 }

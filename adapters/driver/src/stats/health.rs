@@ -8,8 +8,8 @@ use std::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Health {
-    /// The node is a member among others, has no seed but itself, or is the last one after all
-    /// others have left. A member file does not count as a seed.
+    /// The node should get requests: it has other members, has no seed but itself, or is the last
+    /// one after all others have left. A member file does not count as a seed.
     #[default]
     Ready,
     /// The node has seeds, and has not found another member yet.
@@ -17,16 +17,17 @@ pub enum Health {
     /// No member answers the node: see [`Event::CutOff`](crate::Event::CutOff). The last node of a
     /// cluster whose other hosts fell silent is in this state too, until a member answers.
     CutOff,
-    /// The node has taken itself out: see [`Event::Quarantined`](crate::Event::Quarantined).
+    /// The node has taken itself out of the cluster because its link is bad: see
+    /// [`Event::Quarantined`](crate::Event::Quarantined).
     Quarantined,
     /// The node's certificate has expired, so peers refuse its connections.
     CertificateExpired,
-    /// A revocation list of the node names its own certificate, or its peers refuse that as
-    /// revoked and no member is connected.
+    /// The node's certificate is revoked: it is on one of the node's own revocation lists, or peers
+    /// refuse it as revoked and no member is connected.
     CertificateRevoked,
-    /// The node leaves, or has left. Calls in flight may still be finishing.
+    /// The node is leaving, or has left. Calls in flight may still be finishing.
     Leaving,
-    /// The node was put out of the cluster. Only a new process can join again.
+    /// The node was evicted from the cluster. Only a new process can join again.
     Evicted,
     /// The node has shut down, or its task has panicked.
     Ended,

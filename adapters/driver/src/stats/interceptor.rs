@@ -1,4 +1,4 @@
-//! [`Interceptor`]: what a program wants to see, change or refuse of every call, at either end.
+//! [`Interceptor`]: hooks that observe, change or refuse every call, at the caller or the handler.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,11 +17,11 @@ use crate::base::sync::lock;
 use crate::stats::counters::Role;
 use crate::stats::trace::{self, TraceContext, TraceIds};
 
-/// Around every call: authentication, metrics, context of the program's own.
+/// Hooks that run before and after every call, for authentication, metrics or custom context.
 ///
-/// Several are nested: the first one added sees a call first, and its end last. For an
-/// outbound call it is around all that the call does, waiting for a connection included; for an
-/// inbound one around the handler, in the handler's task.
+/// Interceptors nest: the first one added sees a call first, and its end last. On an outbound call
+/// they wrap the whole call, including the wait for a connection. On an inbound call they wrap the
+/// handler, and run in the handler's task.
 ///
 /// ```
 /// use chinwag::{CallInfo, Code, Interceptor, Status};
@@ -37,7 +37,7 @@ use crate::stats::trace::{self, TraceContext, TraceIds};
 ///     }
 /// }
 ///
-/// /// Added with `Role::Inbound`, it asks for it.
+/// /// Added with `Role::Inbound`, it requires the token.
 /// struct Check(Token);
 /// impl Interceptor for Check {
 ///     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
@@ -49,8 +49,8 @@ use crate::stats::trace::{self, TraceContext, TraceIds};
 /// }
 /// ```
 pub trait Interceptor: Send + Sync + 'static {
-    /// Before the call. An error ends it there: nothing is sent, or no handler runs, and the
-    /// caller's status says so.
+    /// Runs before the call. An error ends the call: nothing is sent (outbound) or no handler runs
+    /// (inbound), and the caller's status says so.
     ///
     /// # Errors
     /// The status that the call ends with.
@@ -59,15 +59,15 @@ pub trait Interceptor: Send + Sync + 'static {
         Ok(())
     }
 
-    /// After the call, exactly once for each `before` that let it pass, however it ended;
-    /// [`Code::Cancelled`] if its future was dropped. For a one-way message of this node, when
-    /// it is queued.
+    /// Runs after the call, exactly once for each `before` that returned `Ok`, however the call
+    /// ended. The result is [`Code::Cancelled`] if the call's future was dropped. For an outbound
+    /// one-way message, it runs when the message is queued.
     fn after(&self, call: &CallInfo, result: Result<(), &Status>, took: Duration) {
         let _ = (call, result, took);
     }
 }
 
-/// The call that an [`Interceptor`] sees.
+/// The description of a call that an [`Interceptor`] can read and change.
 #[derive(Clone, Debug)]
 pub struct CallInfo {
     pub(crate) role: Role,
@@ -96,38 +96,41 @@ impl CallInfo {
         self.method
     }
 
-    /// The other end. For an inbound call that is the caller's own word.
+    /// Returns the id of the node at the other end. For an inbound call, it is the id that the
+    /// caller claims.
     pub fn peer(&self) -> NodeId {
         self.peer
     }
 
-    /// Whether the caller is a [`Guest`](crate::Guest), and no member.
+    /// Returns whether the caller is a [`Guest`](crate::Guest) rather than a member.
     pub fn is_guest(&self) -> bool {
         self.is_guest
     }
 
-    /// Whether it wants no answer.
+    /// Returns whether this is a one-way message, which gets no answer.
     pub fn is_one_way(&self) -> bool {
         self.is_one_way
     }
 
-    /// The metadata of the request.
+    /// Returns the request's headers.
     pub fn headers(&self) -> &Headers {
         &self.headers
     }
 
-    /// The same, to be changed: what is sent, or what the handler sees.
+    /// Returns the request's headers for editing. Changes are sent (outbound), or seen by the
+    /// handler (inbound).
     pub fn headers_mut(&mut self) -> &mut Headers {
         &mut self.headers
     }
 
-    /// When the call ends, on the runtime's monotonic clock.
+    /// Returns the call's deadline on the runtime's monotonic clock, if it has one.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
-    /// Ends the call at `deadline`, if it would not end earlier. For an inbound call this is what
-    /// the handler sees and its nested calls keep to; it does not end the handler itself.
+    /// Moves the call's deadline to `deadline`, unless it is already earlier. On an inbound call,
+    /// the handler sees the new deadline and its nested calls obey it, but the handler is not
+    /// stopped.
     pub fn shorten(&mut self, deadline: Instant) {
         self.deadline = Some(self.deadline.map_or(deadline, |old| old.min(deadline)));
     }
@@ -135,10 +138,11 @@ impl CallInfo {
 
 type List = Vec<Arc<dyn Interceptor>>;
 
-/// The interceptors of one side of a node's calls, and the spans of those calls.
+/// A node's interceptors for either inbound or outbound calls. It also opens those calls' tracing
+/// spans.
 pub(crate) struct Chain {
     role: Role,
-    /// Looked at by every call, and all that calls see of interceptors where there are none.
+    /// Whether `list` has an interceptor. Without any, this flag is all that a call has to read.
     has_any: AtomicBool,
     list: ArcSwapOption<List>,
     writer: Mutex<()>,
@@ -146,11 +150,11 @@ pub(crate) struct Chain {
     runtime: Arc<dyn Runtime>,
 }
 
-/// What a call continues with once it has passed its interceptors.
+/// The headers, deadline and trace context of a call after its interceptors have run.
 pub(crate) struct Passed {
     pub(crate) headers: Headers,
     pub(crate) deadline: Option<Instant>,
-    /// The call's place in a trace, if it has one.
+    /// The trace context: the handler's for an inbound call, and the parent's for an outbound one.
     pub(crate) trace: Option<TraceContext>,
 }
 
@@ -161,7 +165,7 @@ impl Chain {
     }
 
     pub(crate) fn add(&self, interceptor: Arc<dyn Interceptor>) {
-        // An interceptor's drop is user code: the list that is replaced goes after the lock.
+        // Dropping an interceptor runs user code, so drop the old list after the lock is released.
         let _replaced = {
             let _writer = lock(&self.writer);
             let mut list = self.list.load().as_deref().cloned().unwrap_or_default();
@@ -172,14 +176,16 @@ impl Chain {
         };
     }
 
-    /// Whether a call has to [`enter`](Chain::enter): because there are interceptors, because
-    /// somebody wants spans, or because it is part of the trace `parent`.
+    /// Returns whether a call must go through [`enter`](Chain::enter): there are interceptors, call
+    /// spans are enabled, or the call belongs to the trace `parent`.
     pub(crate) fn is_watched(&self, parent: Option<&TraceContext>) -> bool {
         self.has_any.load(Ordering::Acquire) || parent.is_some() || trace::is_wanted()
     }
 
-    /// Lets `call`, which began at `begun`, pass every interceptor, and opens its span. `parent` is
-    /// the span that an outbound call is a child of; an inbound call's is in its headers.
+    /// Runs every interceptor's `before` on `call`, which began at `begun`, and opens its span.
+    /// Returns the guard that reports the call's end, and the resulting headers and deadline.
+    /// `parent` is the parent span of an outbound call. An inbound call has its parent in its
+    /// headers.
     ///
     /// # Errors
     /// The status of the first interceptor that refused. It says that no handler has run.
@@ -190,7 +196,7 @@ impl Chain {
         parent: Option<TraceContext>,
     ) -> Result<(Entered, Passed), Status> {
         match self.role {
-            // The interceptors first: one of them may name the trace in a header.
+            // Run the interceptors first: one of them may set the trace header.
             Role::Outbound => {
                 let refused = |status: Status| {
                     Status::unsent(status.code, &status.message)
@@ -203,7 +209,7 @@ impl Chain {
                 entered.span = trace::call_span(&self.ids, parent, &mut headers, names);
                 Ok((entered, Passed { headers, deadline, trace: parent }))
             }
-            // The span first: what an interceptor logs belongs to it.
+            // Open the span first, so that the interceptors' log lines belong to it.
             Role::Inbound => {
                 let refused = |status: Status| {
                     Status::never_ran(status.code, &status.message)
@@ -241,31 +247,32 @@ impl fmt::Debug for Chain {
     }
 }
 
-/// A call that is past its interceptors. Dropped before [`Entered::finish`], it was cancelled.
+/// A guard for a call that has passed its interceptors, which reports the call's end to them.
+/// Dropping it before [`Entered::finish`] reports `Cancelled`.
 pub(crate) struct Entered {
     runtime: Arc<dyn Runtime>,
     begun: Instant,
     call: CallInfo,
-    /// `None` once the interceptors have heard of the end.
+    /// The interceptors to notify of the end. `None` if there are none, or once they are notified.
     list: Option<Arc<List>>,
-    /// How many of the list have still to hear of the end.
+    /// The number of interceptors, from the start of `list`, whose `before` has succeeded.
     passed: usize,
     span: Span,
 }
 
 impl Entered {
-    /// The call's span, for what the call does.
+    /// Returns the call's tracing span, in which the call's work should run.
     pub(crate) fn span(&self) -> &Span {
         &self.span
     }
 
-    /// Reports how the call ended to the interceptors that it passed, the last one first, and to
-    /// its span.
+    /// Reports the call's `result` to its span, and to the interceptors that it passed, in reverse
+    /// order.
     pub(crate) fn finish(&mut self, result: Result<(), &Status>, at: Instant) {
         if let Err(status) = result {
             self.span.record("status", tracing::field::debug(status.code));
         }
-        // An entry without interceptors has none to report to.
+        // There is no list if the call has no interceptors, or has already finished.
         let Some(list) = self.list.take() else { return };
         let took = at.since(self.begun);
         let report = || {
@@ -281,7 +288,7 @@ impl Drop for Entered {
         if self.list.is_some() {
             let status = Status::new(Code::Cancelled, "");
             let at = self.runtime.now().mono;
-            // This may be a handler's panic on its way: one more would end the process.
+            // A handler's panic may be unwinding now, and a second panic would abort the process.
             if catch_unwind(AssertUnwindSafe(|| self.finish(Err(&status), at))).is_err() {
                 tracing::error!(
                     target: "chinwag::call",

@@ -1,4 +1,4 @@
-//! [`Latency`]: how long calls took, as a histogram.
+//! [`Latency`]: a histogram of call durations.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,33 +6,32 @@ use std::time::Duration;
 
 use chinwag_core::time::nanos;
 
-/// Buckets to an octave, as a power of two: with 8, a bucket is at most an eighth wide of where it
-/// begins.
+/// The base-2 logarithm of the buckets per octave (doubling of the duration). With 8 buckets, each
+/// is at most an eighth as wide as its lower bound.
 const STEPS_LOG2: u32 = 3;
 const STEPS: usize = 1 << STEPS_LOG2;
 
-/// What is shorter falls into the first bucket: 1.024 µs, of the order of what a clock resolves
-/// between two tasks.
+/// The base-2 logarithm of the first bucket's upper bound in nanoseconds: 1.024 µs. That is about
+/// the resolution of a clock between two tasks.
 const SHORTEST_LOG2: u32 = 10;
 
-/// Octaves above the shortest: up to 2^42 ns, 73 minutes. What is longer falls into the last
-/// bucket.
+/// The number of doublings above the first bucket: up to 2^42 ns, or 73 minutes. Longer durations
+/// fall into the last bucket.
 const OCTAVES: usize = 32;
 
 const BUCKETS: usize = 1 + OCTAVES * STEPS;
 
-/// The unit of the sum, in nanoseconds. In single nanoseconds, the sum of 10,000 calls that are
-/// always open would overflow in three weeks.
+/// The unit of the sum of durations, in nanoseconds. With a unit of 1 ns, the sum would overflow in
+/// three weeks if 10,000 calls were always open.
 const SUM_UNIT: u64 = 100;
 
-/// A histogram that any thread adds to.
+/// A histogram of durations that any thread can add to without a lock.
 ///
-/// A table of atomics instead of the crate hdrhistogram: that one is written through `&mut`, or
-/// through a recorder for each thread that is merged now and then, and at three digits it takes a
-/// hundred kilobytes a method where this takes two.
+/// It is a table of atomics. The crate hdrhistogram needs `&mut`, or per-thread recorders that are
+/// merged periodically. At three digits it also takes 100 kB per method, where this takes 2 kB.
 pub(crate) struct Histogram {
     buckets: [AtomicU64; BUCKETS],
-    /// In units of [`SUM_UNIT`].
+    /// The sum of all recorded durations, in units of [`SUM_UNIT`].
     sum: AtomicU64,
 }
 
@@ -67,13 +66,13 @@ impl fmt::Debug for Histogram {
     }
 }
 
-/// How long calls took: a histogram with 8 buckets to each doubling, from 1 µs to 73 minutes. So
-/// what it says of a duration is at most an eighth too long.
+/// A histogram of call durations, with 8 buckets per doubling from 1 µs to 73 minutes. In that
+/// range, a reported duration is at most an eighth too long.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// Up to the last one that is not empty.
+    /// The number of calls in each bucket. Trailing empty buckets are omitted.
     counts: Box<[u64]>,
-    /// In units of [`SUM_UNIT`].
+    /// The sum of all recorded durations, in units of [`SUM_UNIT`].
     sum: u64,
 }
 
@@ -90,18 +89,18 @@ impl Latency {
             + Duration::from_nanos(self.sum % PER_SECOND * SUM_UNIT)
     }
 
-    /// The duration that a share `q` of the calls did not pass: 0.5 is the median, 1.0 the longest.
-    /// `q` outside of 0..=1 is moved into it. Zero without calls.
+    /// Returns the duration that a fraction `q` of the calls did not exceed: 0.5 is the median, and
+    /// 1.0 the longest. `q` is clamped to 0..=1. Returns zero if there are no calls.
     ///
-    /// It is the end of the bucket that the call is in: at most an eighth too long, and never too
-    /// short.
+    /// The result is the upper bound of a bucket. Within the histogram's range it is at most an
+    /// eighth too long, and never too short.
     pub fn quantile(&self, q: f64) -> Duration {
         let count = self.count();
         if count == 0 {
             return Duration::ZERO;
         }
-        // The rank of the call that is meant, from 1. Counts are far below 2^52, which a float
-        // holds exactly.
+        // The quantile's rank among the calls, from 1. Counts are far below 2^52, so a float holds
+        // them exactly.
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
@@ -117,7 +116,7 @@ impl Latency {
         end_of(at)
     }
 
-    /// The calls of both.
+    /// Returns a histogram with the calls of both `self` and `other`.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
         let (longer, shorter) =
@@ -127,15 +126,15 @@ impl Latency {
         Self { counts, sum: self.sum.saturating_add(other.sum) }
     }
 
-    /// Each bucket that is not empty: the duration that no call in it passes, and how many calls.
-    /// In order; for exporters.
+    /// Returns the upper bound and the number of calls of each non-empty bucket, in ascending
+    /// order. It is meant for exporters.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> {
         let counts = self.counts.iter().enumerate();
         counts.filter(|(_, count)| **count > 0).map(|(at, &count)| (end_of(at), count))
     }
 }
 
-/// In seconds: how many, the median, the 99th percentile and the longest.
+/// Serializes the count, and the median, the 99th percentile and the maximum in seconds.
 #[cfg(feature = "serde")]
 impl serde::Serialize for Latency {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -160,7 +159,8 @@ impl fmt::Debug for Latency {
     }
 }
 
-/// Log-linear: the octave is the position of the highest bit, the step the bits below it.
+/// Returns the index of the bucket for `took`. The scale is log-linear: the highest set bit selects
+/// the octave, and the next bits select the step within it.
 #[inline]
 fn bucket(took: Duration) -> usize {
     let nanos = nanos(took);
@@ -173,7 +173,7 @@ fn bucket(took: Duration) -> usize {
     usize::try_from(bucket).unwrap_or(usize::MAX).min(BUCKETS - 1)
 }
 
-/// The first duration that is past the bucket.
+/// Returns the exclusive upper bound of the bucket with this index.
 fn end_of(bucket: usize) -> Duration {
     let (octave, step) = (bucket / STEPS, bucket % STEPS);
     let first = 1_u64 << (SHORTEST_LOG2 - STEPS_LOG2);

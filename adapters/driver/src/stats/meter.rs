@@ -1,4 +1,5 @@
-//! [`Meter`]: what one method has counted on one side, and how it is found without a map.
+//! [`Meter`]: the live counters of one method on one side of its calls, and their lock-free look-up
+//! by name.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,15 +12,16 @@ use crate::base::sharded::Sharded;
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 
-/// Codes this version knows are 1 to 12; place 0 is for those of later versions.
+/// The number of error counters. Known codes are 1 to 12, and index 0 counts codes of later
+/// versions.
 const CODES: usize = 13;
 
-/// Relaxed atomics, in parts: a thread adds to its own, as far as there are enough, and what is
-/// read is the sum.
+/// The live counters of one method's inbound or outbound calls. They are relaxed atomics, sharded
+/// by thread to avoid contention. Threads may share a shard, and a read sums all shards.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     shards: Sharded<Shard>,
-    /// Failures are rare.
+    /// The number of failures, by code. They are rare, so these counters are not sharded.
     errors: [Count; CODES],
 }
 
@@ -29,7 +31,7 @@ struct Shard {
     one_ways: Count,
     bytes_in: Count,
     bytes_out: Count,
-    /// One entry for each call that has ended, however.
+    /// The duration of each ended call, failures included.
     latency: Histogram,
 }
 
@@ -55,7 +57,7 @@ impl Meter {
         self.shards.iter().map(|shard| of(shard).get()).sum()
     }
 
-    /// Counts the beginning of a call whose request of `len` bytes has come.
+    /// Counts the start of an inbound call whose request has `len` bytes.
     #[inline]
     pub(crate) fn arrived(&self, len: usize) {
         let shard = self.shard();
@@ -78,8 +80,8 @@ impl Meter {
         }
     }
 
-    /// Counts calls that have ended together, with answers of `len` bytes in all. Their
-    /// [failures](Self::failed) are counted apart.
+    /// Counts the end of `count` inbound calls that each lasted `took`, and whose answers total
+    /// `len` bytes. Their [failures](Self::failed) must be counted separately.
     #[inline]
     pub(crate) fn answered(&self, count: u64, len: usize, took: Duration) {
         let shard = self.shard();
@@ -97,8 +99,8 @@ impl Meter {
     }
 
     fn read(&self, role: Role, service: &'static str, method: &'static str) -> MethodStats {
-        // The endings first: what begins meanwhile is in flight, and nothing is counted as ended
-        // that has not begun.
+        // Read the ended calls before the begun ones. A call that begins in between then counts as
+        // in flight, and no call counts as ended without having begun.
         let latency = self
             .shards
             .iter()
@@ -121,10 +123,11 @@ impl Meter {
     }
 }
 
-/// A call that is being counted: dropped before [`Measured::end`], it was cancelled.
+/// A guard that counts one call in a meter. Dropping it before [`Measured::end`] counts the call as
+/// `Cancelled`.
 pub(crate) struct Measured<'a> {
     meter: &'a Meter,
-    /// That of the thread on which the call began.
+    /// The meter's shard for the thread on which the call began.
     shard: &'a Shard,
     runtime: &'a dyn Runtime,
     begun: Instant,
@@ -149,7 +152,7 @@ impl<'a> Measured<'a> {
         self.shard.bytes_in.add(len as u64);
     }
 
-    /// Counts the end. To be called once.
+    /// Counts the call as ended at time `at`, with `error` if it failed. Call it only once.
     #[inline]
     pub(crate) fn end(&mut self, error: Option<Code>, at: Instant) {
         self.has_ended = true;
@@ -159,7 +162,7 @@ impl<'a> Measured<'a> {
         }
     }
 
-    /// The call goes on, and its end is counted elsewhere. Returns when it has begun.
+    /// Disarms the guard, for a call whose end is counted elsewhere. Returns the call's start time.
     pub(crate) fn go_on(mut self) -> Instant {
         self.has_ended = true;
         self.begun
@@ -176,8 +179,8 @@ impl Drop for Measured<'_> {
     }
 }
 
-/// Values by name, in the order in which the names were first used. It is only added to, so it is
-/// read without a lock. There are few names, so finding one compares a few addresses.
+/// An append-only linked list of values by name, in order of first use. Reading takes no lock.
+/// There are few names, so a look-up compares only a few string addresses.
 #[derive(Debug, Default)]
 pub(crate) struct ByName<T>(OnceLock<Box<Entry<T>>>);
 
@@ -210,11 +213,11 @@ impl<T: Default> ByName<T> {
 /// The meters of one service, by method.
 type ServiceMeters = ByName<Arc<Meter>>;
 
-/// All meters of one side of a node. They are for names that the program itself has, called or
-/// offered, so a peer cannot make them more. What a service has counted stays when it is removed.
+/// All meters of a node's inbound or outbound calls. Only names that the program itself calls or
+/// offers get a meter, so a peer cannot add any. A removed service keeps its counts.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    /// Spread over a few lists by the lengths of the services' names.
+    /// The services' meters, spread over a few lists by the length of the service's name.
     services: [ByName<ServiceMeters>; 8],
 }
 
@@ -224,7 +227,7 @@ impl Meters {
         self.services[service.len() % self.services.len()].of(service)
     }
 
-    /// Adds the figures of every method to `into`, in the order of the services' names.
+    /// Appends the statistics of every method to `into`, sorted by service name.
     pub(crate) fn read(&self, role: Role, into: &mut Vec<MethodStats>) {
         let mut services: Vec<_> = self.services.iter().flat_map(ByName::entries).collect();
         services.sort_by_key(|service| service.name);
@@ -293,7 +296,7 @@ mod tests {
         assert!(x.latency.quantile(1.0) >= Duration::from_millis(count));
     }
 
-    /// Also when the names are equal and lie elsewhere.
+    /// Equal names share a meter even if the strings are at different addresses.
     #[test]
     fn a_method_has_one_meter() {
         let meters = Meters::default();

@@ -1,19 +1,19 @@
-//! Every metric of a node: its name, its unit, what it means, and where [`Stats`] has it.
+//! The table of all metrics of a node: their names, units, meanings, and sources in [`Stats`].
 //!
 //! Exporters, the bridge to the crate `metrics`, the dashboard and the alert rules all use this one
-//! table. A name is `chinwag_`, the name of the field, and what Prometheus wants at its end.
+//! table. A name consists of `chinwag_`, the field's name, and the suffix that Prometheus expects.
 
 use crate::stats::counters::{MethodStats, Stats};
 use crate::stats::health::Health;
 
-/// One metric; see [`Stats::to_openmetrics`]. All are in [`Metric::ALL`].
+/// The definition of one metric; see [`Stats::to_openmetrics`]. [`Metric::ALL`] lists them all.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Metric {
-    /// The name that queries use: of a counter it ends with `_total`, and a histogram adds
+    /// The name that queries use. A counter's name ends with `_total`. A histogram's series add
     /// `_bucket`, `_count` and `_sum`.
     pub name: &'static str,
-    /// One sentence for people.
+    /// A one-sentence description, exported as the metric's help text.
     pub help: &'static str,
     /// The way in which the metric's value changes.
     pub kind: MetricKind,
@@ -26,11 +26,11 @@ pub struct Metric {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MetricKind {
-    /// It only rises, and begins with 0 when the node starts.
+    /// A value that starts at 0 when the node starts, and only rises.
     Counter,
-    /// It goes up and down.
+    /// A value that can rise and fall.
     Gauge,
-    /// Counts of durations, by their length.
+    /// A distribution of durations, counted in buckets.
     Histogram,
 }
 
@@ -38,7 +38,7 @@ pub enum MetricKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MetricUnit {
-    /// Things that happened, or that there are.
+    /// A number of events or items.
     Count,
     /// A size in bytes.
     Bytes,
@@ -47,8 +47,8 @@ pub enum MetricUnit {
 }
 
 impl Metric {
-    /// The metric in `stats`, if it is one number for the whole node; `None` if it is counted for
-    /// each method.
+    /// Returns this metric's value in `stats` if it is one number for the whole node. Returns
+    /// `None` for a per-method metric.
     pub fn total(&self, stats: &Stats) -> Option<u64> {
         match self.source {
             Source::Node(read) => Some(read(stats)),
@@ -57,13 +57,13 @@ impl Metric {
     }
 }
 
-/// Where a metric is read.
+/// The part of `Stats` from which a metric's values are read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source {
     Node(fn(&Stats) -> u64),
-    /// For each method, and each end of it.
+    /// One value for each method and role (inbound or outbound), read by this function.
     Method(fn(&MethodStats) -> u64),
-    /// For each code that calls of a method have ended with.
+    /// One count of failed calls for each method, role and error code.
     Errors,
     Durations,
 }
@@ -84,7 +84,7 @@ macro_rules! metrics {
                 }
             };)*
 
-            /// Every metric, in the order in which they are written.
+            /// Every metric, in the order in which they are exported.
             pub const ALL: &[Self] = &[$(Self::$id),*];
         }
     };
@@ -272,7 +272,7 @@ metrics! {
     SEAL_REPLAYED: Counter "chinwag_seal_replayed_total" Count = Node(|s| s.seal.replayed);
     /// Encrypted datagrams refused because they were forged or damaged.
     SEAL_FORGED: Counter "chinwag_seal_forged_total" Count = Node(|s| s.seal.forged);
-    // Of each method: labels `role`, `service` and `method`.
+    // Per-method metrics, with the labels `role`, `service` and `method`.
     /// Calls begun.
     METHOD_CALLS: Counter "chinwag_method_calls_total" Count = Method(|m| m.calls);
     /// Calls that have not ended.

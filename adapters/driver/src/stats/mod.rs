@@ -1,4 +1,4 @@
-//! What a node counts and reports: counters, meters, latencies, traces and interceptors.
+//! A node's observability: counters, meters, latencies, traces and interceptors.
 
 pub(crate) mod counters;
 pub(crate) mod extension;

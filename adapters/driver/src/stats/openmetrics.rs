@@ -1,4 +1,4 @@
-//! [`Stats`] as text that Prometheus reads: OpenMetrics 1.0, without a dependency.
+//! Renders [`Stats`] as OpenMetrics 1.0 text for Prometheus, without a dependency.
 
 use std::fmt::{self, Write};
 use std::time::Duration;
@@ -8,15 +8,15 @@ use crate::stats::extension::{ExtensionMetric, family};
 use crate::stats::latency::Latency;
 use crate::stats::metric::{Metric, MetricKind, MetricUnit, Source};
 
-/// What OpenMetrics ends with. A program that has metrics of its own writes them before it.
+/// The line that ends an OpenMetrics page. A program writes its own metrics before it.
 pub const OPENMETRICS_END: &str = "# EOF\n";
 
-/// The type of an HTTP answer with OpenMetrics in it.
+/// The `Content-Type` of an HTTP response that holds OpenMetrics text.
 pub const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The durations that a histogram has bucket ends at, as powers of two of nanoseconds: from 16 µs
-/// to 69 s, each twice the one before. They are ends of buckets of [`Latency`] too, so that no
-/// count is an estimate, and always the same, as Prometheus needs them.
+/// The upper bounds of the exported histogram buckets, as base-2 logarithms of nanoseconds: from 16
+/// µs to 69 s. Each is also a bucket bound of [`Latency`], so the counts are exact. They never
+/// change, as Prometheus requires.
 const BUCKETS_LOG2: std::ops::RangeInclusive<u32> = 14..=36;
 
 impl Metric {
@@ -28,8 +28,8 @@ impl Metric {
 }
 
 impl Stats {
-    /// Adds all [metrics](Metric) to `out`, in the format OpenMetrics 1.0. The text is complete
-    /// with [`OPENMETRICS_END`] after it.
+    /// Appends all [metrics](Metric) to `out`, in the OpenMetrics 1.0 format. Append
+    /// [`OPENMETRICS_END`] to complete the page.
     ///
     /// ```
     /// # async fn example(node: chinwag::Node) {
@@ -102,7 +102,7 @@ impl Metric {
     }
 }
 
-/// Each bucket has the calls of all shorter ones, too.
+/// Writes the latency histogram of `method`: its cumulative buckets, its count and its sum.
 fn write_buckets(name: &str, method: &MethodStats, out: &mut String) -> fmt::Result {
     let labels = Labels(method);
     for (end, count) in cumulative(&method.latency) {
@@ -126,7 +126,7 @@ fn cumulative(latency: &Latency) -> impl Iterator<Item = (Duration, u64)> {
     })
 }
 
-/// Whose metric it is.
+/// Formats the labels `role`, `service` and `method` of a per-method metric.
 struct Labels<'a>(&'a MethodStats);
 
 impl fmt::Display for Labels<'_> {
@@ -137,7 +137,7 @@ impl fmt::Display for Labels<'_> {
     }
 }
 
-/// Text that the author of a service or an extension has chosen.
+/// Formats user-chosen text for OpenMetrics, escaping backslashes, quotes and newlines.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
@@ -152,7 +152,7 @@ impl fmt::Display for Escaped<'_> {
 }
 
 impl Role {
-    /// Its name in metrics.
+    /// Returns the value of the `role` label in metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Outbound => "outbound",

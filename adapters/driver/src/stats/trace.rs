@@ -1,10 +1,10 @@
-//! [`TraceContext`]: what joins the spans of a call's two ends, in the form of W3C Trace Context.
+//! [`TraceContext`]: links the spans at a call's two ends, in the W3C Trace Context format.
 //!
-//! A call made while `tracing` wants spans of the target `chinwag::call` at level DEBUG has one,
-//! named `call`, with the header `traceparent` that names it. The handler at the other end is in a
-//! span named `handle` with the same `trace_id`, and the caller's `span_id` as `parent_id`; calls
-//! it makes through its [`Context`](crate::Context) go on with the trace. A node that wants no
-//! spans passes the context on. Where nobody wants spans, nothing is sent.
+//! If `tracing` enables the target `chinwag::call` at level DEBUG, each call gets a span named
+//! `call`, and sends that span's ids in the header `traceparent`. The handler runs in a span named
+//! `handle` with the same `trace_id`, and the caller's `span_id` as `parent_id`. Calls that the
+//! handler makes through its [`Context`](crate::Context) continue the trace. A node with these
+//! spans disabled passes a received context on, but starts no trace and sends no header of its own.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,13 +15,13 @@ use chinwag_core::rpc::Headers;
 use tracing::Span;
 use tracing::field::Empty;
 
-/// The header's key.
+/// The name of the header that carries the trace context.
 pub const TRACEPARENT: &str = "traceparent";
 
-/// `00-<32 digits of trace>-<16 of span>-<2 of flags>`.
+/// The bytes in a version 0 header: `00-<32 digits of trace>-<16 of span>-<2 of flags>`.
 const TRACEPARENT_LEN: usize = 55;
 
-/// A place in a trace: the trace, the span, and whether it is sampled.
+/// A position in a distributed trace: the trace's id, the span's id, and whether it is sampled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: u128,
@@ -30,7 +30,8 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// The span `span_id` of the trace `trace_id`, or `None` if either is 0, which names nothing.
+    /// Creates the context of span `span_id` in trace `trace_id`. Returns `None` if either id is 0,
+    /// which is invalid.
     pub const fn new(trace_id: u128, span_id: u64, is_sampled: bool) -> Option<Self> {
         if trace_id == 0 || span_id == 0 {
             return None;
@@ -38,8 +39,8 @@ impl TraceContext {
         Some(Self { trace_id, span_id, flags: is_sampled as u8 })
     }
 
-    /// A `traceparent` header's value, or `None` if it is not one. Of a later version, what this
-    /// one knows of it is read.
+    /// Parses the value of a `traceparent` header. Returns `None` if it is invalid. Extra fields of
+    /// a later version are ignored.
     pub fn parse(value: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(value).ok()?;
         let mut parts = text.split('-');
@@ -54,7 +55,7 @@ impl TraceContext {
         Some(Self { flags: u8::try_from(flags).ok()?, ..context })
     }
 
-    /// The context that a message's headers carry.
+    /// Returns the context in the `traceparent` header of `headers`, if there is a valid one.
     pub fn of(headers: &Headers) -> Option<Self> {
         headers.get(TRACEPARENT).and_then(Self::parse)
     }
@@ -69,13 +70,13 @@ impl TraceContext {
         self.span_id
     }
 
-    /// Whether somebody keeps the trace.
+    /// Returns whether the sampled flag is set, which means that the trace is being recorded.
     pub const fn is_sampled(&self) -> bool {
         self.flags & 1 == 1
     }
 }
 
-/// As a `traceparent` header's value.
+/// Formats the context as the value of a `traceparent` header.
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, self.flags)
@@ -88,14 +89,14 @@ impl fmt::Debug for TraceContext {
     }
 }
 
-/// Exactly `digits` lower-case hexadecimal digits.
+/// Parses `text` as exactly `digits` lower-case hexadecimal digits. Returns `None` otherwise.
 fn hex(text: &str, digits: usize) -> Option<u128> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let is_number = text.len() == digits && text.bytes().all(is_digit);
     is_number.then(|| u128::from_str_radix(text, 16).ok())?
 }
 
-/// Where ids of traces and spans come from. They need not be secret, only different.
+/// The generator of trace and span ids. The ids must be distinct, but need not be unpredictable.
 #[derive(Debug)]
 pub(crate) struct TraceIds {
     state: AtomicU64,
@@ -106,7 +107,8 @@ impl TraceIds {
         Self { state: AtomicU64::new(mix(seed)) }
     }
 
-    /// SplitMix64: `mix` of a counter with a large odd step visits every number once.
+    /// Returns the next id, which is never 0. It uses SplitMix64: `mix` of a counter with a large
+    /// odd step, which visits every number once.
     fn next(&self) -> u64 {
         let state = self.state.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         mix(state).max(1)
@@ -123,13 +125,13 @@ impl TraceIds {
     }
 }
 
-/// Whether anybody wants spans of calls. Two loads where nobody does.
+/// Returns whether a `tracing` subscriber enables call spans. It costs two loads if none does.
 pub(crate) fn is_wanted() -> bool {
     tracing::enabled!(target: "chinwag::call", tracing::Level::DEBUG)
 }
 
-/// The caller's span, and its context in `headers`. One that the user has put there is left, and is
-/// taken for the span's own.
+/// Creates the span of an outbound call, and adds its `traceparent` to `headers`. If the user has
+/// already set that header, it is kept, and the span takes its ids.
 pub(crate) fn call_span(
     ids: &TraceIds,
     parent: Option<TraceContext>,
@@ -141,9 +143,9 @@ pub(crate) fn call_span(
         Some(given) => given,
         None if !is_wanted && parent.is_none() => return Span::none(),
         None => {
-            // What passes through is the parent itself: there is no span of this node in between.
+            // With spans disabled this node adds no span, so forward the parent unchanged.
             let context = parent.filter(|_| !is_wanted).unwrap_or_else(|| ids.child(parent));
-            // Headers that are full stay without it.
+            // If the headers are full, the call is sent without the trace context.
             let _full = headers.push(TRACEPARENT, context.to_string().as_bytes());
             context
         }
@@ -161,7 +163,8 @@ pub(crate) fn call_span(
     )
 }
 
-/// The handler's span, and its context, or the caller's where there is no span.
+/// Creates the span of an inbound call's handler, and returns it with its trace context. If spans
+/// are disabled, returns no span and the caller's context.
 pub(crate) fn handler_span(
     ids: &TraceIds,
     headers: &Headers,
