@@ -139,8 +139,12 @@ async fn the_agreed_roster_of_b9e977b3_keeps_its_meaning() {
     let ((_folder, storage), node) = (open("b9e977b3").await, start(1, None).await);
     let agreed = storage.load_mark("v1.roster").await.expect("read").expect("an agreed roster");
     let store = node.add_extension(replica(storage)).await.expect("it opens");
-    let read =
-        format!("{:?}\nmissing {:?}\nv1.roster = {:?}\n", store.roster(), store.missing(), &agreed[..]);
+    let read = format!(
+        "{:?}\nmissing {:?}\nv1.roster = {:?}\n",
+        store.roster(),
+        store.missing(),
+        &agreed[..]
+    );
     assert_eq!(read, fs::read_to_string(golden("b9e977b3", "roster.txt")).expect("golden"));
 }
 

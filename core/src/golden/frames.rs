@@ -1,5 +1,5 @@
-//! A recorded conversation of two connections, with a frame of each kind. Each side of this build
-//! plays its part against the bytes that the other side of the release wrote.
+//! Replays a recorded conversation that contains each kind of frame. Each end runs this build's
+//! code, and reads the bytes that the other end wrote in the recorded release.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -17,7 +17,8 @@ use crate::layout::LayoutHash;
 use crate::rpc::channel::{Carrier, Channel, Intake, Label, Lost, MailboxId, Message, Token};
 use crate::rpc::{
     Body, CallPart, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello,
-    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Receiver, Request, Shape, Side, Status, StreamRef, Transmit,
+    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Receiver, Request, Shape, Side, Status,
+    StreamRef, Transmit,
 };
 use crate::time::Now;
 
@@ -39,13 +40,13 @@ const PARTS: [CallPart; 5] =
 struct End {
     machine: Connection,
     receiver: Receiver,
-    /// The last call of the peer.
+    /// The id of the last call received from the peer.
     inbound: Option<InboundId>,
 }
 
 impl End {
     fn new(side: Side, id: u8) -> Self {
-        // Everything that shows in the bytes is set, so that defaults are free to change.
+        // Set every field that affects the bytes, so that the defaults are free to change.
         let config = Config {
             in_flight_max: 64,
             message_len_max: 1 << 20,
@@ -212,8 +213,9 @@ impl Conversation {
         }
     }
 
-    /// Compares what each side writes, gives the other side the recorded bytes, and compares the
-    /// events of that side. It does so twice, for frames that the machines answer by themselves.
+    /// Checks each side's output against the recording, feeds the recorded bytes to the other side,
+    /// and checks that side's events. Runs two rounds, to cover frames that are answered
+    /// automatically.
     fn step(&mut self, name: &str) {
         let Self { golden, caller, callee, now, kinds } = self;
         let (mut from, mut to) = (caller, callee);
@@ -288,7 +290,7 @@ fn a_stream(talk: &mut Conversation) {
     let ours = StreamRef::Call(talk.caller.machine.request(START, opening).expect("taken"));
     talk.step("stream");
     let theirs = StreamRef::Inbound(talk.callee.inbound.expect("a call"));
-    // Together more than a direction is promised, so the later chunks need the recorded credit.
+    // The chunks exceed the initial window, so the later ones need the recorded credit.
     for number in 1..=3 {
         let chunk = || Body::Borrowed(&[b'c'; 60_000]);
         talk.caller.machine.send(START, ours, chunk(), &[]).expect("there is credit");
@@ -365,7 +367,8 @@ fn numbered_messages_and_their_receipts() {
         let Request { service, method, fingerprint, .. } = request(&[]);
         let (name, body) = (MethodName { service, method, fingerprint }, [b'a'].repeat(len).into());
         let deadline = Some(after(3).mono);
-        channel.queue(START.mono, Message { name, headers, body, attachments: Vec::new(), deadline });
+        channel
+            .queue(START.mono, Message { name, headers, body, attachments: Vec::new(), deadline });
     }
     channel.pump(START, &mut Carrier::Connection(&mut talk.caller.machine));
     talk.step("messages");

@@ -90,7 +90,10 @@ fn values_keep_their_bytes() {
     };
     assert_golden::<JsonCodec, _>("344bef83/codecs/drawing.json", &drawing);
     assert_golden::<CborCodec, _>("344bef83/codecs/drawing.cbor", &drawing);
-    assert_golden::<ProtoCodec, _>("344bef83/codecs/row.pb", &Row { name: "ada".into(), cells: vec![-1, 300] });
+    assert_golden::<ProtoCodec, _>(
+        "344bef83/codecs/row.pb",
+        &Row { name: "ada".into(), cells: vec![-1, 300] },
+    );
 }
 
 #[test]
