@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::base::limits::{LOOKUP_TIMEOUT, LOOKUPS_MAX};
 use crate::base::runtime::{Alarm, Runtime};
-use crate::base::seeds::SeedList;
+use crate::base::seeds::{SeedList, Source};
 use crate::node::start_error::StartError;
 
 /// How long a start waits for further look-ups once one seed has a route.
@@ -31,7 +31,7 @@ pub(super) async fn find(
     seeds: &SeedList,
 ) -> Result<OwnAddress, StartError> {
     let Routes { mut sources, is_complete } = routes(runtime, listen, seeds).await;
-    // A seed list often holds the host's own name, which may resolve to a loopback address.
+    // Loopback is right only if every seed is on this host.
     if !is_complete || sources.iter().any(|ip| !ip.is_loopback()) {
         sources.retain(|ip| !ip.is_loopback());
     }
@@ -54,7 +54,7 @@ struct Routes {
 }
 
 async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> Routes {
-    let lookups = seeds.iter().map(|(name, source)| Box::pin(source.addresses(runtime, name)));
+    let lookups = seeds.iter().map(|seed| Box::pin(sources_of(runtime, listen, seed)));
     let (mut waiting, mut open) = (lookups.fuse(), Vec::new());
     let (mut alarm, mut deadline) = (Alarm::new(runtime), runtime.now().mono + LOOKUP_TIMEOUT);
     let (mut sources, mut routed) = (BTreeSet::new(), 0);
@@ -63,9 +63,7 @@ async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> 
             open.extend(waiting.by_ref().take(LOOKUPS_MAX - open.len()));
             let open_before = open.len();
             open.retain_mut(|lookup| {
-                let Poll::Ready(addrs) = lookup.as_mut().poll(cx) else { return true };
-                let ips = addrs.into_iter().flatten().filter(|to| can_use(listen, to.ip()));
-                let ips = ipv4_if_any(ips.filter_map(|to| runtime.source_ip(to).ok()));
+                let Poll::Ready(ips) = lookup.as_mut().poll(cx) else { return true };
                 if !ips.is_empty() {
                     routed += 1;
                     deadline = deadline.min(runtime.now().mono + LOOKUP_GRACE);
@@ -84,10 +82,38 @@ async fn routes(runtime: &dyn Runtime, listen: SocketAddr, seeds: &SeedList) -> 
     Routes { sources, is_complete: routed == seeds.iter().count() }
 }
 
+/// Returns the source addresses of the routes to one seed, as far as the seed can answer to them.
+async fn sources_of(
+    runtime: &dyn Runtime,
+    listen: SocketAddr,
+    (name, source): &(String, Source),
+) -> Vec<IpAddr> {
+    // `/etc/hosts` often maps a host's own name to a loopback address. Other hosts resolve that
+    // name differently, so it is no sign that the whole cluster runs here.
+    let may_be_loopback = !matches!(source, Source::Name) || is_localhost(name);
+    let addrs = source.addresses(runtime, name).await.unwrap_or_default().into_iter();
+    ipv4_if_any(addrs.filter(|to| can_use(listen, to.ip())).filter_map(|to| {
+        let from = runtime.source_ip(to).ok()?.to_canonical();
+        let is_usable = match from {
+            _ if from.is_loopback() => may_be_loopback,
+            IpAddr::V4(_) => !is_link_local(from) || is_link_local(to.ip()),
+            // Gossip cannot name the interface that a link-local address of IPv6 needs.
+            IpAddr::V6(_) => !is_link_local(from),
+        };
+        is_usable.then_some(from)
+    }))
+}
+
+/// Returns whether the host of the seed `host:port` means loopback everywhere (RFC 6761).
+fn is_localhost(seed: &str) -> bool {
+    let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host).trim_end_matches('.');
+    host.rsplit('.').next().is_some_and(|label| label.eq_ignore_ascii_case("localhost"))
+}
+
 /// Returns the addresses at which other hosts may reach this one.
 fn host_ips(runtime: &dyn Runtime, listen: SocketAddr) -> Vec<IpAddr> {
     let ips = runtime.host_ips().unwrap_or_default().into_iter();
-    ipv4_if_any(ips.filter(|ip| !ip.is_loopback() && can_use(listen, *ip)))
+    ipv4_if_any(ips.filter(|ip| !ip.is_loopback() && !is_link_local(*ip) && can_use(listen, *ip)))
 }
 
 /// Returns whether a socket on `listen` carries the family of `ip`. One on `[::]` carries both.
@@ -95,12 +121,17 @@ fn can_use(listen: SocketAddr, ip: IpAddr) -> bool {
     listen.is_ipv6() || ip.to_canonical().is_ipv4()
 }
 
-/// Sorts `ips`, and drops link-local ones of IPv6, which gossip cannot name. Of a host with both
-/// families it keeps IPv4, which nodes on `0.0.0.0` can reach too.
+fn is_link_local(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    }
+}
+
+/// Sorts `ips`. If they are of both families, keeps those of IPv4, which nodes on `0.0.0.0` can
+/// reach too.
 fn ipv4_if_any(ips: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
-    let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    let ips = ips.map(|ip| ip.to_canonical()).filter(|ip| !is_link_local(ip));
-    let ips = BTreeSet::from_iter(ips);
+    let ips = BTreeSet::from_iter(ips.map(|ip| ip.to_canonical()));
     let has_ipv4 = ips.iter().any(IpAddr::is_ipv4);
     ips.into_iter().filter(|ip| ip.is_ipv4() == has_ipv4).collect()
 }

@@ -14,6 +14,8 @@ fn start(listen: &str, ips: &[&str], seeds: &[&str]) -> (String, u64) {
     for (name, addrs) in [
         ("unknown:1", &[][..]),
         ("myself:1", &["127.0.1.1:1"]),
+        ("localhost:1", &["127.0.0.1:1"]),
+        ("db.LOCALHOST.:1", &["127.0.0.1:1"]),
         ("both:1", &["[fd00::2]:1", "10.0.0.2:1"]),
     ] {
         let addrs = addrs.iter().map(|addr| addr.parse().expect("an address"));
@@ -33,6 +35,8 @@ fn start(listen: &str, ips: &[&str], seeds: &[&str]) -> (String, u64) {
 
 const ONE_NETWORK: &[&str] = &["127.0.0.1", "10.0.0.1", "fd00::1", "fe80::1"];
 const TWO_NETWORKS: &[&str] = &["127.0.0.1", "10.0.0.1", "172.17.0.1", "fd00::1"];
+/// A pod of an IPv6 cluster, whose only IPv4 address is valid on its own host.
+const POD: &[&str] = &["127.0.0.1", "169.254.172.9", "fd00::1", "fe80::1"];
 
 #[test]
 fn a_node_on_all_interfaces_advertises_the_source_of_its_route_to_the_seeds() {
@@ -44,9 +48,16 @@ fn a_node_on_all_interfaces_advertises_the_source_of_its_route_to_the_seeds() {
         ("0.0.0.0:7", TWO_NETWORKS, &["127.0.0.1:1"], "127.0.0.1:7"),
         ("[::]:7", TWO_NETWORKS, &["[fd00::2]:1"], "[fd00::1]:7"),
         ("[::]:7", TWO_NETWORKS, &["both:1"], "10.0.0.1:7"),
+        ("0.0.0.0:7", TWO_NETWORKS, &["localhost:1", "db.LOCALHOST.:1"], "127.0.0.1:7"),
+        ("0.0.0.0:7", POD, &["169.254.172.2:1"], "169.254.172.9:7"),
         // Without a route, the host's only address will do.
         ("0.0.0.0:7", ONE_NETWORK, &[], "10.0.0.1:7"),
         ("0.0.0.0:7", ONE_NETWORK, &["unknown:1", "myself:1"], "10.0.0.1:7"),
+        ("0.0.0.0:7", ONE_NETWORK, &["myself:1"], "10.0.0.1:7"),
+        ("0.0.0.0:7", ONE_NETWORK, &["myself:1", "localhost:1"], "10.0.0.1:7"),
+        ("[::]:7", POD, &["unknown:1"], "[fd00::1]:7"),
+        // The fake routes by the first byte, so this route begins at the link-local address.
+        ("[::]:7", POD, &["169.1.0.2:1"], "[fd00::1]:7"),
         ("[::]:7", &["::1", "fe80::1", "fd00::1"], &["unknown:1"], "[fd00::1]:7"),
     ] {
         assert_eq!(start(listen, ips, seeds), (advertised.into(), 0), "{listen} {seeds:?}");
@@ -55,15 +66,17 @@ fn a_node_on_all_interfaces_advertises_the_source_of_its_route_to_the_seeds() {
 
 #[test]
 fn an_unclear_address_is_an_error_that_lists_the_candidates() {
-    for seeds in [&["10.0.0.2:1", "172.17.0.2:1"][..], &["unknown:1"], &[]] {
+    for seeds in [&["10.0.0.2:1", "172.17.0.2:1"][..], &["unknown:1"], &["myself:1"], &[]] {
         let (error, _) = start("0.0.0.0:7", TWO_NETWORKS, seeds);
         assert!(
             error.contains("10.0.0.1 or 172.17.0.1") && error.contains("`advertise`"),
             "{error}"
         );
     }
-    let (error, _) = start("0.0.0.0:7", &["127.0.0.1", "fd00::1"], &["unknown:1"]);
-    assert!(error.starts_with("others cannot reach 0.0.0.0:7"), "{error}");
+    for ips in [&["127.0.0.1", "fd00::1"], POD] {
+        let (error, _) = start("0.0.0.0:7", ips, &["unknown:1"]);
+        assert!(error.starts_with("others cannot reach 0.0.0.0:7"), "{error}");
+    }
 }
 
 #[test]
