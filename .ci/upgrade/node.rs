@@ -1,5 +1,6 @@
 //! One node of the rolling upgrade, under load. This file is compiled against the release and
-//! against the tree, so it may use only what f48584e1 has. The feature `letters` adds 344bef83's.
+//! against the tree, so it may use only what f48584e1 has. The feature `letters` adds 344bef83's,
+//! and `parts` adds b9e977b3's.
 //!
 //! Arguments: `ID PORT FOLDER [SEED]...`. It prints `listening PORT`, `opened COUNT` with the
 //! number of entries in its file, `acked +KEY` or `acked -KEY` for each acknowledged write or
@@ -14,6 +15,8 @@
 
 #[cfg(feature = "letters")]
 mod letters;
+#[cfg(feature = "parts")]
+mod parts;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -47,6 +50,9 @@ enum Traffic {
     Broadcast,
     Direct,
     Letters,
+    Registry,
+    Topic,
+    Slot,
 }
 
 /// The kinds of traffic that have worked with each peer since `meet` began.
@@ -63,9 +69,12 @@ impl Met {
     }
 
     fn missing(&self, local: NodeId) -> Vec<(Traffic, NodeId)> {
-        use Traffic::{Broadcast, Call, Direct, Letters, OneWay, Stream};
+        use Traffic::{Broadcast, Call, Direct, Letters, OneWay, Registry, Slot, Stream, Topic};
         let mut kinds = vec![Call, OneWay, Stream, Broadcast, Direct];
         kinds.extend(cfg!(feature = "letters").then_some(Letters));
+        if cfg!(feature = "parts") {
+            kinds.extend([Registry, Topic, Slot]);
+        }
         let peers = (1..=3).map(NodeId::new).filter(|&peer| peer != local);
         let all = peers.flat_map(|peer| kinds.iter().map(move |&kind| (kind, peer)));
         all.filter(|pair| !self.lock().contains(pair)).collect()
@@ -148,6 +157,8 @@ struct Worker {
     node: Node,
     store: Store,
     keyspace: Keyspace,
+    #[cfg(feature = "parts")]
+    parts: Arc<parts::Parts>,
     met: Met,
     is_leaving: Arc<AtomicBool>,
 }
@@ -211,6 +222,8 @@ impl Worker {
         if is_deleted {
             self.keyspace.delete(key.as_str(), Consistency::Quorum).await?;
         }
+        #[cfg(feature = "parts")]
+        self.parts.write(&key).await?;
         println!("acked {}{key}", if is_deleted { '-' } else { '+' });
         Ok(())
     }
@@ -222,6 +235,15 @@ impl Worker {
         self.repeat(tasks, "a stream", |it, _| async move { it.streams_and_messages().await });
         #[cfg(feature = "letters")]
         self.repeat(tasks, "a letter", |it, round| async move { letters::post(&it, round).await });
+        #[cfg(feature = "parts")]
+        {
+            self.repeat(tasks, "sharing", |it, round| async move { it.parts.share(round).await });
+            self.repeat(
+                tasks,
+                "a slot",
+                |it, round| async move { it.parts.call_slot(round).await },
+            );
+        }
         self.repeat(tasks, "a write", |it, round| async move { it.write(round).await });
         Ok(())
     }
@@ -248,6 +270,8 @@ impl Worker {
         let missing = || self.met.missing(self.node.id());
         let met = until("traffic", || missing().is_empty()).await;
         met.map_err(|error| format!("{error}: {:?}", missing()))?;
+        #[cfg(feature = "parts")]
+        self.parts.ready().await?;
         let exchanges = self.store.stats().exchanges;
         until("exchanges of the store", || self.store.stats().exchanges >= exchanges + 2).await?;
         let stats = self.node.stats().membership;
@@ -258,6 +282,8 @@ impl Worker {
     }
 
     async fn read(&self, acked: &[&str]) -> Outcome {
+        #[cfg(feature = "parts")]
+        self.parts.check(acked).await?;
         for acked in acked.chunks(500) {
             // The local replica first: a read at `Quorum` could repair it.
             let began = Instant::now();
@@ -338,9 +364,19 @@ async fn start() -> Outcome<Worker> {
     node.add_extension(Admin::default()).await?;
     let replica = StoreExtension::new(storage).replicas(3).timeout(PATIENCE);
     let store = node.add_extension(replica.exchange_interval(3 * PAUSE)).await?;
+    #[cfg(feature = "parts")]
+    let parts = Arc::new(parts::Parts::start(&node, &folder, &met).await?);
     println!("listening {}", node.local_addr().port());
     let keyspace = store.keyspace(KEYSPACE)?;
-    Ok(Worker { node, store, keyspace, met, is_leaving: Arc::default() })
+    Ok(Worker {
+        node,
+        store,
+        keyspace,
+        #[cfg(feature = "parts")]
+        parts,
+        met,
+        is_leaving: Arc::default(),
+    })
 }
 
 async fn run() -> Outcome {

@@ -1,8 +1,8 @@
 //! Compares the public API of the tree with that of each release: each fact that rustdoc states of
 //! a release must hold of the tree too, with default features and with all.
 //!
-//! Arguments: `ALLOWED TREE RELEASE...`, all of them folders. For each release, `ALLOWED` has a
-//! file of its name with the facts that may change.
+//! Arguments: `ALLOWED TREE RELEASE...`, all of them folders. A file in `ALLOWED` with the name of
+//! a release lists its facts that may change. Without such a file, none may.
 
 mod document;
 mod facts;
@@ -95,7 +95,9 @@ fn check(allowed: &Path, tree: &Path, releases: &[PathBuf]) -> Outcome {
         let (tree, mut broken) = (Side::new(&tree, features)?, 0);
         for (folder, libraries) in releases.iter().zip(&libraries) {
             let release = folder.file_name().ok_or("a release is a folder")?;
-            let allowed = std::fs::read_to_string(allowed.join(release).with_extension("txt"))?;
+            let file = allowed.join(release).with_extension("txt");
+            let allowed =
+                if file.exists() { std::fs::read_to_string(file)? } else { String::new() };
             let name = format!("{}, {features:?} features", release.display());
             broken += compare(&name, &Side::new(libraries, features)?, &tree, &allowed)?;
         }
