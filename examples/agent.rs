@@ -1,4 +1,4 @@
-//! One node as a process: `cargo run --release --example agent -- --id 1 --listen 127.0.0.1:8001`.
+//! One node as a process: `cargo run --example agent -- --id 1 --listen 127.0.0.1:8001`.
 //!
 //! What it prints and what it can be asked is described in `agent/src/agent.rs`.
 

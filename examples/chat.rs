@@ -1,8 +1,8 @@
 //! A chat with rooms and presence. Start each person in a terminal:
 //!
 //! ```sh
-//! cargo run --release --example chat -- ada 127.0.0.1:7001
-//! cargo run --release --example chat -- bob 127.0.0.1:7002 127.0.0.1:7001
+//! cargo run --example chat -- ada 127.0.0.1:7001
+//! cargo run --example chat -- bob 127.0.0.1:7002 127.0.0.1:7001
 //! ```
 //!
 //! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.

@@ -2,7 +2,7 @@
 //! asynchronous. This command joins the cluster of `quickstart --stay`:
 //!
 //! ```text
-//! cargo run --release --example custom_driver -- 4 127.0.0.1:7004 127.0.0.1:7001 \
+//! cargo run --example custom_driver -- 4 127.0.0.1:7004 127.0.0.1:7001 \
 //!     --cluster demo --secret target/quickstart.key
 //! ```
 //!

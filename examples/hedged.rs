@@ -1,4 +1,4 @@
-//! Calls that do not wait for the slowest replica: `cargo run --release --example hedged`.
+//! Calls that do not wait for the slowest replica: `cargo run --example hedged`.
 //!
 //! Ask one replica; if it has not answered within the time that most answers take, ask a second one
 //! too, and take whichever answer comes first; the other call is cancelled, which its handler

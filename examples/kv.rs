@@ -1,4 +1,4 @@
-//! Three processes keep the same documents, through kill -9 of one and of all: `cargo run --release
+//! Three processes keep the same documents, through kill -9 of one and of all: `cargo run
 //! --example kv -- --demo`, and with `--runtime smol` or `--runtime async-std` the same on those.
 //! Without `--demo` it is one node to play with; its commands are at the head of
 //! `examples/src/kv.rs`.

@@ -1,4 +1,4 @@
-//! An extension of one's own: who of those that run it has the lowest id. `cargo run --release
+//! An extension of one's own: who of those that run it has the lowest id. `cargo run
 //! --example leader_hint`.
 //!
 //! `docs/extensions.md` walks through it.

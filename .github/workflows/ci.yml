@@ -55,6 +55,6 @@ jobs:
       - name: Toolchains
         run: .github/toolchains stable
       - name: The quickstart
-        run: cargo run --release --example quickstart
+        run: cargo run --example quickstart
       - name: The quick suite
         run: cargo test --workspace
