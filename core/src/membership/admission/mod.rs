@@ -563,9 +563,9 @@ impl Check {
         self.claimed.iter_mut().chain(&mut self.held)
     }
 
-    /// Marks the held address as silent if its ack, sent by `run` in `incarnation`, came from the
-    /// process that made the claim. That process has moved and is still reachable at its old
-    /// address, so it is no rival (§4.9.7).
+    /// Marks the held address as silent if its ack came from the process that made the claim: `run`
+    /// is the claimed run, and its `incarnation` is no older than the claim's details. That process
+    /// has moved and is still reachable at its old address, so it is no rival (§4.9.7).
     pub(crate) fn notice_move(&mut self, run: Run, incarnation: Incarnation) {
         if let Some(held) = self.held.as_mut().filter(|held| held.answer == Answer::Alive)
             && held.run == run

@@ -421,7 +421,8 @@ impl Claims {
     ///
     /// A death is accepted at once if it is a crash reported over a live member's connection
     /// (§4.15.5), if it is the member's own claim of quarantine (§4.16), or if the local node is in
-    /// quarantine (§4.16.3).
+    /// quarantine (§4.16.3). With `second_hand_deaths_doubted` off, so is any death that did not
+    /// come in a table transfer.
     fn is_doubted(&self, config: &Config, update: &Update<'_>, via: Via) -> bool {
         let is_refused = update.cause == Some(Cause::Refused) && config.counts_refusals();
         let is_in_quarantine = self.table.local().state == State::Dead;

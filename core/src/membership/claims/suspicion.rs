@@ -105,7 +105,7 @@ impl Suspicions {
         }
         let deadline = suspicion.began + suspicion.timeout();
         self.deadlines.remove(&(suspicion.deadline, slot));
-        // The deadline never moves later (C5).
+        // The deadline never moves later (§4.5).
         suspicion.deadline = suspicion.deadline.min(deadline);
         self.deadlines.insert((suspicion.deadline, slot));
         true

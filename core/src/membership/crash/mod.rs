@@ -33,8 +33,8 @@ use crate::wire::REFUSAL_COUNTS;
 use crate::wire::datagram::{Run, Vote};
 use crate::wire::update::Update;
 
-/// The number of members per [`WALK_INTERVAL`] of delay before the table is scanned for observers.
-/// Larger clusters scan proportionally less often.
+/// The cluster size up to which the table is scanned for observers at most once per
+/// [`WALK_INTERVAL`]. Larger clusters scan proportionally less often.
 const WALK_MEMBERS: usize = 256;
 /// The largest number of live members at which observers are chosen, connected and pinged without
 /// delay. A crash right after the start of a small cluster is then detected quickly, rumours still

@@ -31,8 +31,8 @@ use crate::rng::mix;
 const RINGS: usize = 3;
 /// The number of observers that a member has on each ring.
 const OBSERVERS: [usize; RINGS] = [2, 1, 1];
-/// The live members that a data centre needs to observe itself. A smaller one gets its observers
-/// from the whole cluster.
+/// The number of live members that a data centre needs to supply its own observers. A smaller one
+/// gets its observers from the whole cluster.
 const LOCAL_MIN: usize = 3;
 /// The number of nearest members tracked per ring and direction. It exceeds the number of
 /// observers, because suspects do not observe and are skipped.

@@ -30,7 +30,8 @@ impl Ticks {
         self.at
     }
 
-    /// Schedules a tick for `now`, unless one is already scheduled.
+    /// Schedules a tick for `now`, unless one is already scheduled. Each tick schedules the next,
+    /// so this never shortens the interval between two.
     pub(crate) fn arm(&mut self, now: Instant) {
         self.at = self.at.or(Some(now));
     }

@@ -172,8 +172,8 @@ impl Membership {
         self.claims.table().version()
     }
 
-    /// Returns an immutable copy of the view. Like a table transfer, and unlike other calls, its
-    /// cost grows with the cluster's size.
+    /// Returns an immutable copy of the view. Unlike most calls, its cost grows with the cluster's
+    /// size.
     pub fn snapshot(&self) -> Snapshot {
         let others =
             self.claims.table().iter().skip(1).filter(|(_, record)| record.state.is_live());

@@ -434,8 +434,9 @@ impl Pace {
         Self { turn: 0, at: Instant::ZERO }
     }
 
-    /// Returns the current turn: the wall time divided by `interval`. Returns the scheduled turn
-    /// instead if that is within one, because the wall clock and the timer's clock drift apart.
+    /// Returns the current turn: the wall time divided by `interval`. If that is at most one turn
+    /// from the scheduled turn, returns the scheduled turn, because the wall clock and the timer's
+    /// clock drift apart.
     pub(crate) fn current(&self, now: Now, interval: Duration) -> u64 {
         let turn = now.wall.as_nanos() / nanos(interval);
         if turn.abs_diff(self.turn) <= 1 { self.turn } else { turn }

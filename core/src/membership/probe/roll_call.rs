@@ -9,8 +9,8 @@
 //!
 //! Regular probes find one silent member per second, so the small side of a partition would need
 //! minutes. A roll call accuses a member only with a *witness*: another member that also pinged it
-//! in vain. So its suspicions are confirmed from the start, and a node that is cut off or slow
-//! accuses no member.
+//! in vain. So its suspicions are confirmed from the start, and the roll call of a node that is cut
+//! off or slow accuses no member.
 //!
 //! Rejected alternative: dividing the members among the survivors, which do not know each other
 //! yet.
@@ -198,9 +198,9 @@ impl RollCall {
         }
     }
 
-    /// Handles the failure of the probe that started the sample. Widens the sample to all members
-    /// if one of it is silent too, and otherwise ends it. Returns whether the whole sample is
-    /// silent.
+    /// Handles the failure of the probe that started the sample. Widens the roll call to all
+    /// members if a sampled member is silent too, and otherwise ends it. Returns whether the whole
+    /// sample is silent.
     pub(crate) fn probe_failed(&mut self, now: Instant) -> bool {
         let Some(roll) = &mut self.running else { return false };
         let Scope::Sample { probed, .. } = roll.scope else { return false };

@@ -1,8 +1,9 @@
 //! [`Pings`]: the one table of pings that wait for an ack.
 //!
-//! A part of the machine registers each ping here, and keeps no list of its own. An ack is looked
-//! up once, and its ping's purpose selects the part that handles it. A ping is removed when it has
-//! served its purpose or expired. Each purpose has its own limit, so that none crowds out another.
+//! The parts of the machine register their pings here, except the roll call, which tracks its own.
+//! An ack is looked up once, and its ping's purpose selects the part that handles it. A ping is
+//! removed when it has served its purpose or expired. Each purpose has its own limit, so that none
+//! crowds out another.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

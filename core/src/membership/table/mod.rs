@@ -4,7 +4,7 @@
 //! probe [`Ring`]. Dead members are in a list for reconnection. Dead and left members
 //! (*tombstones*) are ordered by age, for expiry.
 //!
-//! The digest is updated with each change, so only a table transfer reads all records. The probe
+//! The digest is updated with each change, so reading it needs no scan of the records. The probe
 //! [`Order`] is scanned after it has changed, at four bytes per member.
 
 pub(super) mod hash;

@@ -39,8 +39,9 @@ impl RoundTrips {
         (smoothed > 0).then(|| Duration::from_micros(smoothed.into()))
     }
 
-    /// Records a round-trip `sample` for `slot`. Returns whether to publish a new view: some time
-    /// has changed noticeably, and the rate limit, which grows with `members`, allows it.
+    /// Records a round-trip `sample` for `slot`. Returns whether to publish a new view: some
+    /// member's round-trip time has changed noticeably, and the rate limit allows it. That limit is
+    /// stricter with more `members`.
     pub(crate) fn observe(
         &mut self,
         slot: Slot,
@@ -74,8 +75,8 @@ impl RoundTrips {
 
 impl RoundTrip {
     /// Adds `sample` to the average, and returns whether that now differs noticeably from the value
-    /// last reported. A sample weighs a quarter, not an eighth as in TCP, because n members yield
-    /// only one each per n probe intervals.
+    /// last reported. A sample weighs a quarter, not an eighth as in TCP, because samples are rare:
+    /// one per n probe intervals in a cluster of n members.
     fn observe(&mut self, sample: Duration) -> bool {
         let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
         self.smoothed = match self.smoothed {

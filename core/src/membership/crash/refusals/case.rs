@@ -45,8 +45,8 @@ pub(super) struct CrashCheck {
     refusals: u32,
     /// The time of the next dial to the member, if one is scheduled.
     again_at: Option<Instant>,
-    /// Whether the local node lost its own connection to the member, which it must have to accuse.
-    /// A dial that fails without a refusal resets this.
+    /// Whether the local node lost its own connection to the member. Only then may it accuse the
+    /// member. A dial that fails without a refusal resets this.
     has_lost: bool,
     is_alone: bool,
     /// The other observers, each with its vote if it has voted.
@@ -210,9 +210,10 @@ impl CrashCheck {
         true
     }
 
-    /// Returns whether the process may be ending although a dial was just accepted. That is ruled
-    /// out by the second accepted dial after an accusation, because the accuser waits for this
-    /// node's veto.
+    /// Returns whether the process may still be ending although a dial was just accepted. False
+    /// after a refused dial. From the second accepted dial on, also false unless the node lost its
+    /// own connection and no other observer accuses the member: an accuser waits for this node's
+    /// veto.
     fn may_be_ending(&self) -> bool {
         !self.is_refused() && (self.accepted_pause.is_none() || self.has_lost && !self.is_accused())
     }
