@@ -420,8 +420,8 @@ impl Channel {
         self.kept.end()
     }
 
-    /// Returns the number of tickets, counted from the first, that no longer wait for capacity. See
-    /// [`Ticket::due_at`].
+    /// Returns the number of the first ticket that may still wait for capacity. All earlier tickets
+    /// have had capacity reserved, or are void. See [`Ticket::due_at`].
     pub const fn called(&self) -> u64 {
         self.line.called()
     }
