@@ -80,7 +80,8 @@ impl Deadlines {
         [queued, heaped].into_iter().flatten().min()
     }
 
-    /// Removes the earliest entry and returns its call, if its deadline is at or before `now`.
+    /// Removes the earliest entry and returns its call, if its deadline is at or before `now`. The
+    /// call may have ended already.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<StreamRef> {
         let heaped = self.heap.peek().map(|Reverse(entry)| *entry);
         match self.queue.front() {
@@ -95,7 +96,6 @@ impl Deadlines {
         }
     }
 
-    /// Removes all deadlines.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }

@@ -25,8 +25,8 @@ use crate::rpc::wire::methods::MethodName;
 use crate::time::Now;
 
 impl Connection {
-    /// Handles received frames on the fast path. Stops at the first frame that is incomplete, is
-    /// not a small message without headers or attachments, or might be refused.
+    /// Handles received frames on the fast path. Stops at the first frame that is incomplete, might
+    /// be refused, or is not a small request or successful response without headers or attachments.
     pub(crate) fn read_plain(&mut self, now: Now, receiver: &mut Receiver) {
         let mut run = Bytes::new();
         while let Some(plain @ Plain { header, stamp, timeout }) = receiver.plain()

@@ -205,7 +205,8 @@ pub struct Connection {
     pub(crate) calls: Calls,
     pub(crate) room: Room,
     unsent: Unsent,
-    /// This side's unnumbered one-way messages, until they are settled.
+    /// This side's one-way messages that carry no sequence number on the wire, until the peer
+    /// acknowledges them or they are lost.
     pub(crate) mailbox: Mailbox,
     pub(crate) reports: Reports,
     /// The peer's open calls.

@@ -217,7 +217,7 @@ impl Connection {
 
     /// Sends a message of a channel, even an expired one: only the receiver may refuse it.
     /// `is_promised` means that the channel [asked for capacity](Self::ask_room) before it accepted
-    /// the message, which then ignores the socket's backlog.
+    /// the message. Such a message does not wait for the socket's backlog.
     ///
     /// # Errors
     /// `Full` if there is no capacity now. `poll_channels` returns `true` once there is.

@@ -1,4 +1,4 @@
-//! Sends unnumbered one-way messages, and queues them while the peer has no capacity
+//! Sends one-way messages that belong to no channel, and queues them while the peer has no capacity
 //! (`docs/protocol.md` §5.6).
 
 use super::Connection;

@@ -262,8 +262,8 @@ impl Connection {
 
     // ---- interleaving large messages with small ones (§5.10.6) ----
 
-    /// Sends one fragment's worth of a waiting flow, if small messages have delayed the flows for
-    /// too long. Call it after queueing a small message.
+    /// Moves one fragment's length of queued chunks or large bodies to the outbox, if small
+    /// messages have delayed them for too long. Call it after queueing a small message.
     #[inline(always)]
     pub(crate) fn share(&mut self, now: Now) {
         if self.flows.is_overdue(self.outbox.position()) {

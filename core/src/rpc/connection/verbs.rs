@@ -333,11 +333,11 @@ impl Connection {
 
     // ---- gossip ----
 
-    /// Sends a gossip frame.
+    /// Sends a gossip frame. The connection does not interpret `payload` (`docs/protocol.md`
+    /// §5.6.7).
     ///
     /// # Errors
     /// See [`GossipError`]; nothing changed.
-    /// Its body is opaque to the connection (`docs/protocol.md` §5.6.7).
     pub fn gossip(&mut self, now: Now, payload: &[u8]) -> Result<(), GossipError> {
         if payload.len() > GOSSIP_LEN_MAX {
             return Err(GossipError::TooLarge);
