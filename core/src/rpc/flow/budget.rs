@@ -91,7 +91,8 @@ impl Budget {
         self.overflow.as_ref()
     }
 
-    /// Returns whether `amount` more bytes fit within `limit(quarters)`. Ignores the parent.
+    /// Returns whether `amount` more bytes fit within `quarters` fourths of this budget, or within
+    /// all of it if it is undivided. Ignores the parent.
     pub(crate) fn has_room(&self, amount: usize, quarters: usize) -> bool {
         self.held().checked_add(amount).is_some_and(|sum| sum <= self.limit(quarters))
     }
@@ -111,7 +112,7 @@ impl Budget {
     }
 
     /// Reserves `amount` bytes here and in every parent. Returns `None` if any would exceed its
-    /// `limit(quarters)`.
+    /// usable part, which is `quarters` fourths of it unless it is undivided.
     pub(crate) fn draw(self: &Arc<Self>, amount: usize, quarters: usize) -> Option<Charge> {
         self.add(amount, quarters)
             .then(|| Charge { budget: self.clone(), amount: AtomicUsize::new(amount) })
@@ -148,7 +149,7 @@ pub(crate) struct Charge {
 
 impl Charge {
     /// Grows the reservation by `more` bytes. Returns `false`, and changes nothing, if the budget
-    /// or a parent would exceed its `limit(quarters)`.
+    /// or a parent would exceed its usable part (normally `quarters` fourths of it).
     pub(crate) fn add(&self, more: usize, quarters: usize) -> bool {
         let has_room = self.budget.add(more, quarters);
         if has_room {

@@ -36,8 +36,8 @@ impl Charges {
         self.budget = self.budget.undivided(config.requests_held_max());
     }
 
-    /// Returns the error text for a request that `draw` refused. It names the full
-    /// budget: the node's or this connection's.
+    /// Returns the error text for a request that `draw` refused. It names the budget that is
+    /// exhausted: the node's or this connection's.
     pub(crate) fn refusal(&self, header: FrameHeader) -> &'static str {
         let charge = charge_of_message(header) as usize;
         match self.budget.has_room(charge, quarters_of(depth_of(header))) {

@@ -34,8 +34,8 @@ pub(crate) struct Reports {
     pub(crate) offered: Option<Offer>,
     /// The peer's offer, if both hellos offered reports. While it is `None`, no reports are sent.
     pub(crate) agreed: Option<Offer>,
-    /// Total charged bytes of the peer's large requests and one-way messages, including refused
-    /// ones.
+    /// The total bytes of the peer's large requests and one-way messages, as the request budget
+    /// counts them. It includes refused ones.
     pub(crate) arrived: u64,
     /// Whether the peer has sent `GoAway`. It then needs no more request budget, and may be about
     /// to close.
@@ -99,8 +99,8 @@ impl Reports {
         self.next.dropped += dropped.min(settled);
     }
 
-    /// Returns whether any of the peer's one-way messages is unsettled, or settled but not
-    /// reported.
+    /// Returns whether this side still has to acknowledge a one-way message: the driver has not
+    /// started or dropped it yet, or that is not reported yet.
     pub(crate) fn owes(&self) -> bool {
         self.unsettled > 0 || self.next.settled != self.told.settled
     }

@@ -18,7 +18,7 @@ pub(crate) struct Class {
     /// Whether the call is a stream without a deadline, and so may never end.
     pub(crate) is_endless: bool,
     /// Whether the call has over 10 s left, or no deadline. Such calls have their own pool of slots
-    /// if both ends have `SLOTS_MAX` slots.
+    /// if both ends have `SLOTS_MAX` slots. Always `false` if this side has fewer.
     pub(crate) is_patient: bool,
     /// The number of handlers that the call is nested in.
     pub(crate) depth: u8,
@@ -268,8 +268,9 @@ impl CallLimits {
 
     /// Returns whether a one-way message of `charge` bytes fits the peer's request budget.
     ///
-    /// One-way messages use the share of depth 0. With `is_first` (no other message is unsettled),
-    /// the message may use the whole budget except the space for one largest call.
+    /// One-way messages use the share of depth 0. With `is_first` (no earlier message to its
+    /// mailbox is unacknowledged), the message may use the whole budget except the space for one
+    /// largest call.
     pub(crate) fn fits_one_way(self, charge: u32, is_first: bool) -> bool {
         let Some(Reported { held, charge_max, .. }) = self.reported else { return true };
         let budget = self.request_budget;
