@@ -69,7 +69,6 @@ impl Inbound {
         Some(self.slots.take_if(id.slot(), |entry| entry.id == id)?.ends)
     }
 
-    /// Removes all calls.
     pub(crate) fn clear(&mut self) {
         self.slots = Slots::default();
     }
