@@ -71,7 +71,8 @@ impl Calls {
         self.entries.count()
     }
 
-    /// Returns the number of open calls that have a wire slot.
+    /// Returns the number of open calls that no longer wait for capacity, and so have an id on the
+    /// wire.
     pub(crate) fn begun_count(&self) -> u32 {
         self.shares.count()
     }

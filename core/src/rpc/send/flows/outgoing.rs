@@ -45,8 +45,9 @@ impl Flows {
         !self.is_socket_behind(outbox) || !self.has(owner)
     }
 
-    /// Returns whether `owner` may queue another one-way message. With nothing queued it may unless
-    /// small messages fill the outbox, so that large responses cannot block all one-way messages.
+    /// Returns whether the mailbox `owner` may queue another one-way message. A mailbox with
+    /// nothing queued always may, unless small messages fill the outbox. So large responses cannot
+    /// block all one-way messages.
     pub(crate) fn takes_one_way(&self, owner: Owner, outbox: &Outbox) -> bool {
         outbox.len() < self.outbound_len_max && self.takes_chunk(owner, outbox)
     }
