@@ -101,8 +101,9 @@ pub enum Event {
     Gossip(Bytes),
     /// The peer accepts no new calls on this connection. Open calls continue.
     GoAway,
-    /// The connection has ended, and no event follows. Every outbound call has had its `Response`.
-    /// The peer's calls end without events of their own.
+    /// The connection has ended, and no event follows. Every outbound call has had its `Response`,
+    /// unless it was cancelled or is kept for the next connection. The peer's calls end without
+    /// events of their own.
     Closed(CloseReason),
 }
 

@@ -199,7 +199,6 @@ impl Streams {
         }
     }
 
-    /// Removes all streams.
     pub(crate) fn clear(&mut self) {
         self.table = Table::default();
         (self.blocked, self.due) = Default::default();
