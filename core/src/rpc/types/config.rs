@@ -31,9 +31,9 @@ pub const GOSSIP_LEN_MAX: usize = 256 * 1024;
 /// their own buffer.
 pub const COPY_LEN_MAX: usize = 8 * 1024;
 
-/// Bytes of receive buffers for large bodies that a connection keeps for reuse. That covers four 1
-/// MiB bodies, as many as are in use at once if bodies are handled promptly. The buffers are freed
-/// when only keepalives pass.
+/// Bytes of receive buffers for large bodies that a connection keeps for reuse. That covers four
+/// bodies of 1 MiB, as many as are in use at once if bodies are handled promptly. The buffers are
+/// freed when only keepalives pass.
 pub const POOL_LEN_MAX: usize = 4 * 1024 * 1024;
 
 /// The maximum number of attachments of one message. They are meant for a few blobs, and this keeps
@@ -201,9 +201,9 @@ pub struct Config {
     /// writes gain nothing, and smaller ones let a peer on another core start earlier.
     pub transmit_len_max: usize,
 
-    /// Bytes of a fragment while a message of at most 256 KiB takes turns with others: 16 KiB..=1
-    /// MiB, a multiple of 16. A body over 1.25 times this length is fragmented. Default 64 KiB: 50
-    /// µs at 10 Gbit/s.
+    /// Bytes of a fragment: 16 KiB..=1 MiB, a multiple of 16. Default 64 KiB: 50 µs at 10 Gbit/s. A
+    /// body over 1.25 times this length is fragmented. Fragments are longer while only one message,
+    /// or only messages over 256 KiB, are being sent.
     pub fragment_len: usize,
     /// The number of fragmented messages that may be partly sent at once: 1..=4. Default 3, with
     /// one place kept for messages of at most 256 KiB. So one long message does not block all
