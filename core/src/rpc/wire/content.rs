@@ -29,9 +29,9 @@ pub(crate) fn content_len(body_len: usize, attachments: &[Bytes]) -> usize {
 }
 
 impl Content {
-    /// Collects `body` and `attachments` for sending. Empty parts are replaced with `Bytes::new()`:
-    /// `take` would never move them to `trash`, so their owner would be dropped under the driver's
-    /// lock.
+    /// Collects `body` and `attachments` for sending. An empty body goes to `trash` at once, and
+    /// empty attachments are not cloned. `take` might never move them to `trash`, so their owner
+    /// would be dropped under the driver's lock.
     pub(crate) fn new(body: Body<'_>, attachments: &[Bytes], trash: &mut Trash) -> Self {
         let mut parts = SmallVec::with_capacity(1 + attachments.len());
         if body.is_empty() {

@@ -95,7 +95,6 @@ impl Limits {
     }
 }
 
-/// Returns whether `len` is greater than `len_max`.
 pub(crate) fn exceeds(len: usize, len_max: u32) -> bool {
     u32::try_from(len).map_or(true, |len| len > len_max)
 }
