@@ -43,8 +43,8 @@ use crate::wire::{Reader, put};
 /// the 64 KiB that a chunk may have.
 pub const CHUNK_MEMBERS_MAX: usize = 64;
 
-/// The maximum number of dead or left members that a guest remembers. They fill at most four
-/// chunks.
+/// The maximum number of dead or left members that a guest remembers. It keeps the latest ones,
+/// which fill at most four chunks.
 pub const GONE_MAX: usize = 256;
 
 /// The flag of the first chunk of a whole view.

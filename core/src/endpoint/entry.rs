@@ -19,8 +19,8 @@ pub(super) struct Entry {
     pub(super) from: Option<SocketAddr>,
     /// The peer's id, epoch and address from its hello, or `None` until the hello arrives.
     pub(super) peer: Option<StreamPeer>,
-    /// The member whose calls may be routed over this connection. `None` for a connection from a
-    /// guest (a caller that is not a member).
+    /// The member whose calls may be routed over this connection. `None` while that is unknown, and
+    /// for a guest (a caller that is not a member).
     pub(super) member: Option<NodeId>,
     /// Whether the connection still takes new calls.
     pub(super) is_usable: bool,
@@ -53,7 +53,7 @@ impl Entry {
     /// Returns whether this connection should replace `rival`, another one to the same peer. The
     /// first rule that applies decides:
     ///
-    /// 1. A pending dial to an address that the peer no longer has loses.
+    /// 1. A pending dial loses if the other connection's hello names a different address.
     /// 2. The connection to the later run (process lifetime) of the peer wins.
     /// 3. If the hellos are over `DIALS_CROSS_WITHIN` apart, the newer connection wins.
     /// 4. The connection dialled by the lower node id wins, so both ends choose alike.

@@ -27,7 +27,7 @@ pub const WORKED_AFTER: Duration = Duration::from_secs(1);
 pub const EARLY_ENDS_FREE: u32 = 3;
 
 /// The time that a connection from a non-member must be idle before a new connection may evict it.
-/// Nodes that join together become members sooner, so they do not evict each other's connections.
+/// Joining takes less time, so nodes that join together do not evict each other's connections.
 pub const STRANGER_IDLE_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a node redials its lifelines (idle connections that detect a member's crash)

@@ -3,7 +3,7 @@
 
 use core::net::IpAddr;
 
-/// The minimum of both limits on connections from non-members: per host, and in total.
+/// The lower bound for each limit on connections from non-members (per host, and in total).
 const STRANGERS_MIN: usize = 8;
 
 /// The host that a connection comes from: its IPv4 address, or the /64 prefix of its IPv6 address,
@@ -31,7 +31,7 @@ pub(super) enum Admission {
 }
 
 /// Decides whether a node accepts another connection from `host`. Non-members may hold half of
-/// `connections_max` in total, and an eighth per host.
+/// `connections_max` in total, and an eighth per host. Both limits are at least `STRANGERS_MIN`.
 ///
 /// `connections` is the node's current total. `strangers` yields the host of each accepted
 /// connection whose peer is not a known member.

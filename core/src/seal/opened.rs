@@ -68,7 +68,7 @@ impl Opened {
         self.by.is_some()
     }
 
-    /// Returns whether the datagram is certainly not a replay. If it may be one, pass it to
+    /// Returns `false` if the datagram is sealed and may be a replay. In that case, pass it to
     /// [`Membership::handle_unproven`](crate::membership::Membership::handle_unproven), and call
     /// [`Seal::prove`](super::Seal::prove) if that returns `true`.
     pub fn is_proven(&self) -> bool {

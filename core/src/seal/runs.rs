@@ -8,7 +8,7 @@ use super::opened::SealedBy;
 use crate::clock::Timestamp;
 use crate::id::{Epoch, NodeId};
 
-/// The number of entries at which those of non-members are removed. Removal is safe: it costs a
+/// The size of `Runs` at which all non-members are removed from it. Removal is safe: it costs a
 /// peer at most one round trip.
 const RUNS_MAX: usize = 8_192;
 

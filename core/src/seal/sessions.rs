@@ -18,8 +18,8 @@ use crate::time::WallTime;
 /// has one session, and starts a new one every ten minutes.
 pub const SESSIONS_MAX: usize = 8_192;
 
-/// The maximum age of a datagram's timestamp for the local wall clock alone to let the datagram
-/// start a session.
+/// The maximum age, by the local wall clock, of a datagram that starts a session. An older one
+/// counts as a possible replay, unless it is newer than the last one accepted from its sender.
 pub const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The AES key and base nonce of one session, derived from a keyring key and the session's salt.

@@ -30,7 +30,8 @@ impl Window {
             || self.covers(counter) && self.seen[word(counter)] & bit(counter) == 0
     }
 
-    /// Returns whether `counter` is within the window. It must not exceed the highest counter seen.
+    /// Returns whether the window still covers `counter`, which must not exceed the highest one
+    /// seen.
     pub(crate) fn covers(&self, counter: u64) -> bool {
         counter > 0 && self.newest - counter < WINDOW
     }

@@ -50,8 +50,8 @@ pub use topology::{Candidate, Topology};
 use core::fmt;
 use core::ops::Range;
 
-/// The number of picks that fit without a heap allocation. It covers `Three`, and a majority of 16
-/// nodes.
+/// The number of picks that fit without a heap allocation. It covers `Three`, and `Quorum` in a
+/// cluster of 16 nodes.
 pub const PICKS_INLINE: usize = 8;
 
 /// The number of members to select, and from which data centres. The local node is never selected,

@@ -25,7 +25,8 @@ pub(crate) const MESSAGE_HEADER_LEN_MAX: usize = 4;
 pub(crate) const PING_LEN: usize = HEADER_LEN + 2 + 4 + MARK_LEN;
 /// The maximum length in bytes of a payload that contains only an ack.
 pub(crate) const ACK_LEN_MAX: usize = HEADER_LEN + 2 + 4 + 5;
-/// The length in bytes of a payload that contains only a nack or a relayed ack (`AckFor`).
+/// The length in bytes of a payload that contains only a `Nack` or an `AckFor` (a relayed ack, or
+/// the ack of a leave).
 pub(crate) const NACK_LEN: usize = HEADER_LEN + 2 + 4 + RUN_LEN;
 
 const _: () = assert!(ACK_LEN_MAX <= PING_LEN, "an answer is no longer than its question (§4.6)");

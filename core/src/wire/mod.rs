@@ -1,5 +1,5 @@
-//! The wire format (`docs/protocol.md` §2). It is specified by hand and extensible, and decoding
-//! accepts any bytes.
+//! The wire format (`docs/protocol.md` §2). It is specified by hand and extensible, and no input
+//! makes decoding panic.
 //!
 //! A [`Reader`] reads fields from a borrowed slice, and returns `None` for a truncated or invalid
 //! field. It never panics or allocates. [`put`] has the matching writers. Integers are

@@ -78,7 +78,7 @@ pub(crate) struct Update<'a> {
     pub(crate) accusers: Accusers,
     /// The cause of death, if the member is dead and the sender knows why.
     pub(crate) cause: Option<Cause>,
-    /// The seconds since the member died or left, if it has and the sender knows when.
+    /// The seconds since a dead or left member died or left, if the sender knows when.
     pub(crate) age: Option<u32>,
     /// The member's address, versions and metadata. Always present if the state is alive.
     pub(crate) details: Option<Details<'a>>,
