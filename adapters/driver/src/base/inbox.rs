@@ -20,7 +20,8 @@ pub(crate) struct Inbox {
 /// A failed attempt to connect to an address.
 pub(crate) struct DialFailure {
     pub(crate) addr: SocketAddr,
-    /// The text of the operating system's error.
+    /// The text of the operating system's error, or of the reason why the connection closed before
+    /// the peer's hello.
     pub(crate) why: String,
     /// Whether the host refused the connection, which is evidence that nothing listens there.
     pub(crate) is_refused: bool,

@@ -163,8 +163,8 @@ pub const LIFELINE_INTERVAL: Duration = endpoint::LIFELINE_INTERVAL;
 /// contacts random members, so without this limit a node would end up connected to all of them.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The idle time after which the dialler closes a connection that a newer one has replaced. It
-/// gives the peer time to notice the replacement.
+/// The idle time after which the dialler closes a connection that takes no new calls, such as one
+/// that another has replaced. It gives the peer time to notice.
 pub const IDLE_RETIRED_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum number of times that a call looks for another connection, or is resent, because its
@@ -201,9 +201,9 @@ pub const DATAGRAMS_PER_TURN_MAX: usize = 64;
 /// The maximum number of connections that the node task accepts per iteration of its loop.
 pub const ACCEPTS_PER_TURN_MAX: usize = 16;
 
-/// The bytes of idle encoding buffers for large typed messages that the process keeps for reuse.
-/// While more than this is being sent, that amount is the limit instead. It holds eight buffers of
-/// a megabyte, as many as are in flight when connections keep up.
+/// The maximum bytes of idle encoding buffers that the process keeps for large typed messages,
+/// unless more bytes are being sent: then it keeps that many. The limit fits eight buffers of a
+/// megabyte, as many as are in flight when connections keep up.
 pub const ARCHIVES_LEN_MAX: usize = 8 * 1024 * 1024;
 
 /// The timeout of a seed lookup. It allows for a resolver that tries a second server after 5 s, as

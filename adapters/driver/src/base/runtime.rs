@@ -355,7 +355,6 @@ impl Alarm {
         .await
     }
 
-    /// Waits until `deadline`.
     pub(crate) async fn sleep(&mut self, deadline: Instant) {
         poll_fn(|cx| self.poll(cx, Some(deadline))).await;
     }

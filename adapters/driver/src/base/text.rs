@@ -13,8 +13,8 @@ use std::path::Path;
 /// another encoding does no harm.
 ///
 /// # Errors
-/// Those of the operating system, and [`ErrorKind::FileTooLarge`] for more than `len_max` bytes.
-/// The caller adds the path.
+/// The operating system's errors, and [`ErrorKind::FileTooLarge`] for more than `len_max` bytes.
+/// They do not name the path, so the caller should add it.
 pub fn read(path: impl AsRef<Path>, len_max: usize) -> io::Result<String> {
     let too_large = || {
         let limit = match len_max {

@@ -109,8 +109,8 @@ impl KeyringFile {
 }
 
 /// Resets the file's mode from 660 to 600, because Kubernetes' `fsGroup` grants group access at
-/// every mount. A file with another mode, or of another user, is left unchanged for the later check
-/// to refuse.
+/// every mount. Other modes stay as they are. A file that is open to everybody, or has mode 660 and
+/// another owner, is therefore refused later.
 #[cfg(unix)]
 fn close_to_group(path: &Path) {
     use std::fs::{self, Permissions};

@@ -265,7 +265,7 @@ impl Security {
         lock(&self.has_certificate).remove(&id);
     }
 
-    /// Returns whether no connections, some or all of them must authenticate by certificate.
+    /// Returns which members authenticate by certificate: none, some (during a transition), or all.
     pub(crate) fn certified(&self) -> Certified {
         let set_up = self.set_up.load();
         match (&set_up.trust, &set_up.of_secret) {
@@ -275,8 +275,7 @@ impl Security {
         }
     }
 
-    /// Accepts only certificates from now on, and no longer the secret, to authenticate
-    /// connections.
+    /// Ends the transition to certificates: the secret no longer authenticates connections.
     pub(crate) fn require_certificates(&self) {
         let _no_other_change = lock(&self.identities);
         let SetUp { tls, trust, .. } = &**self.set_up.load();

@@ -20,7 +20,7 @@ const DASHES: &str = "-----";
 pub(super) struct PemFile<'a> {
     path: &'a Path,
     /// The file's text, with each BEGIN and END marker on its own line. The parser would silently
-    /// skip any other block.
+    /// skip a block whose marker shares a line.
     text: Zeroizing<String>,
 }
 

@@ -32,7 +32,7 @@ pub(super) enum Basis {
 type Open = Box<dyn FnOnce(Basis, Box<dyn Stream>) -> Box<dyn Stream> + Send>;
 
 /// An accepted stream that detects from the peer's first bytes whether to use plaintext, the secret
-/// or a certificate. Writes wait until those bytes have arrived.
+/// or a certificate. Writes wait for those bytes, which is safe because the dialler sends first.
 pub(super) struct Opening(State);
 
 enum State {

@@ -73,9 +73,9 @@ impl Security {
         Ok(has_changed)
     }
 
-    /// Logs a warning if the node's certificate is about to expire or has expired, or if a
-    /// revocation list has expired. Returns the time for the next call, or `None` without
-    /// certificates.
+    /// Logs a warning if the node's certificate is about to expire or has expired, or if all
+    /// revocation lists of an issuer have expired. Returns the time for the next call, or `None`
+    /// without certificates.
     pub(crate) fn review(&self, now: Now) -> Option<Instant> {
         let (trust, local) = (self.trust()?, self.id);
         let (checks, wall) = (&trust.credentials.checks, unix_time(now.wall.as_nanos()).as_secs());
