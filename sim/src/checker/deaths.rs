@@ -50,8 +50,9 @@ pub struct Deaths {
     rejected: Vec<Vec<Range<u64>>>,
     /// For each node, the time ranges in which a fault may make it silent, in nanoseconds.
     silenced: Vec<Vec<Range<u64>>>,
-    /// Cuts between two single nodes that excuse no death yet, because other nodes can relay
-    /// probes. Each entry has the two nodes, the fault's family and its time range.
+    /// The active or past cuts between two single nodes that do not yet justify a false death,
+    /// because other nodes can relay probes. Each entry has the two nodes, the fault's family and
+    /// its time range.
     links: Vec<([u32; 2], &'static str, Range<u64>)>,
     /// Whether any fault has begun, however mild. User operations do not count.
     has_faulted: bool,
@@ -61,8 +62,8 @@ pub struct Deaths {
     /// The number of times that a running member was declared dead, counted once per declaring
     /// node.
     pub false_deaths: u64,
-    /// `false_deaths`, split by excuse. The key is usually the first fault family that affected the
-    /// member, or else the declaring node.
+    /// `false_deaths`, split by the fault that explains each. The key is usually the first fault
+    /// family that affected the member or, if none did, the declaring node.
     pub excused: BTreeMap<&'static str, u64>,
     /// The number of `Recovered` events about running members.
     pub flaps: u64,
@@ -136,8 +137,9 @@ impl Deaths {
         self.touch(touched, family, &during);
     }
 
-    /// Excuses deaths at both ends of each cut in `links` if fewer than four nodes run, because two
-    /// other nodes are needed to relay probes. Runs when a cut begins or a node's state changes.
+    /// Marks both ends of each cut in `links` as affected by a fault, so that their deaths are
+    /// accepted. Does nothing while at least four nodes run, because two others can then relay
+    /// probes. Runs when a cut begins or a node's state changes.
     fn judge_links(&mut self) {
         if !self.links.is_empty()
             && self.truth.iter().filter(|&&truth| truth == Truth::Up).count() < 4

@@ -81,8 +81,8 @@ impl Machines {
         })
     }
 
-    /// Checks `polls`, the number of polls made so far to take all output from the machine of
-    /// `node`.
+    /// Checks that the state machine of `node` runs out of output. `polls` is the number of
+    /// consecutive polls so far.
     ///
     /// # Errors
     /// `poll_contract` if the number exceeds `POLLS_MAX`.

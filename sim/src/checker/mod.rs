@@ -20,7 +20,7 @@
 //! | `mtu`, `resources` | payloads fit their length limits, nothing is shed, rates are bounded |
 //! | `broadcast_once` | a broadcast is delivered at most once per run, and only if it was sent |
 //! | `accuracy` | a running node is declared dead only after a fault that can explain it |
-//! | `refusal` | no running node dies by refusal, unless it is silent behind a rejecting firewall |
+//! | `refusal` | a running node is declared dead as refusing only if silent behind a firewall |
 //! | `rests` | once all views agree and no fault is left, no healthy node is suspected |
 //! | `awareness` | the local health score stays within its range |
 //! | `convergence` | after the faults, views become correct and UDP blocks end, in bounded time |

@@ -195,16 +195,15 @@ impl Mutation {
         last
     }
 
-    /// Alters `member`, a record in the view of `node`, if the node has the defect
-    /// `ShowsOldDetails`.
+    /// Alters `member`, a record in the view of `node`, if `ShowsOldDetails` is active there.
     pub(crate) fn shows(&self, node: u32, now: u64, member: &mut Member) {
         if self.has(node, now, Defect::ShowsOldDetails) {
             member.metadata = member.metadata.without("dc");
         }
     }
 
-    /// Alters `local`, the record that `node` has of itself, if the node has a defect that affects
-    /// it.
+    /// Alters `local`, the record that `node` has of itself, if `DoubtsItself` or `RaisesItself` is
+    /// active there.
     pub(crate) fn local(&self, node: u32, now: u64, local: &mut Member) {
         if self.has(node, now, Defect::DoubtsItself) {
             local.state = State::Suspect;
