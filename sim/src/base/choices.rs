@@ -70,7 +70,7 @@ pub enum Site {
     Split,
     /// Whether a crash is a power cut, after which the host sends no resets to its peers.
     PowerCut,
-    /// The next action of a user.
+    /// The next action of the simulated workload, or a test's own call of `World::choose`.
     Call,
     /// The next step of the exhaustive search, which orders events without a common clock.
     Order,
@@ -141,8 +141,7 @@ pub struct Odds {
 }
 
 impl Odds {
-    /// Returns odds whose answer is 1 with a probability of `per_million` millionths, and
-    /// otherwise 0.
+    /// Returns odds that give 1 with a probability of `per_million` millionths, and otherwise 0.
     pub const fn chance(per_million: u32) -> Self {
         Self { per_million, most: 1 }
     }

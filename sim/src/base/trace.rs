@@ -87,14 +87,12 @@ pub struct Story {
 }
 
 impl Story {
-    /// Creates a buffer that keeps the last `lines_max` lines. With 0 it keeps none and costs
-    /// nothing.
+    /// Creates a buffer that keeps the last `lines_max` lines. With 0, recording costs nothing.
     pub const fn of_last(lines_max: usize) -> Self {
         Self { lines: VecDeque::new(), lines_max }
     }
 
-    /// Adds a line, and drops the oldest if the buffer is full. Calls `line` only if lines are
-    /// kept.
+    /// Adds a line, and drops the oldest one if full. Calls `line` only if lines are kept.
     pub fn record(&mut self, line: impl FnOnce() -> String) {
         if self.lines_max == 0 {
             return;

@@ -43,7 +43,7 @@ pub enum Kind {
     Ping,
     /// The reply to a keepalive request.
     Pong,
-    /// The notice that the sender takes no more calls on this connection.
+    /// The notice that the sender starts no more calls on this connection.
     GoAway,
     /// A chunk of a streaming call, or the end of one direction of the stream.
     Chunk,

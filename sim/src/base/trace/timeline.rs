@@ -45,15 +45,15 @@ fn at(record: &Record) -> Value {
 struct Tables {
     /// One row per payload: `[sent, from, to, arrived or null, fate, way, length, text, frames]`.
     /// The fate is 0 if it arrived, 1 if it was lost, 2 for a duplicate, and 3 if it was in flight
-    /// at the end. A frame is `[kind, index in methods or -1, call, caller, connection, error or
-    /// null]`, without the trailing fields that it lacks.
+    /// at the end. A frame omits the trailing fields that it lacks:
+    /// `[kind, index in methods or -1, call, caller, connection, error or null]`.
     sends: Vec<Value>,
     /// The names of the methods that frames refer to, as `SERVICE.METHOD`.
     methods: Vec<String>,
     /// For each payload id, its index in `sends` and whether a copy has arrived.
     by_id: BTreeMap<u64, (usize, bool)>,
-    /// One row per change of a view: `[at, observer, subject, state, epoch, incarnation, cause of
-    /// death or null]`.
+    /// One row per change of a view:
+    /// `[at, observer, subject, state, epoch, incarnation, cause of death or null]`.
     views: Vec<Value>,
     /// One row per process: `[start, end or null, node, why it ended]`.
     lives: Vec<Value>,
