@@ -312,8 +312,8 @@ impl World {
         Calm { world: self.clone() }
     }
 
-    /// Shuts down the node on host `index`, and returns when it has ended. The host stays
-    /// empty. Does nothing if no node runs there.
+    /// Shuts down the node on host `index`, and returns when it has ended. The node does not
+    /// restart by itself. Does nothing if no node runs there.
     ///
     /// # Panics
     /// The test fails if the node does not end within two seconds, or if the node or its extensions
@@ -371,7 +371,7 @@ impl World {
     }
 }
 
-/// The phase after all faults have ended.
+/// The recovery phase after `World::calm` has ended all faults. Its methods wait in that phase.
 #[must_use = "say within what time the cluster converges"]
 pub struct Calm {
     world: World,
