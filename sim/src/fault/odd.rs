@@ -138,8 +138,8 @@ impl Fault {
         }
     }
 
-    /// Returns whether this fault counts as having taken effect as soon as it begins, provided that
-    /// the host runs a process.
+    /// Returns whether the fault statistics count this fault as soon as it begins on a host with a
+    /// running process, rather than when it affects a payload or a lookup.
     pub(crate) fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
         stops

@@ -90,8 +90,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Formats the DNS fault as a phrase that follows the node's name, such as `finds every second
-/// name`.
+/// Formats the fault as a phrase after the node's name, such as `finds every second name`.
 impl fmt::Display for Answers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -104,8 +103,7 @@ impl fmt::Display for Answers {
     }
 }
 
-/// Formats the address fault as a phrase that follows the node's name, such as `has another
-/// address`.
+/// Formats the fault as a phrase after the node's name, such as `has another address`.
 impl fmt::Display for Addresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
