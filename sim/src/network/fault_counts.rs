@@ -7,13 +7,13 @@ pub struct FaultCounts {
     pub lost: u64,
     /// The number of datagrams lost in bursts.
     pub burst: u64,
-    /// The number of payloads that arrived twice.
+    /// The number of datagrams that arrived twice.
     pub duplicated: u64,
-    /// The number of payloads that arrived late.
+    /// The number of datagrams that were delayed so that later ones could overtake them.
     pub reordered: u64,
     /// The number of datagrams that arrived with a flipped bit.
     pub corrupted: u64,
-    /// The number of payloads that were truncated.
+    /// The number of datagrams that were truncated.
     pub truncated: u64,
     /// The number of datagrams dropped for exceeding the link's MTU.
     pub too_long: u64,

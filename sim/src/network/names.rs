@@ -11,7 +11,7 @@ pub(crate) const SEEDS: u32 = 8;
 
 impl Network {
     /// Begins a DNS lookup on a host with these `conditions`, and counts any fault. Returns whether
-    /// the lookup fails, and otherwise the fault that alters its answer, if any.
+    /// the lookup fails, and the active fault that alters DNS answers, if any.
     pub(crate) fn look_up(&mut self, conditions: &mut Conditions) -> (bool, Option<Answers>) {
         conditions.lookups += 1;
         let (fails, answers) = (conditions.fails_lookups(), conditions.answers());
