@@ -154,7 +154,7 @@ pub struct RunOutcome {
     pub false_deaths: u64,
     /// `false_deaths`, split by the fault family that excused them.
     pub excused: BTreeMap<&'static str, u64>,
-    /// The number of times that a node stopped suspecting a running member.
+    /// The number of `Recovered` events about running members, counted over all nodes.
     pub flaps: u64,
     /// The plan of faults that the run used.
     pub plan: Plan,
