@@ -1,5 +1,5 @@
-//! The command `exhaustive --connections`: searches every order of events on two connected ends for
-//! deadlocks.
+//! The command `exhaustive --connections`: searches every order of events at the two ends of an RPC
+//! connection for deadlocks.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The command `detection`.
+//! The command `detection`: measures how quickly each preset detects a failed member.
 
 use chinwag_sim::detection;
 use chinwag_sim::detection::Ends;

@@ -1,4 +1,5 @@
-//! The command `lifeguard`.
+//! The command `lifeguard`: compares failure detectors in the Lifeguard paper's experiment with
+//! slow members.
 
 use chinwag_sim::lifeguard::{self, Grid, Slowness};
 use clap::Args;

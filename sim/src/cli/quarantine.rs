@@ -1,4 +1,5 @@
-//! The command `quarantine`.
+//! The command `quarantine`: measures how quickly members with bad links take themselves out of the
+//! cluster, and return.
 
 use std::time::Duration;
 

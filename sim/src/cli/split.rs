@@ -1,4 +1,5 @@
-//! The command `split`.
+//! The command `split`: measures how quickly each side of a partition drops the other from its
+//! views.
 
 use chinwag_sim::args::preset;
 use chinwag_sim::split::{Split, measure};
