@@ -16,17 +16,17 @@
 /// are built only with the default feature `lab`.
 ///
 /// ```text
-///   cli             the program
-///   lab             experiments; every order of a few nodes, or of two connections
-///   search          a scenario at either level; many seeds; a failure as files
-///   check           tests of users' own services
-///   disk, history   files of hosts; what clients saw
-///   node            the driver that ships, on virtual time and sockets
-///   protocol        membership machines and nothing else
-///   checker         the oracles of both levels, and defects for them to catch
-///   network         addresses, and what becomes of a payload
-///   fault           what goes wrong: drawn from a seed, or written down
-///   base            choices, clocks, the event queue, traces, shrinking
+///   cli             the command-line program
+///   lab             experiments; exhaustive searches of small clusters and of connections
+///   search          runs of a scenario under many seeds; the files that replay a failure
+///   check           the test harness for users' own services
+///   disk, history   simulated disks; the linearizability checker
+///   node            the node level: the real driver, on virtual time and sockets
+///   protocol        the protocol level: only the membership state machines
+///   checker         the oracles (invariant checks) of both levels, and defects to test them
+///   network         addresses, and the loss, delay and damage of payloads
+///   fault           fault plans, either drawn from a seed or written explicitly
+///   base            random choices, clocks, the event queue, traces, shrinking
 /// ```
 pub mod guide {}
 
