@@ -1,36 +1,36 @@
-//! What a node answers: plain data.
+//! The replies of the admin service, as plain data.
 //!
-//! A change of one of these types needs another [`NAME`](chinwag::Message::NAME) of its message,
-//! because tools and nodes of different versions talk to each other.
+//! Tools and nodes of different versions call each other. So if one of these types changes, its
+//! message needs a new [`NAME`](chinwag::Message::NAME).
 
 use chinwag::Layout;
 use chinwag::protocol::time::{Now, nanos};
 use chinwag::{Metric, Node, Role};
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A description of a running node.
+/// The version and the wall-clock time of a running node.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Description {
-    /// The version of chinwag that it is built with.
+    /// The version of chinwag that the node is built with.
     pub version: String,
-    /// Its wall clock as it answers, in nanoseconds since 1970.
+    /// The node's wall-clock time when it replied, in nanoseconds since 1970.
     pub clock_nanos: u64,
 }
 
-/// One event that a node has seen.
+/// A membership event from a node's history.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct SeenEvent {
-    /// When, by the node's wall clock, in nanoseconds since 1970.
+    /// The node's wall-clock time when it recorded the event, in nanoseconds since 1970.
     pub at_nanos: u64,
     /// The name of the event; see [`Event::name`](chinwag::Event::name).
     pub event: String,
-    /// The id of the member that it is about, if it is about one.
+    /// The id of the member that the event is about, if any.
     pub about: Option<u64>,
-    /// More about it, in words; can be empty.
+    /// Further details as text, such as an address or a cause of death. It can be empty.
     pub detail: String,
 }
 
@@ -41,24 +41,25 @@ pub struct SeenEvent {
 pub struct GoneMember {
     /// The id of the member.
     pub id: u64,
-    /// What people call it; can be empty.
+    /// The member's human-readable name, or an empty string if it has none.
     pub name: String,
     /// The last address of the member.
     pub addr: String,
-    /// Its data centre; can be empty.
+    /// The member's data centre, or an empty string if it names none.
     pub data_center: String,
     /// The state of the member: `dead` or `left`.
     pub state: String,
     /// The time since the member died or left, in milliseconds.
     pub ago_ms: u64,
-    /// Why it is dead, by the name of the cause; `None` if it left.
+    /// The name of the cause of death, or `None` if the member left.
     pub cause: Option<String>,
-    /// The ids of the members that saw its death.
+    /// The ids of the members that observed this member's death.
     pub observers: Vec<u64>,
 }
 
 impl GoneMember {
-    /// Describes `gone` as it is at `now`, by the clock of the node or guest whose view has it.
+    /// Converts `gone`, and computes its age at the time `now`. `now` must come from the clock of
+    /// the node or guest whose member list contains `gone`.
     pub fn new(gone: &chinwag::GoneMember, now: Now) -> Self {
         let member = &gone.member;
         let death = member.death.as_deref();
@@ -75,66 +76,67 @@ impl GoneMember {
     }
 }
 
-/// The keys of a node, as [`KeyId::get`](chinwag::KeyId::get) gives them.
+/// The ids of a node's encryption keys, as [`KeyId::get`](chinwag::KeyId::get) returns them.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Keys {
-    /// The key that the node encrypts with.
+    /// The id of the key that the node encrypts with.
     pub in_use: u32,
-    /// All keys that it accepts, that one included.
+    /// The ids of all keys that the node accepts, including `in_use`.
     pub accepted: Vec<u32>,
 }
 
-/// What a node has counted since it started.
+/// A node's statistics since it started: in total, per method and per connection.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Counts {
-    /// The [metrics](Metric) of the whole node, by their names.
+    /// The name and value of each node-wide [metric](Metric), including those of extensions.
     pub totals: Vec<(String, u64)>,
-    /// Of each method that it has called, and then of each that it handles.
+    /// The counters of each method: first the methods that the node has called, then those that it
+    /// handles.
     pub methods: Vec<MethodCounts>,
     /// The counters of each open connection.
     pub connections: Vec<ConnectionCounts>,
 }
 
-/// What one method has counted at one end.
+/// A node's counters for one method, either as its caller or as its handler.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct MethodCounts {
-    /// Whether the node handles the method; otherwise it calls it.
+    /// Whether the counters cover calls that the node handles, rather than calls that it makes.
     pub is_inbound: bool,
     /// The name of the service.
     pub service: String,
     /// The name of the method.
     pub method: String,
-    /// Calls that have begun.
+    /// The number of calls that have begun.
     pub calls: u64,
-    /// Of those, how many have not ended.
+    /// The number of calls that have begun and not yet ended.
     pub in_flight: u64,
-    /// The number of one-way messages.
+    /// The number of one-way messages sent (outbound) or handled (inbound).
     pub one_ways: u64,
-    /// Failures, by the name of their code.
+    /// The number of failures for each status code, with the code's name.
     pub errors: Vec<(String, u64)>,
-    /// How long calls took: durations in nanoseconds, rising, each with the calls that took longer
-    /// than the one before and not longer than this.
+    /// A histogram of call durations, in ascending order. Each entry is a bucket's inclusive upper
+    /// bound in nanoseconds, and the number of calls in that bucket. The counts are not cumulative.
     pub latency: Vec<(u64, u64)>,
 }
 
-/// What one open connection has carried.
+/// The traffic counters of one open connection.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct ConnectionCounts {
-    /// The id of the other end.
+    /// The id of the peer at the other end.
     pub peer: u64,
-    /// Whether that is a guest, and no member.
+    /// Whether the peer is a guest: a program that calls members without being one.
     pub is_guest: bool,
-    /// Calls that the node has made over it.
+    /// The number of calls that the node has made over this connection.
     pub calls_out: u64,
-    /// Calls that the other end has made.
+    /// The number of calls that the peer has made over this connection.
     pub calls_in: u64,
     /// The number of bytes sent.
     pub bytes_out: u64,

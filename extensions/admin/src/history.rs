@@ -1,4 +1,4 @@
-//! [`History`]: the last events of a node.
+//! [`History`]: a bounded log of a node's most recent membership events.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -8,7 +8,8 @@ use chinwag::protocol::time::WallTime;
 
 use crate::answers::SeenEvent;
 
-/// Events that a node remembers: those of days in a quiet cluster, in at most some 200 KB.
+/// The most events that the history keeps. They cover days in a quiet cluster, and take at most
+/// about 200 KB.
 const EVENTS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -17,14 +18,15 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Adds `event`, unless it is a payload, which is the program's own business.
+    /// Records `event` with the time `at`, and drops the oldest event if the history is full.
+    /// Ignores broadcasts and messages, whose payloads belong to the application.
     pub(crate) fn add(&self, at: WallTime, event: &Event) {
         let (about, detail) = match event {
             Event::Broadcast { .. } | Event::Message { .. } => return,
             Event::Conflict { id, known, other } => {
                 (Some(*id), format!("known at {known}, claimed by another node at {other}"))
             }
-            // No change of the view, so it is not what `Event::member` returns.
+            // This event does not change the member list, so `Event::member` does not cover it.
             Event::Unreachable(member) => {
                 (Some(member.id), format!("refuses connections at {}, and lives", member.addr))
             }
@@ -60,7 +62,8 @@ impl History {
         events.push_back(SeenEvent { at_nanos: at.as_nanos(), event, about, detail });
     }
 
-    /// Events in their order: all, or those about one member.
+    /// Returns the recorded events, oldest first. If `about` is a member's id, returns only the
+    /// events about that member.
     pub(crate) fn read(&self, about: Option<u64>) -> Vec<SeenEvent> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         events.iter().filter(|event| about.is_none() || event.about == about).cloned().collect()

@@ -6,7 +6,7 @@
 //! service are questions ([`Describe`], [`ListEvents`], [`ListGone`], [`Count`], [`ListKeys`]) and
 //! commands ([`Leave`], [`Evict`], [`InstallKey`], [`UseKey`], [`RemoveKey`], [`ForgetReplica`]).
 //!
-//! It does not start, stop or supervise processes, and it keeps nothing on disk.
+//! The extension does not start, stop or supervise processes, and it keeps nothing on disk.
 #![forbid(unsafe_code)]
 
 mod answers;
@@ -30,18 +30,20 @@ use chinwag::{AddServiceError, ClusterExtension, Node};
 
 use history::History;
 
-/// The extension: whose commands a node takes. Every node that has it answers questions. See
-/// [the first page](crate).
+/// The extension that adds the admin service to a node. The variant decides who may send commands,
+/// such as leave or evict. Every variant answers read-only questions.
+///
+/// See [the crate's overview](crate) for an example.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Admin {
-    /// It takes commands if it hears nobody without the cluster's secret: so whoever sends one has
-    /// the secret.
+    /// The node accepts commands only while it requires the cluster's secret from every peer. So
+    /// the sender of a command must have the secret.
     #[default]
     Secured,
-    /// It takes no commands.
+    /// The node refuses all commands.
     ReadOnly,
-    /// It takes commands from everybody who can call it, also without a secret: for development,
-    /// and for networks that only operators reach.
+    /// The node accepts commands from every caller, even without a secret. Use this for
+    /// development, and on networks that only operators can reach.
     Open,
 }
 
@@ -51,7 +53,7 @@ impl ClusterExtension for Admin {
 
     async fn init(self, node: &Node) -> Result<(), AddServiceError> {
         let history = Arc::new(History::default());
-        // Before the service, so that no event is missed.
+        // Subscribe before adding the service, so that no event is missed.
         let mut events = node.watch();
         node.add_service(Administration::new(node.downgrade(), self, history.clone()))?;
         let weak = node.downgrade();

@@ -1,4 +1,4 @@
-//! The messages of the service: questions, and commands.
+//! The requests of the admin service: read-only questions, and commands.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use rkyv::{Archive, Serialize};
 
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
 
-/// Asks a node how it runs.
+/// A request for a node's version and wall-clock time.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct Describe;
@@ -19,11 +19,11 @@ impl Message for Describe {
     const IDEMPOTENT: bool = true;
 }
 
-/// Asks for the last events that a node has seen, the oldest first.
+/// A request for the most recent membership events that a node has seen, oldest first.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct ListEvents {
-    /// The id of the member that they are about; `None` for all events.
+    /// The id of the member whose events to list, or `None` for all events.
     pub about: Option<u64>,
 }
 
@@ -34,7 +34,7 @@ impl Message for ListEvents {
     const IDEMPOTENT: bool = true;
 }
 
-/// Asks for the members that died or left and that a node still remembers.
+/// A request for the members that died or left and that a node still remembers.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct ListGone;
@@ -46,7 +46,7 @@ impl Message for ListGone {
     const IDEMPOTENT: bool = true;
 }
 
-/// Asks for what a node has counted.
+/// A request for a node's statistics: in total, per method and per connection.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct Count;
@@ -58,8 +58,8 @@ impl Message for Count {
     const IDEMPOTENT: bool = true;
 }
 
-/// Has the node leave the cluster in good order. It is answered when the leave has begun. The
-/// process goes on.
+/// A command that makes the node leave the cluster gracefully. The node replies without waiting for
+/// the leave to finish. Its process keeps running.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct Leave;
@@ -71,11 +71,12 @@ impl Message for Leave {
     const IDEMPOTENT: bool = true;
 }
 
-/// Has the node put another member out: [`Node::evict`](chinwag::Node::evict).
+/// A command that makes the node remove another member from the cluster, with
+/// [`Node::evict`](chinwag::Node::evict).
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct Evict {
-    /// The id of the other member.
+    /// The id of the member to evict.
     pub id: u64,
 }
 
@@ -85,12 +86,12 @@ impl Message for Evict {
     const LAYOUTS: Layouts = Layouts::of::<Self>();
 }
 
-/// Has the node's replica of `chinwag-store` forget a replica that is gone for good. A node without
-/// a store answers with an error.
+/// A command that makes the node's `chinwag-store` replica forget another replica, which is
+/// permanently gone. A node without a store replies with an error.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct ForgetReplica {
-    /// The id of the replica that is gone.
+    /// The id of the replica to forget.
     pub id: u64,
 }
 
@@ -101,7 +102,8 @@ impl Message for ForgetReplica {
     const IDEMPOTENT: bool = true;
 }
 
-/// Asks for the keys that a node accepts. A node without a secret answers with an error.
+/// A request for the ids of the encryption keys that a node accepts. A node without a secret
+/// replies with an error.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct ListKeys;
@@ -113,13 +115,15 @@ impl Message for ListKeys {
     const IDEMPOTENT: bool = true;
 }
 
-/// Has the node accept one more secret: [`Security::install`](chinwag::Security::install). Only a
-/// [`Guest`](chinwag::Guest) that has a secret itself sends this encrypted. `Debug` does not show
-/// the secret.
+/// A command that makes the node accept an additional secret, with
+/// [`Security::install`](chinwag::Security::install).
+///
+/// A [`Guest`](chinwag::Guest) sends this message encrypted only if it has a secret itself. `Debug`
+/// does not show the secret.
 #[derive(Archive, Serialize, Clone)]
 #[rkyv(derive(Layout))]
 pub struct InstallKey {
-    /// The secret as [`Secret::write_new`](chinwag::Secret::write_new) writes it.
+    /// The new secret, in the text format of [`Secret::write_new`](chinwag::Secret::write_new).
     pub secret: String,
 }
 
@@ -136,11 +140,12 @@ impl fmt::Debug for InstallKey {
     }
 }
 
-/// Has the node encrypt with another key: [`Security::use_key`](chinwag::Security::use_key).
+/// A command that makes the node encrypt with another installed key, with
+/// [`Security::use_key`](chinwag::Security::use_key).
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct UseKey {
-    /// The key: [`KeyId::get`](chinwag::KeyId::get).
+    /// The id of the key to use, from [`KeyId::get`](chinwag::KeyId::get).
     pub key: u32,
 }
 
@@ -151,12 +156,12 @@ impl Message for UseKey {
     const IDEMPOTENT: bool = true;
 }
 
-/// Has the node accept a key no longer: [`Security::remove`](chinwag::Security::remove), which
-/// refuses while a live member uses the key.
+/// A command that makes the node stop accepting a key, with
+/// [`Security::remove`](chinwag::Security::remove). It fails while a live member uses the key.
 #[derive(Archive, Serialize, Clone, Copy, Debug)]
 #[rkyv(derive(Layout))]
 pub struct RemoveKey {
-    /// The key: [`KeyId::get`](chinwag::KeyId::get).
+    /// The id of the key to remove, from [`KeyId::get`](chinwag::KeyId::get).
     pub key: u32,
 }
 

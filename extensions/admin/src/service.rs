@@ -1,4 +1,4 @@
-//! [`Administration`]: the service, and what it does.
+//! [`Administration`]: the admin service and its handlers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::messages::{
     RemoveKey, UseKey,
 };
 
-/// The service that [`Admin`] adds to a node. Clients name it as their type:
+/// The RPC service that [`Admin`] adds to a node. Call it through a client of this type:
 /// `guest.client::<Administration>(id)`.
 pub struct Administration {
     node: WeakNode,
@@ -33,7 +33,8 @@ impl Administration {
         self.node.upgrade().ok_or_else(|| Status::new(Code::Unavailable, "the node has ended"))
     }
 
-    /// The node, for a command, if it takes any.
+    /// Returns the node if its `Admin` setting and security mode allow commands. Otherwise, or if
+    /// the node has ended, returns an error with the reason.
     fn commanded(&self) -> Result<Node, Status> {
         let node = self.node()?;
         let refusal = match self.admin {
@@ -98,7 +99,7 @@ impl Handler<Leave> for Administration {
     async fn handle(&self, _: &Context, _: View<Leave>) -> Result<(), Status> {
         let node = self.commanded()?;
         let leaving = node.clone();
-        // Not waited for here: a leave waits for the calls in flight, and this is one.
+        // Leave in a separate task. A leave waits for all calls in flight, including this one.
         node.spawn(async move {
             let _ = leaving.leave().await;
         });
@@ -159,7 +160,7 @@ impl fmt::Debug for Administration {
 
 #[cfg(test)]
 mod tests {
-    /// Tools and nodes of different releases call each other.
+    /// Guards the wire format, because tools and nodes of different releases call each other.
     #[test]
     fn the_messages_do_not_change() -> Result<(), chinwag::LayoutsError> {
         chinwag::check_layouts::<super::Administration>("src/service.layouts")

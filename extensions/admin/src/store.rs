@@ -1,9 +1,9 @@
-//! Passes a command on to the node's own replica of `chinwag-store`. It is called by its names, so
-//! that a node without a store does not depend on that crate.
+//! Forwards a command to the node's own `chinwag-store` replica. The call names the store's service
+//! and method by strings, so that this crate does not depend on `chinwag-store`.
 
 use chinwag::{Bytes, Code, Context, Handler, Method, Methods, Node, Raw, Service, Status};
 
-/// Has the replica of `node` forget the replica `id`.
+/// Asks the store replica on `node` to forget the replica `id`. Fails if `node` has no store.
 pub(crate) async fn forget(node: &Node, id: u64) -> Result<(), Status> {
     let id = Bytes::copy_from_slice(&id.to_le_bytes());
     match node.client::<Operator>(node.id()).call_raw::<Forget>(id).await {
@@ -14,7 +14,8 @@ pub(crate) async fn forget(node: &Node, id: u64) -> Result<(), Status> {
     }
 }
 
-/// The store's service, as far as it is called from here. No value of this type exists.
+/// A client-side declaration of the store's operator service, with only the method that this crate
+/// calls. No value of this type exists.
 enum Operator {}
 
 impl Service for Operator {
