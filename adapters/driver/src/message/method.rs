@@ -250,7 +250,8 @@ pub trait Message: Payload + Sized {
     /// although the first attempt may have run; see [`Balanced`](crate::Balanced). Default `false`.
     const IDEMPOTENT: bool = false;
 
-    /// Returns the check for a `usize` in a reply that does not fit its archived width, if any.
+    /// Returns the function that checks that each `usize` in a reply fits its archived width, or
+    /// `None` if there is nothing to check.
     #[doc(hidden)]
     #[inline]
     fn __check_reply() -> Check<Self::Reply> {
@@ -297,14 +298,16 @@ pub trait Method: 'static {
     /// Whether a call can safely run twice; see [`Message::IDEMPOTENT`].
     const IDEMPOTENT: bool = false;
 
-    /// Returns the check for a `usize` in a request that does not fit its archived width, if any.
+    /// Returns the function that checks that each `usize` in a request fits its archived width, or
+    /// `None` if there is nothing to check.
     #[doc(hidden)]
     #[inline]
     fn __check_request() -> Check<Self::Request> {
         None
     }
 
-    /// Returns the check for a `usize` in a reply that does not fit its archived width, if any.
+    /// Returns the function that checks that each `usize` in a reply fits its archived width, or
+    /// `None` if there is nothing to check.
     #[doc(hidden)]
     #[inline]
     fn __check_reply() -> Check<Self::Reply> {
@@ -375,16 +378,16 @@ pub trait Streaming: Method {
     #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
 
-    /// Returns the check for a `usize` in a caller's chunk that does not fit its archived width, if
-    /// any.
+    /// Returns the function that checks that each `usize` in a caller's chunk fits its archived
+    /// width, or `None` if there is nothing to check.
     #[doc(hidden)]
     #[inline]
     fn __check_in() -> Check<Self::In> {
         None
     }
 
-    /// Returns the check for a `usize` in a handler's chunk that does not fit its archived width,
-    /// if any.
+    /// Returns the function that checks that each `usize` in a handler's chunk fits its archived
+    /// width, or `None` if there is nothing to check.
     #[doc(hidden)]
     #[inline]
     fn __check_out() -> Check<Self::Out> {
@@ -406,12 +409,14 @@ impl Layouts {
         Self { incoming: M::In::DEEP, outgoing: M::Out::DEEP, ..Self::of::<M>() }
     }
 
-    /// Returns the layouts that `M` declares. An undeclared request or reply gets its codec's.
+    /// Returns the layouts for a unary call of `M`: those that `M` declares. Where it declares
+    /// none, an encoded request or reply gets the layout that names its codec.
     pub(crate) const fn in_call<M: Method>() -> Self {
         M::LAYOUTS.or(Self { request: M::Request::CODEC, reply: M::Reply::CODEC, ..Self::NONE })
     }
 
-    /// Returns the layouts of `in_call`. An undeclared chunk type also gets its codec's layout.
+    /// Returns the layouts for a streaming call of `M`: those of `in_call`, plus the codec's layout
+    /// for each encoded chunk type that has no declared one.
     pub(crate) const fn in_stream<M: Streaming>() -> Self {
         let chunks = Self { incoming: M::In::CODEC, outgoing: M::Out::CODEC, ..Self::NONE };
         Self::in_call::<M>().or(chunks)

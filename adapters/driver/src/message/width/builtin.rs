@@ -51,8 +51,8 @@ impl<T: Widths + ?Sized> Widths for Weak<T> {
     }
 }
 
-/// Implements `Holds` and `Widths` for a container. The syntax is `[generics] type, name: index
-/// argument => iterable of its values, ..`.
+/// Implements `Holds` and `Widths` for a container. The syntax is
+/// `[generics] type, name: index argument => iterable of its values, ..`.
 macro_rules! container {
     (@holds [$($generics:tt)*] $type:ty, $this:ident, $at:tt $item:ident $items:expr) => {
         impl<$($generics)*> Holds<$at> for $type {

@@ -9,7 +9,7 @@
 //! | [`AsKnown`] | has [`Widths`], also behind an alias | searches all of it |
 //! | [`AsContainer`] | is a container of unknown or generic types | applies the argument's plan |
 //! | [`AsCollection`] | is a list or a map of another crate | iterates over it |
-//! | [`AsUnknown`] | is any other, such as a type parameter | checks it if its `TypeId` is known |
+//! | [`AsUnknown`] | is any other, such as a type parameter | checks it if it is, say, a `usize` |
 //!
 //! All of these types are empty, and the closures only carry types: nothing calls them.
 
@@ -54,7 +54,8 @@ impl<T: ?Sized> Of<T> {
         WithKnown(WithUnknown(PhantomData))
     }
 
-    /// Returns the plan that looks no deeper into `T`: it checks only what `check_exact` knows.
+    /// Returns the plan that looks no deeper into `T`. It checks `T` only if that is a `usize` or
+    /// `isize`, or an `Option` or a `Vec` of one.
     #[inline]
     pub fn exact(self) -> Planned<T, Exact<0>> {
         Planned(PhantomData)
@@ -84,11 +85,12 @@ pub struct AsKnown<T: ?Sized, const AT: usize>(AsContainer<T, AT>);
 pub struct AsContainer<T: ?Sized, const AT: usize>(AsCollection<T, AT>);
 /// The third probe. It applies if `T` is an iterable collection from another crate.
 pub struct AsCollection<T: ?Sized, const AT: usize>(AsUnknown<T, AT>);
-/// The last probe. It applies to every type, and checks only what `check_exact` knows.
+/// The last probe (candidate plan). It applies to every type, but checks only a `usize` or `isize`,
+/// or an `Option` or a `Vec` of one.
 pub struct AsUnknown<T: ?Sized, const AT: usize>(PhantomData<T>);
 
-/// Defines a probe's `plan` method, and its `Deref` to the next probe. The syntax is `probe
-/// [bounds] |type to descend into| plan, else next probe`.
+/// Defines a probe's `plan` method, and its `Deref` to the next probe. The syntax is
+/// `probe [bounds] |type to descend into| plan, else next probe`.
 macro_rules! probe {
     ($probe:ident [$($bounds:tt)*] |$item:ty| $plan:ty $(, else $next:ident)?) => {
         impl<T: ?Sized, const AT: usize> $probe<T, AT> where $($bounds)* {
@@ -228,8 +230,8 @@ wrappers! {
     [C] crate::message::with::AsEncoded<C> => Nothing;
 }
 
-/// The plan that checks nothing, for values whose numbers are not archived as numbers. `Exact` is
-/// inactive for any argument but 0.
+/// The plan that checks nothing, for values whose numbers are not archived as numbers. It works
+/// because `Exact<AT>` does nothing unless `AT` is 0.
 type Nothing = Exact<1>;
 
 /// An archived collection that stores its items in their ordinary archived form.
