@@ -14,8 +14,8 @@ pub const OPENMETRICS_END: &str = "# EOF\n";
 /// The `Content-Type` of an HTTP response that holds OpenMetrics text.
 pub const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The upper bounds of the exported histogram buckets, as base-2 logarithms of nanoseconds: from 16
-/// µs to 69 s. Each is also a bucket bound of [`Latency`], so the counts are exact. They never
+/// The upper bounds of the exported histogram buckets (16 µs to 69 s), as base-2 logarithms of
+/// nanoseconds. Each is also a bucket bound of [`Latency`], so the counts are exact. They never
 /// change, as Prometheus requires.
 const BUCKETS_LOG2: std::ops::RangeInclusive<u32> = 14..=36;
 

@@ -29,7 +29,7 @@ impl ViewStats {
     pub(crate) fn new(view: &Snapshot, awareness: u8, key_in_use: Option<KeyId>) -> Self {
         let own_key = key_in_use.map(|key| key.to_string());
         let mut stats = Self { members: view.live(), awareness, ..Self::default() };
-        // Count the local node only if it is live. A guest is not, and so gets the members' hash.
+        // Hash the local node only if it is live. A guest is not, so its hash equals the members'.
         let local = Some(view.local()).filter(|local| local.state.is_live());
         let mut hash = local.map_or(0, |local| mix(local.id.get()));
         for member in view.members() {
