@@ -2,8 +2,8 @@
 //! This produces the table in `docs/benchmarks.md` (`chinwag-sim detection`).
 //!
 //! Hosts vanish one after another, at random times drawn from the seed. They send no resets, so
-//! only their silence reveals it. A death counts as detected when half of the other members have
-//! declared it. [`Ends`] selects other scenarios.
+//! only their silence reveals it. A death counts as detected when half of the cluster has declared
+//! it. [`Ends`] selects other scenarios.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

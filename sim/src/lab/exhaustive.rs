@@ -51,7 +51,7 @@ pub struct Search {
     pub kills: bool,
     /// The most restarts of crashed processes in one path.
     pub restarts: u32,
-    /// The most distinct `(node, epoch, incarnation)` that may be suspected in one path.
+    /// The most suspicions in one path. Each suspected `(node, epoch, incarnation)` counts once.
     pub suspicions: usize,
     /// The number of states at which the search gives up.
     pub states_max: usize,

@@ -144,7 +144,7 @@ pub struct Row {
     pub false_positives: u64,
     /// The false positives that a healthy member declared.
     pub at_healthy: u64,
-    /// The distinct `(member, epoch, incarnation)` of healthy members that were declared dead.
+    /// The number of false positives, counting each `(member, epoch, incarnation)` only once.
     pub distinct: u64,
     /// The number of payloads sent in the interval runs.
     pub messages: u64,
@@ -153,7 +153,8 @@ pub struct Row {
     /// For each slow member of a threshold run, the nanoseconds until the first healthy member
     /// declared it dead. In ascending order.
     pub first: Vec<u64>,
-    /// Like `first`, but until the last healthy member declared it dead.
+    /// For each slow member of a threshold run that all healthy members declared dead, the
+    /// nanoseconds until the last of them did. In ascending order.
     pub last: Vec<u64>,
     /// The number of slow members in threshold runs that some healthy member never declared dead.
     pub missed: u64,

@@ -19,8 +19,8 @@ use super::stories::{Ask, Ends, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 use crate::base::clock::HostClock;
 
-/// The most attempts of an `Ask::Stubborn` call. It exceeds the number of times that the call can
-/// have waited for capacity by then.
+/// The most attempts of an `Ask::Stubborn` call, which is retried when it fails. Fewer waits for
+/// capacity than this can time out within the search's time limit.
 const ASKS_MAX: u8 = 6;
 
 /// The state of the simulated application at one end: its open calls and its handlers.
