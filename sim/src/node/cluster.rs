@@ -79,7 +79,7 @@ struct Process {
 #[derive(Default)]
 struct Operated {
     process: Option<Process>,
-    /// Whether a node is starting here, and is not yet stored in `process`.
+    /// Whether a node is starting on this host, and is not yet stored in `process`.
     is_starting: bool,
     port_offset: u16,
     /// The number of the fault that ended the process. The process restarts when that fault ends.

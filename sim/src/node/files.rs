@@ -105,7 +105,8 @@ impl Files {
         self.files[&id].contents.image().bytes()
     }
 
-    /// Reads from offset `at` into `buf`, up to the end of the file. Returns the bytes read.
+    /// Reads from offset `at` into `buf`, up to the end of the file. Returns the number of bytes
+    /// read.
     pub(crate) fn read(&self, id: FileId, at: u64, buf: &mut [u8]) -> usize {
         let rest = usize::try_from(at).ok().and_then(|at| self.contents(id).get(at..));
         let rest = rest.unwrap_or_default();
@@ -114,7 +115,7 @@ impl Files {
         len
     }
 
-    /// Writes as much of `buf` at offset `at` as the disk has space for. Returns the bytes written.
+    /// Writes as much of `buf` at offset `at` as the disk has space for, and returns that length.
     pub(crate) fn write(&mut self, id: FileId, at: u64, buf: &[u8]) -> io::Result<usize> {
         if buf.is_empty() {
             return Ok(0);

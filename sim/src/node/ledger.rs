@@ -76,7 +76,7 @@ struct Books {
     running: BTreeMap<u32, i64>,
     calls: Calls,
     watched: watch::Watched,
-    /// Whether a fault corrupts bytes in this run. Then the epochs that nodes hold may be false.
+    /// Whether a fault corrupts datagrams in this run. Nodes may then hold false epochs of peers.
     forges: bool,
     violation: Option<Violation>,
 }
@@ -118,7 +118,8 @@ impl Ledger {
         Running { ledger: self.clone(), host }
     }
 
-    /// Sets whether a fault corrupts bytes in this run, which turns the `who_is_reached` check off.
+    /// Sets whether a fault corrupts datagrams in this run. If so, the ledger does not check which
+    /// epoch of its peer a call reaches.
     pub(crate) fn set_forges(&self, forges: bool) {
         lock(&self.books).forges = forges;
     }

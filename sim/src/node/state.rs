@@ -30,7 +30,8 @@ const PORT_DYNAMIC_MIN: u16 = 49_152;
 /// The number of polls at one instant after which each further poll takes a microsecond. This lets
 /// time pass for a task that busy-waits on the clock.
 const POLLS_AT_ONCE_MAX: u32 = 100_000;
-/// The time, in nanoseconds (146 years), from which a timer is never queued.
+/// The true time, in nanoseconds (146 years), that counts as never: a timer that is due then or
+/// later is not queued.
 const NEVER: u64 = 1 << 62;
 /// The chance that a task runs ahead of one that was woken earlier, in millionths.
 const SCHEDULE_ODDS: u32 = 150_000;

@@ -234,8 +234,8 @@ impl State {
         second.copy_from_slice(&back[..second.len()]);
         pipe.unread.drain(..len);
         pipe.read += len;
-        // Batch the window updates: send one when half of the window is in use, not after every
-        // read.
+        // Batch the window updates. Send one after half of the window has been read, or when
+        // nothing is left to read and half of the window is in use.
         let updates_window =
             pipe.read >= WINDOW / 2 || (pipe.unread.is_empty() && pipe.taken >= WINDOW / 2);
         let room = if updates_window { std::mem::take(&mut pipe.read) } else { 0 };
@@ -321,7 +321,8 @@ impl State {
         }
     }
 
-    /// Picks by how many bytes a read or a write falls short of `most`. At least one byte remains.
+    /// Picks at random by how many bytes a read or a write falls short of `most`. The result is
+    /// usually 0, and leaves at least one byte to transfer.
     fn split(&mut self, host: u32, peer: u32, most: usize) -> usize {
         if most < 2 {
             return 0;

@@ -19,7 +19,8 @@ const DRAIN_TIMEOUT: u64 = 30_000_000_000;
 /// A logical time, which advances whenever any node changes the epoch that it holds for a node.
 type Moment = u64;
 
-/// The epoch that a node holds for a peer (`None` if not a member), and the moment it began to.
+/// An epoch in one node's view of a peer (`None` if the peer is not a member), and the logical time
+/// since which the view has had it.
 type HeldSince = (Moment, Option<u64>);
 
 /// The state for the checks of open calls: their progress, known epochs, and leaving nodes.
