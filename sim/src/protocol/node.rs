@@ -200,7 +200,8 @@ impl World {
             if let Some(stamp) = stamp {
                 self.clocks.sent(node, now.wall, stamp)?;
             }
-            // A peer may report a new incarnation before this step ends, so record it now.
+            // A new incarnation may be reported before this step ends, so pass it to the oracles
+            // now.
             if let Some(machine) = &host.machine
                 && machine.version() != host.own_version
             {

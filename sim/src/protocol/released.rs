@@ -49,12 +49,13 @@ impl World {
         self.plan.faults.is_empty()
     }
 
-    /// Returns whether the plan has a fault that corrupts bytes.
+    /// Returns whether the plan has a fault that corrupts datagrams.
     pub fn forges(&self) -> bool {
         self.plan.forges()
     }
 
-    /// Returns whether the plan has a network fault that never ends.
+    /// Returns whether the plan has an endless fault that may make healthy nodes suspect each
+    /// other.
     pub fn disturbs_for_ever(&self) -> bool {
         self.plan.disturbs_for_ever()
     }
@@ -74,7 +75,8 @@ impl World {
         Simulation::awareness_max(self)
     }
 
-    /// Returns the groups of healthy nodes that do not see each other: one, if all have met.
+    /// Groups the healthy nodes: two are in one group if a chain of views connects them. Returns a
+    /// single group if all have met.
     pub fn groups(&self) -> Vec<Vec<u32>> {
         let views = BTreeMap::from_iter(self.well_views());
         groups(&Vec::from_iter(views.keys().copied()), |a, b| {
