@@ -15,7 +15,8 @@ const SALT_AGE_MAX: Duration = Duration::from_secs(600);
 /// suspended or cloned thus gets sessions of its own.
 const CLOCKS_PART_MAX: Duration = Duration::from_secs(1);
 
-/// The node's sending sessions, one per key, with salts derived from one draw of random bytes.
+/// The node's sending sessions. A key gets its session when it first encrypts. All their salts
+/// derive from one draw of random bytes.
 pub(super) struct Sending<C: Cryptography> {
     /// The source of the next salt. It is hashed again after each salt, so no salt repeats, even
     /// for a key that is removed and installed again.

@@ -274,8 +274,8 @@ fn split<'a>(reader: &mut Reader<'a>) -> Option<(u8, &'a [u8])> {
     Some((reader.u8()?, reader.slice()?))
 }
 
-/// Decodes an update outside the fast path [`next_update`]. It is not inlined, because that would
-/// slow down the decoding of every other message.
+/// Decodes any update, like `Update::decode`, for the rare callers that bypass [`next_update`]. It
+/// is not inlined, because that would slow down the decoding of every other message.
 #[inline(never)]
 fn rare_update<'a>(body: &mut Reader<'a>) -> Option<Update<'a>> {
     Update::decode(body)

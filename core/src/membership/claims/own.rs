@@ -158,7 +158,8 @@ impl Claims {
         self.restate(inputs, self.table.local().rank(), |record| record.state = State::Alive)
     }
 
-    /// Raises the local node's rank above `claim`, applies `change` to its record, and gossips the
+    /// Announces a change that the local node makes to its own record: metadata, address or
+    /// quarantine. Raises the record's rank above `claim`, applies `change`, and gossips the
     /// result.
     fn restate(
         &mut self,

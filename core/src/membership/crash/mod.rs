@@ -112,8 +112,8 @@ impl CrashDetector {
         self.arm_walk(cx);
     }
 
-    /// Schedules a recomputation of the node's observers and observed members, unless one is
-    /// scheduled or crash detection is off. The delay grows with the cluster's size.
+    /// Schedules a recomputation of which members watch this node for a crash and which it watches,
+    /// unless one is scheduled or crash detection is off. The delay grows with the cluster's size.
     pub(crate) fn arm_walk(&mut self, cx: &Context<'_>) {
         if self.walk_at.is_none() && cx.config.counts_refusals() {
             let share = u32::try_from(cx.table.live_count() / WALK_MEMBERS).unwrap_or(u32::MAX);
@@ -122,8 +122,8 @@ impl CrashDetector {
         }
     }
 
-    /// Recomputes the node's neighbours on the observer rings, and updates the observed members and
-    /// the connections to keep to them (§4.15.1).
+    /// Recomputes the node's neighbours on the observer rings, and updates the members that it
+    /// watches for a crash and the connections to keep to them (§4.15.1).
     fn find_neighbours(&mut self, now: Instant, table: &Table) {
         self.neighbours =
             if table.has_left() { Neighbours::default() } else { Neighbours::of(table) };

@@ -63,14 +63,15 @@ pub(crate) const CASES_MAX: usize = 64;
 /// How long a member's datagram counts as proof that datagrams from it get through. Without that
 /// proof, unanswered pings are no evidence.
 const HEARD_FOR: Duration = Duration::from_secs(30);
-/// The time without a datagram after which an observed member is pinged, so that its ack arrives
-/// before `HEARD_FOR` runs out.
+/// The time without a datagram after which this node pings a member that it watches for a crash, so
+/// that the ack arrives before `HEARD_FOR` runs out.
 const PING_AFTER: Duration = Duration::from_secs(25);
-/// The delay before the first ping to a newly observed member. Its ack carries rumours, and each
-/// rumour is sent a limited number of times. An earlier ping would use up transmissions of a new
-/// member's news.
+/// The delay before the first ping to a member that this node begins to watch for a crash. Its ack
+/// carries rumours, and each rumour is sent a limited number of times. An earlier ping would use up
+/// transmissions of a new member's news.
 pub(crate) const PING_FIRST: Duration = Duration::from_secs(1);
-/// The interval at which an observed member is pinged again until a datagram from it arrives.
+/// The interval between pings to a quiet member that this node watches for a crash. They repeat
+/// until a datagram from the member proves that its datagrams get through.
 const PING_AGAIN: Duration = Duration::from_secs(2);
 /// How long the outcome of a dial counts when the node judges its own network.
 const DIALS_FOR: Duration = Duration::from_secs(5);
@@ -186,8 +187,8 @@ impl Refusals {
         self.cases.iter().any(|case| case.addr == addr)
     }
 
-    /// Replaces the observed members with `wanted`. New ones get their first ping after
-    /// `ping_first`, and the others keep their state.
+    /// Replaces the members that this node watches for a crash with `wanted`. New ones get their
+    /// first ping after `ping_first`, and the others keep their state.
     pub(crate) fn observe(
         &mut self,
         now: Instant,
@@ -267,8 +268,9 @@ impl Refusals {
         }
     }
 
-    /// Starts or continues a crash check of the observed `run`, whose connection ended without a
-    /// go-away frame (§4.15.2). Does nothing unless a datagram from it arrived within `HEARD_FOR`.
+    /// Starts or continues a crash check of `run`, a member that this node watches, whose
+    /// connection ended without a go-away frame (§4.15.2). Does nothing unless a datagram from it
+    /// arrived within `HEARD_FOR`.
     pub(crate) fn lost(
         &mut self,
         inputs: RefusalInputs,
@@ -392,8 +394,8 @@ impl Refusals {
         self.refresh();
     }
 
-    /// Handles due timers: pings quiet observed members, advances the crash checks, and ends those
-    /// that are decided or expired.
+    /// Handles due timers: pings the quiet members that this node watches for a crash, advances the
+    /// crash checks, and ends those that are decided or expired.
     pub(crate) fn pass(&mut self, inputs: RefusalInputs, out: &mut Vec<Effect>) {
         for subject in &mut self.subjects {
             if subject.ping_at <= inputs.now {

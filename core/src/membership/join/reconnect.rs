@@ -39,7 +39,8 @@ impl Reconnect {
         self.at
     }
 
-    /// Arms the timer if there are dead members, and disarms it if there are none.
+    /// Arms the timer for pinging dead members, unless it is armed. Disarms it if no member is dead
+    /// or the local node has left.
     pub(crate) fn arm(&mut self, cx: &mut Context<'_>) {
         if cx.table.dead_count() == 0 || cx.table.has_left() {
             self.at = None;

@@ -31,18 +31,19 @@ const FANOUT: usize = 4;
 
 #[derive(Clone, Copy, Debug, Default)]
 enum Stage {
-    /// No answer is expected: the node has not joined, or the others are known to have ended.
+    /// The node has no member to ping, so it cannot count as cut off: it has not joined, or the
+    /// others are known to have ended.
     #[default]
     Alone,
-    /// The node counts as connected. Unless an answer arrives by `due`, it sends another round of
-    /// pings, or is cut off if no rounds are left.
+    /// The node counts as connected. Unless an ack or nack arrives by `due`, it sends another round
+    /// of pings, or is cut off if no rounds are left.
     InContact { due: Instant, rounds_left: u32 },
     /// The node is cut off. From `ping_at` on, it pings the next live member that it hears.
     CutOff { ping_at: Instant },
 }
 
-/// Detects that the node is cut off: times the last answer from any member, and sends pings when
-/// one is overdue.
+/// Detects that the node is cut off: times the last ack or nack from any member, and sends pings
+/// when one is overdue.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     stage: Stage,
@@ -50,8 +51,8 @@ pub(crate) struct Contact {
     last: Option<NodeId>,
     /// The sequence number shared by all pings of the latest series of rounds.
     seq: Option<u32>,
-    /// Whether a host has refused a connection since the last answer, which shows that the network
-    /// works.
+    /// Whether a host has refused a connection since the last ack or nack, which shows that the
+    /// network works.
     is_refused: bool,
 }
 

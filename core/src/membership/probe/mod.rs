@@ -332,7 +332,7 @@ pub(crate) enum Stage {
     Indirect {
         /// The members that were asked to ping the target.
         relays: SmallVec<[NodeId; 4]>,
-        /// The relays that have sent a nack, to report that they got no answer.
+        /// The relays that have sent a nack, to report that the target did not ack their ping.
         nacks: SmallVec<[NodeId; 4]>,
         /// The relays whose nack came late enough to show that they pinged the target and waited.
         witnesses: SmallVec<[NodeId; 4]>,

@@ -221,8 +221,9 @@ impl Outbox {
         self.seq
     }
 
-    /// Queues a message, and switches it to a stream if datagrams are off or blocked for its
-    /// recipient. Drops and counts it if `OUTBOX_MAX` messages are queued.
+    /// Queues a message. Switches it to a stream if datagrams are off, or if they are blocked for
+    /// its recipient and its kind may change transport. Drops and counts it if `OUTBOX_MAX`
+    /// messages are queued.
     pub(crate) fn send(&mut self, mut intent: Intent) {
         let falls_back = |id| self.streams.is_used(id) && intent.may_change_plane();
         if self.streams.is_configured() || intent.to.id.is_some_and(falls_back) {

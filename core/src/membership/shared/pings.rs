@@ -46,7 +46,8 @@ pub(crate) enum Purpose {
     Reconnect,
     /// Measures the quality of the local node's own link (§4.16.1).
     Link,
-    /// Keeps an observed member's datagrams coming, or checks whether it has crashed (§4.15).
+    /// Keeps datagrams coming from a member that this node watches for a crash, or checks whether
+    /// it has crashed (§4.15).
     Observe,
     /// Tests whether the node is cut off, after a long time without any answer (§4.17).
     Contact,

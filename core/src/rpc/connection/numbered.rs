@@ -155,8 +155,8 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// Applies the acknowledgements in a `Room` frame to this side's channels. `more` is the
-    /// increase of the frame's totals, and `receipts` is the rest of its body.
+    /// Applies the acknowledgements in a `Room` frame to this side's channels. `more` counts the
+    /// one-way messages that the frame newly reports, and `receipts` is the rest of its body.
     pub(super) fn on_receipts(
         &mut self,
         now: Now,

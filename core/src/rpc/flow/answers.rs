@@ -38,7 +38,8 @@ impl Answers {
         self.beyond.as_mut().map_or(beyond == 0, |charge| charge.resize(beyond))
     }
 
-    /// Releases the reserved memory that is not needed for a total of `len` queued bytes.
+    /// Shrinks the reservation in the node's overflow budget, now that `len` bytes of responses are
+    /// queued. Only the bytes beyond `queued_max` stay reserved.
     #[inline]
     pub(crate) fn shrink(&mut self, len: usize) {
         if let Some(charge) = &mut self.beyond {

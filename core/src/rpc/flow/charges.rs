@@ -28,7 +28,8 @@ impl Charges {
         Self { budget, untaken, whole: None, lanes: Default::default() }
     }
 
-    /// Replaces the per-depth limits on requests with one limit on their total.
+    /// Replaces the limits on requests per depth (the number of handlers that a call is nested in)
+    /// with one limit on their total.
     ///
     /// Used if the peer enforces the per-depth limits itself. They cannot be checked here, because
     /// its requests overtake each other.

@@ -16,7 +16,8 @@ use crate::wire::Reader;
 /// to poll, because dropping a request's bytes wakes no task at the peer.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The running totals in a `Room` frame, counted since the connection began.
+/// A capacity report, as a `Room` frame carries it: the request bytes freed and the one-way
+/// messages dealt with since the connection began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     /// Bytes of large requests that the receiver has freed, or refused without reserving memory.
@@ -42,7 +43,8 @@ pub(crate) struct Reports {
     pub(crate) has_peer_gone: bool,
     /// The number of one-way messages that the driver has received and not settled yet.
     unsettled: u64,
-    /// The totals for the next report. Its `released` is unused, and computed when sending.
+    /// The counts of one-way messages for the next report. Its `released` is unused, and computed
+    /// when sending.
     next: Report,
     /// The last report that was sent.
     told: Report,
@@ -66,8 +68,9 @@ impl Report {
         [self.released, self.settled, self.dropped].map(u64::to_le_bytes)
     }
 
-    /// Decodes the totals at the front of `body`, and ignores the bytes after them. Returns `None`
-    /// if `body` is too short.
+    /// Decodes a report (request bytes freed, one-way messages started or dropped, and those
+    /// dropped) from the front of `body`. Ignores later bytes. Returns `None` if `body` is too
+    /// short.
     fn decode(body: &[u8]) -> Option<Self> {
         let mut rest = Reader::new(body);
         Some(Self { released: rest.u64()?, settled: rest.u64()?, dropped: rest.u64()? })
@@ -116,7 +119,8 @@ impl Reports {
                 && self.released(requests) != self.told.released
     }
 
-    /// Queues a `Room` frame with the current totals and receipts, if there is anything new.
+    /// Queues a `Room` frame, if there is anything new. It reports freed request bytes and
+    /// acknowledges one-way messages.
     pub(crate) fn send(&mut self, requests: &Budget, outbox: &mut Outbox) {
         if self.is_due(requests) {
             self.told = Report { released: self.released(requests), ..self.next };
@@ -138,8 +142,8 @@ impl Reports {
         self.sent.saturating_sub(self.heard.released)
     }
 
-    /// Applies a `Room` frame from the peer. Returns the increase of each total since the previous
-    /// report. The error names the violated protocol rule.
+    /// Applies a capacity report (`Room` frame) from the peer. Returns how many request bytes and
+    /// one-way messages it adds to the previous report. The error names the violated protocol rule.
     pub(crate) fn hear(&mut self, body: &[u8]) -> Result<Report, &'static str> {
         let report = Report::decode(body).ok_or("a report of room has three numbers")?;
         let more = |now: u64, before| now.checked_sub(before).ok_or("reported totals only grow");
@@ -163,5 +167,5 @@ impl Reports {
     }
 }
 
-/// The protocol error for a report whose totals exceed what this side has sent (§5.12.11).
+/// The protocol error for a report of more bytes or messages than this side has sent (§5.12.11).
 pub(crate) const TOO_MUCH: &str = "no more is reported than was sent";

@@ -195,7 +195,7 @@ impl Tally {
     }
 
     /// Returns the resource that a new call would lack at the peer while the calls in this tally
-    /// are open. `own` is the part of the tally at the new call's depth.
+    /// are open. `own` counts the open calls that are nested in as many handlers as the new one.
     #[inline(always)]
     fn lack(self, own: Self, limits: CallLimits, class: Class) -> Option<Lack> {
         let (limit, level) = (limits.slots_of(class), class.level());
@@ -239,8 +239,8 @@ impl Tally {
 
     /// Returns whether the peer can reserve memory for this stream's chunks.
     ///
-    /// Unless the stream is the first of its depth, an eighth of the limit is left for ended
-    /// streams whose chunks the peer still holds.
+    /// Unless the stream is the first at its depth (the number of handlers that it is nested in),
+    /// an eighth of the limit is left for ended streams whose chunks the peer still holds.
     fn fits_reserves(self, is_first: bool, limits: CallLimits, class: Class) -> bool {
         let Some(Reported { reserve_max, .. }) = limits.reported else { return true };
         let most = if is_first { reserve_max } else { reserve_max - reserve_max / 8 };
@@ -266,11 +266,12 @@ impl CallLimits {
         }
     }
 
-    /// Returns whether a one-way message of `charge` bytes fits the peer's request budget.
+    /// Returns whether a one-way message of `charge` bytes fits the peer's request budget. Always
+    /// `true` if the peer does not report its memory use.
     ///
-    /// One-way messages use the share of depth 0. With `is_first` (no earlier message to its
-    /// mailbox is unacknowledged), the message may use the whole budget except the space for one
-    /// largest call.
+    /// One-way messages may fill half of the budget, like calls made outside any handler. With
+    /// `is_first` (no earlier message to its mailbox is unacknowledged), the message may also use
+    /// the rest, except the space for one largest call.
     pub(crate) fn fits_one_way(self, charge: u32, is_first: bool) -> bool {
         let Some(Reported { held, charge_max, .. }) = self.reported else { return true };
         let budget = self.request_budget;

@@ -141,7 +141,8 @@ impl Receiver {
         }
     }
 
-    /// Returns how many bytes the next read may put into the slab.
+    /// Returns how many bytes the next read may put into the main read buffer: its free space, but
+    /// at most `AFTER_LARGE_LEN` right after a large frame.
     fn room(&self) -> usize {
         let room = self.slab.len() - self.end;
         if self.is_after_large && self.end == 0 { room.min(AFTER_LARGE_LEN) } else { room }

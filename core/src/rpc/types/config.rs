@@ -81,7 +81,8 @@ pub const MESSAGE_LEN_CEILING: u32 = 128 * 1024 * 1024;
 /// fits 16 bits.
 pub const HEADERS_LEN_CEILING: u32 = 32 * 1024;
 
-/// The smallest configurable window, in bytes. It is larger than `COPY_LEN_MAX`.
+/// The smallest configurable flow-control window of a stream or of responses, in bytes. It is
+/// larger than `COPY_LEN_MAX`.
 const WINDOW_FLOOR: u32 = 16 * 1024;
 /// The largest configurable initial window, in bytes.
 const WINDOW_CEILING: u32 = 64 * 1024 * 1024;

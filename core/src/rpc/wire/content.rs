@@ -29,9 +29,10 @@ pub(crate) fn content_len(body_len: usize, attachments: &[Bytes]) -> usize {
 }
 
 impl Content {
-    /// Collects `body` and `attachments` for sending. An empty body goes to `trash` at once, and
-    /// empty attachments are not cloned. `take` might never move them to `trash`, so their owner
-    /// would be dropped under the driver's lock.
+    /// Collects `body` and `attachments` for sending. An empty body goes at once to `trash` (the
+    /// buffers that the driver drops outside its locks), and empty attachments are not cloned.
+    /// `take` might never move them to `trash`, so their owner would be dropped under the driver's
+    /// lock.
     pub(crate) fn new(body: Body<'_>, attachments: &[Bytes], trash: &mut Trash) -> Self {
         let mut parts = SmallVec::with_capacity(1 + attachments.len());
         if body.is_empty() {
@@ -70,7 +71,8 @@ impl Content {
     }
 
     /// Moves the next `len` bytes, including padding, to the end of `out`. `len` must be a multiple
-    /// of 16. Small pieces are copied, and their originals go to `trash`.
+    /// of 16. Small pieces are copied, and their originals go to `trash`, which the driver drops
+    /// outside its locks.
     pub(crate) fn take(&mut self, len: usize, out: &mut Transmit, trash: &mut Trash) {
         debug_assert!(len.is_multiple_of(16), "pieces keep the alignment");
         let mut left = len;

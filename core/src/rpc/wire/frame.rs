@@ -279,8 +279,8 @@ fn decode_parts(rest: &mut Reader<'_>) -> Option<Vec<u32>> {
     (0..=count).map(|_| rest.u32()).collect()
 }
 
-/// Splits a frame's body into the message body and its attachments. Returns `None` if the lengths
-/// in `parts` do not add up to it.
+/// Splits a frame's body into the message body and its attachments, whose lengths are `parts`.
+/// Returns `None` if those lengths and the padding between the parts do not add up to `body`.
 pub(crate) fn split(body: Bytes, parts: &[u32]) -> Option<(Bytes, Vec<Bytes>)> {
     if parts.is_empty() {
         return Some((body, Vec::new()));

@@ -99,8 +99,8 @@ impl Receipt {
         Self { is_moving: true, ..self }
     }
 
-    /// Merges `other` into this receipt. Keeps the totals of the one that has settled more, and the
-    /// flags of both.
+    /// Merges `other` into this receipt. Keeps the message numbers and refusals of the receipt that
+    /// acknowledges more messages, and the flags of both.
     pub(crate) fn merge(&mut self, other: Self) {
         let is_dropped = self.is_dropped || other.is_dropped;
         let is_moving = self.is_moving || other.is_moving;

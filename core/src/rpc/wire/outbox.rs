@@ -34,9 +34,9 @@ pub(crate) struct Outbox {
     frames: u64,
     /// The number of frames queued since the outbox was last empty.
     batch: u32,
-    /// The unsent bytes of automatic replies (refusals and pongs). `pong_at` is the stream offset
-    /// of the last pong.
+    /// The unsent bytes of automatic replies (refusals and pongs).
     owed: Unsent,
+    /// The offset of the last pong in the outgoing byte stream.
     pong_at: Option<u64>,
     gossip: Unsent,
     /// Whether only keepalives have passed lately. The queue's buffer is then freed whenever it
@@ -325,7 +325,8 @@ impl Outbox {
         self.left
     }
 
-    /// Discards all queued bytes. Keeps the totals and the trash.
+    /// Discards all queued bytes, but keeps the counts of bytes sent and of frames ever queued.
+    /// Queued user buffers join those in `trash`, which the driver drops outside its locks.
     pub(crate) fn clear(&mut self) {
         let mut trash = core::mem::take(&mut self.trash);
         core::mem::take(&mut self.queue).discard(&mut trash);

@@ -119,7 +119,8 @@ impl Transmit {
         }
     }
 
-    /// Drops the buffer, and moves its unwritten long bodies to `trash`.
+    /// Drops the buffer, and moves its unwritten long bodies to `trash`, which the driver drops
+    /// outside its locks.
     pub(crate) fn discard(self, trash: &mut Trash) {
         trash.extend(self.splices.into_iter().map(|splice| splice.body));
     }

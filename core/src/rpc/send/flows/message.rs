@@ -82,13 +82,13 @@ impl Queue {
 }
 
 impl Lens {
-    /// Adds `len` queued bytes of `message` to the totals.
+    /// Counts `len` bytes of `message` as queued, and also as response bytes if it is a response.
     pub(crate) fn add(&mut self, message: &Message, len: usize) {
         self.all += len;
         self.answers += if message.header.kind == Kind::Response { len } else { 0 };
     }
 
-    /// Subtracts `len` sent or discarded bytes of `message` from the totals.
+    /// Stops counting `len` bytes of `message` as queued, after they were sent or discarded.
     pub(crate) fn sub(&mut self, message: &Message, len: usize) {
         self.all -= len;
         self.answers -= if message.header.kind == Kind::Response { len } else { 0 };
