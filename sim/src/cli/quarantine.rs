@@ -7,8 +7,8 @@ use chinwag_core::membership::Config;
 use chinwag_sim::{args, quarantine};
 use clap::Args;
 
-/// The cluster sizes for the second table, in which all members have the same network trouble and
-/// none may be quarantined.
+/// The cluster sizes for the runs in which all members have the same network trouble and none may
+/// be quarantined.
 const WELL_MEMBERS: [u32; 6] = [2, 3, 4, 5, 12, 40];
 
 #[derive(Args)]

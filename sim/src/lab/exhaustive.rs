@@ -64,8 +64,8 @@ pub struct Search {
 }
 
 /// Three nodes, one suspicion, one crash and one restart. A suspicion lasts one round of probes, so
-/// that it can expire within the depth. To save depth, each rumour is gossiped once, and the
-/// periodic table exchange is far in the future.
+/// that it can expire within the `depth` steps explored. To save steps, each rumour is gossiped
+/// once, and the periodic table exchange is far in the future.
 impl Default for Search {
     fn default() -> Self {
         let config = Config {

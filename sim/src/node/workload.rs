@@ -53,7 +53,8 @@ enum Manner {
     Hangs,
     /// Answers at once, but then blocks the process, as if the handler had slept on its thread.
     Blocks,
-    /// Answers after calling the caller in the same manner, recursively, to the request's depth.
+    /// Answers after calling the caller back in the same manner. The request's `depth` is the
+    /// number of such nested calls still to make.
     Nests,
 }
 

@@ -55,7 +55,9 @@ impl World {
 
 impl Simulation for World {
     type View = Membership;
-    /// Covers one probe round at the worst awareness score, and a few more rounds of other nodes.
+    /// The nanoseconds for which views must stay correct once they have converged. That covers one
+    /// probe round at the worst awareness (local health) score, and a few more rounds of other
+    /// nodes.
     const STAYS_FOR: u64 = 15_000_000_000;
 
     fn now(&self) -> u64 {

@@ -282,7 +282,8 @@ impl User {
     }
 }
 
-/// Returns the plan of a nested call with `len` bytes of padding, depth 0 and no deadline.
+/// Returns the plan of a nested call with `len` bytes of padding, no further nested calls and no
+/// deadline.
 const fn nested(len: usize) -> CallPlan {
     CallPlan { manner: Manner::Nests, len, depth: 0, patience: None, unpolled: None }
 }

@@ -60,7 +60,8 @@ pub(super) struct EndSummary {
     pub(super) can_answer: bool,
     pub(super) can_take: bool,
     pub(super) can_drop: bool,
-    /// Whether every call of this end has ended, without a failure, and the connection is open.
+    /// Whether this end has no call or one-way message left, has recorded no failure, and is still
+    /// open. A call that ends with an error is a failure only in a scenario with `Ends::Both`.
     pub(super) has_ended: bool,
 }
 
