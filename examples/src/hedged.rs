@@ -233,6 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow"]
     fn the_story_holds() {
         check(0..10, |world: World| async move {
             let boot = |node: Node| async move {

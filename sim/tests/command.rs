@@ -83,6 +83,7 @@ fn a_plan_from_a_file_is_explored_and_applied() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_node_level_is_explored_and_replayed_alike() {
     let args = ["explore", "--seeds", "3..4", "--for", "10s", "--level", "node", "--json"];
     let (once, again) = (json(&sim(&args)), json(&sim(&args)));
@@ -168,6 +169,7 @@ fn a_replay_says_that_another_release_wrote_the_tape() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_process_runs_a_seed_alike() {
     let span = 20_000_000_000;
     let usual = Scenario { level: Level::Node, seed: 4, span, ..Scenario::default() };

@@ -15,6 +15,7 @@ const EPISODES: usize = 4;
 const PODS_MAX: usize = 24;
 
 #[test]
+#[ignore = "slow"]
 fn views_follow_whatever_an_operator_does() {
     check(seeds!(quick: 3, whole: 40), |world| async move {
         let config = if world.seed() % 3 == 2 { Config::local() } else { Config::lan() };

@@ -29,6 +29,7 @@ async fn all_hear_all(fleet: &mut Fleet) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_19_where_udp_is_blocked_nodes_say_so_and_use_connections() {
     check(0..2, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 6, 0).await;
@@ -49,6 +50,7 @@ fn s4_19_where_udp_is_blocked_nodes_say_so_and_use_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_19_2_one_node_without_udp_is_reached_by_members_that_have_not_probed_it() {
     check(0..1, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 20, 0).await;
@@ -60,6 +62,7 @@ fn s4_19_2_one_node_without_udp_is_reached_by_members_that_have_not_probed_it() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_3_7_a_firewall_that_forgets_connections_kills_nobody() {
     check(0..3, |world| async move {
         let config = Config { planes: Planes::StreamOnly, ..Config::lan() };

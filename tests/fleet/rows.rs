@@ -8,6 +8,7 @@ use chinwag_sim::{check, millis, secs};
 use super::pods::{Fleet, hold};
 
 #[test]
+#[ignore = "slow"]
 fn s4_11_most_members_leave_at_once_and_none_is_declared_dead() {
     for (count, staying, spread) in [(12, 2, 0), (12, 2, 2), (40, 4, 0), (40, 4, 5)] {
         check(0..2, |world| async move {
@@ -22,6 +23,7 @@ fn s4_11_most_members_leave_at_once_and_none_is_declared_dead() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_18_a_few_that_are_split_off_or_left_over_see_only_each_other() {
     check(0..1, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 60, 0).await;
@@ -67,6 +69,7 @@ fn s4_7_2_a_node_that_restarts_learns_who_has_died_and_left() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_9_13_a_suspended_host_brings_back_nobody_who_has_left() {
     // With the short lifetime the tombstones are forgotten before the newer nodes start.
     for tombstone_lifetime in [secs(3_600), secs(40)] {

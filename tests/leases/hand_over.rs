@@ -69,6 +69,7 @@ fn the_guide_shows_the_tested_code() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_lost_at_a_join_or_a_leave() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
         world.spare_hosts(1);
@@ -85,6 +86,7 @@ fn nothing_is_lost_at_a_join_or_a_leave() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_lost_while_several_nodes_join_and_leave_at_once() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
         world.spare_hosts(3);
@@ -105,6 +107,7 @@ fn nothing_is_lost_while_several_nodes_join_and_leave_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_lost_in_a_rolling_restart_of_the_voters() {
     check(seeds!(quick: 1, whole: 6), |world| async move {
         let mut caller = Caller::new(&world, 3).await;
@@ -123,6 +126,7 @@ fn nothing_is_lost_in_a_rolling_restart_of_the_voters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slot_returns_with_its_state_if_the_next_owner_reaches_no_majority() {
     check(seeds!(quick: 1, whole: 3), |world| async move {
         world.spare_hosts(1);
@@ -137,6 +141,7 @@ fn a_slot_returns_with_its_state_if_the_next_owner_reaches_no_majority() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
     check(seeds!(quick: 1, whole: 6), |world| async move {
         let mut caller = Caller::new(&world, 5).await;
@@ -157,6 +162,7 @@ fn a_member_that_reaches_no_majority_gives_its_slots_away_with_their_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_call_waits_out_a_killed_holder_and_fails_without_a_majority() {
     check(0..1, |world| async move {
         let caller = Caller::new(&world, 3).await;

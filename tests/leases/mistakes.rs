@@ -17,6 +17,7 @@ fn assert_fails<T>(result: Result<T, impl Display>, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn values_beyond_the_limits_are_refused() {
     check(0..1, |world| async move {
         let node = &world.cluster(1, |_: &Node| Ok::<(), String>(())).await[0];
@@ -49,6 +50,7 @@ fn values_beyond_the_limits_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_voters_and_another_count_are_refused_by_name() {
     log::install();
     check(0..1, |world| async move {

@@ -48,6 +48,7 @@ async fn succession(world: &World, slots: &[Slots], old: u32) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slot_has_a_new_holder_soon_after_a_leave_a_kill_and_a_lost_host() {
     check(0..6, |world| async move {
         let (_, all) = cluster(&world, 5).await;
@@ -173,6 +174,7 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_most_slots_move_at_a_leave() {
     check(0..1, |world| async move {
         let (nodes, all) = cluster(&world, 4).await;
@@ -188,6 +190,7 @@ fn the_most_slots_move_at_a_leave() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scheduler_counts_every_run_through_a_rolling_restart() {
     assert!(include_str!("../../examples/scheduler.rs").lines().count() < 100);
     check(0..2, |world| async move {

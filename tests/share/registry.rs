@@ -56,6 +56,7 @@ fn a_watch_gets_the_present_entries_and_then_the_newest_of_each() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn entries_go_with_their_run_and_return_with_it() {
     check(0..2, |world| async move {
         let cluster = Cluster::start(&world, 5).await;

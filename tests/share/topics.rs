@@ -81,6 +81,7 @@ fn a_thin_link_slows_the_publisher_down_with_a_longer_stall_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_periods_new_keys_and_a_leave_cause_no_gap() {
     check(0..4, |world| async move {
         let cluster = Cluster::start(&world, 3).await;

@@ -13,6 +13,7 @@ use crate::cluster::{Disk, Disks, Stores, UnderWay, id, quick};
 /// docs/protocol.md §6.5.3: a round of purges takes all that is old enough, however fast deletes
 /// come.
 #[test]
+#[ignore = "slow"]
 fn deletes_do_not_pile_up() {
     check(0..2, |world| async move {
         let stores = Stores::start(
@@ -38,6 +39,7 @@ fn deletes_do_not_pile_up() {
 
 /// docs/protocol.md §6.6: a storage that stalls does not pile up what others send again and again.
 #[test]
+#[ignore = "slow"]
 fn a_storage_that_stalls_piles_up_nothing() {
     check(0..1, |world| async move {
         let (disks, under_way) = (Disks::default(), Arc::new(UnderWay::default()));

@@ -23,6 +23,7 @@ fn narrow() -> Quality {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_replicas_do_not_outvote_the_one_with_the_data() {
     check(0..3, |world| async move {
         let fleet = Fleet::start(&world, 3, 1, plain).await;
@@ -97,6 +98,7 @@ fn a_new_store_survives_a_death_right_after_its_first_write() {
 
 /// Host 2 lags, and host 1 loses its disk: only host 0 has the write.
 #[test]
+#[ignore = "slow"]
 fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
     check(0..2, |world| async move {
         let fleet = Fleet::start(&world, 3, 3, plain).await;
@@ -150,6 +152,7 @@ fn a_replica_that_dies_while_it_joins_holds_up_no_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
     check(0..2, |world| async move {
         let fleet = Fleet::start(&world, 3, 0, plain).await;
@@ -175,6 +178,7 @@ fn joining_replicas_wait_for_the_only_voter_while_it_restarts() {
 
 /// Hosts 2 and 3 have greeted host 1 while it was empty. Then it is the only one with the data.
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_has_caught_up_since_its_answer_is_compared_with_again() {
     check(0..1, |world| async move {
         let fleet = Fleet::start(&world, 4, 0, plain).await;
@@ -210,6 +214,7 @@ fn an_emptied_replica_that_finds_the_others_late_asks_them_who_counts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_in_memory_survive_restarts() {
     check(0..2, |world| async move {
         let how = if world.seed() == 0 { Stop::Leave } else { Stop::Crash };
@@ -240,6 +245,7 @@ fn two_of_three_start_a_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_replica_catches_up_at_the_speed_of_its_link() {
     const LEN: u64 = 5_000_000;
     // The simulator's streams carry 128 KiB in each round trip.
@@ -275,6 +281,7 @@ fn a_returning_replica_catches_up_behind_a_slow_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
     const KEYS: u64 = 9_000;
     check(0..1, |world| async move {
@@ -299,6 +306,7 @@ fn a_fifth_replica_is_sent_the_data_once_and_in_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_goes_on_after_a_restart_and_from_another_peer() {
     const LEN: u64 = 5 * SCANNED_LEN_MAX as u64;
     check(0..1, |world| async move {

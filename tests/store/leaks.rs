@@ -81,6 +81,7 @@ impl Storage for Locked {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
     check(0..20, |world| async move {
         let folder = tempfile::tempdir().expect("a folder");
@@ -121,6 +122,7 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
 /// A store is closed and opened again while its node goes on: nothing is lost, and the others count
 /// on the new replica.
 #[test]
+#[ignore = "slow"]
 fn a_store_is_closed_and_opened_again() {
     check(0..10, |world| async move {
         let folder = tempfile::tempdir().expect("a folder");

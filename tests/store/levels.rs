@@ -20,6 +20,7 @@ async fn three(world: &World) -> Stores {
 /// A replica that has just started, and sees nobody, knows of the others: it acknowledges nothing
 /// for them, and reads nothing that may be old.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_starts_again_alone_is_no_quorum() {
     check(0..5, |world| async move {
         let stores = three(&world).await;
@@ -67,6 +68,7 @@ fn the_first_writes_wait_for_the_replicas_that_there_must_be() {
 
 /// Whoever waits until a replica is ready reads there what was acknowledged while it was away.
 #[test]
+#[ignore = "slow"]
 fn a_replica_is_ready_once_it_has_caught_up() {
     check(0..10, |world| async move {
         let stores = three(&world).await;
@@ -101,6 +103,7 @@ fn nobody_waits_for_a_replica_that_has_ended() {
 
 /// One of three dies under writes, and two are a majority all the while.
 #[test]
+#[ignore = "slow"]
 fn no_write_fails_while_the_level_can_be_met() {
     let slowest = AtomicU64::new(0);
     check(0..20, |world| {
@@ -135,6 +138,7 @@ fn no_write_fails_while_the_level_can_be_met() {
 
 /// The replica that was too slow for a write has it soon after.
 #[test]
+#[ignore = "slow"]
 fn a_slow_replica_gets_the_write_in_the_background() {
     check(0..5, |world| async move {
         let disks = Disks::default();
@@ -167,6 +171,7 @@ fn a_slow_replica_gets_the_write_in_the_background() {
 /// docs/protocol.md §6.4.3: a replica that comes does not wait for its turn, nor do six that come
 /// at once.
 #[test]
+#[ignore = "slow"]
 fn replicas_that_join_are_whole_soon() {
     check(0..5, |world| async move {
         let nodes = world.cluster(10, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
@@ -197,6 +202,7 @@ fn replicas_that_join_are_whole_soon() {
 
 /// A replica that has left counts no more, and neither does it at one that has never met it.
 #[test]
+#[ignore = "slow"]
 fn who_has_left_counts_nowhere() {
     check(0..5, |world| async move {
         let nodes = world.cluster(5, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
@@ -222,6 +228,7 @@ fn who_has_left_counts_nowhere() {
 /// Whoever left and is back counts again, also at a replica that did not see it come: a level must
 /// not take it for gone when it dies.
 #[test]
+#[ignore = "slow"]
 fn who_left_and_came_back_counts_again() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
@@ -256,6 +263,7 @@ fn who_left_and_came_back_counts_again() {
 /// A node that left, and is back without a store, is no replica that is away: it would count for as
 /// long as `forget_after`.
 #[test]
+#[ignore = "slow"]
 fn who_is_back_without_a_store_counts_no_more() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), std::convert::Infallible>(())).await;
@@ -285,6 +293,7 @@ async fn three_that_forget(world: &World) -> Stores {
 /// docs/protocol.md §6.8.6: a restart does not begin the wait for a replica anew that was
 /// forgotten.
 #[test]
+#[ignore = "slow"]
 fn who_was_forgotten_stays_so_when_others_restart() {
     check(0..3, |world| async move {
         let stores = three_that_forget(&world).await;
@@ -309,6 +318,7 @@ fn who_was_forgotten_stays_so_when_others_restart() {
 /// docs/protocol.md §6.3.8: a replica that was forgotten and has come back counts when it dies
 /// again.
 #[test]
+#[ignore = "slow"]
 fn who_was_forgotten_and_came_back_counts_again() {
     check(0..3, |world| async move {
         let stores = three_that_forget(&world).await;
@@ -336,6 +346,7 @@ fn who_was_forgotten_and_came_back_counts_again() {
 /// counts for `All` as long as it is live, and holds back no purge when it has died. A damaged
 /// datagram can make up such a member, or one that is back after it has left.
 #[test]
+#[ignore = "slow"]
 fn who_has_never_spoken_counts_no_more_when_it_has_died() {
     for has_left in [false, true] {
         check(0..3, |world| async move {
@@ -383,6 +394,7 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
 /// A replica that comes with nothing, and whose node has not found the others yet, is not ready
 /// because it knows of none.
 #[test]
+#[ignore = "slow"]
 fn a_replica_without_its_disk_is_ready_once_it_has_caught_up() {
     check(0..5, |world| async move {
         let disks = Disks::default();

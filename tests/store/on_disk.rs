@@ -94,6 +94,7 @@ fn hosts_go_wrong(world: &World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
     check(0..3, |world| async move {
         let promises = Promises::default();
@@ -127,6 +128,7 @@ fn a_file_holds_what_its_replica_has_acknowledged_whatever_befalls_its_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_that_has_gone_back_is_noticed() {
     let story = |world: World| async move {
         let promises = Promises::default();

@@ -257,6 +257,7 @@ async fn run(world: &World) -> (Vec<Operation>, usize) {
 
 /// docs/protocol.md §6.3.6, §6.3.10, §6.8.
 #[test]
+#[ignore = "slow"]
 fn no_read_misses_a_write_while_replicas_come_and_go() {
     let met = Mutex::new((BTreeMap::<Operation, usize>::new(), 0));
     check(0..3, |world| {

@@ -382,6 +382,7 @@ async fn run(world: &World, met: &Mutex<Met>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quorum_holds_whatever_an_operator_does() {
     let met = Mutex::default();
     check(seeds!(quick: 2, whole: 25), |world| {

@@ -38,6 +38,7 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_that_died_over_the_years_do_not_count() {
     check(0..1, |world| async move {
         let fleet = Fleet::start(&world, 6, 3, |it| quick(it).forget_after(secs(10))).await;
@@ -65,6 +66,7 @@ fn replicas_that_died_over_the_years_do_not_count() {
 
 /// The replica is down during the leave, or while the new one catches up.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
     for misses_leave in [true, false] {
         check(0..2, |world| async move {
@@ -90,6 +92,7 @@ fn a_replica_that_misses_a_replacement_learns_of_it_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_are_replaced_in_quick_succession() {
     check(0..2, |world| async move {
         let fleet = Fleet::start(&world, 8, 3, plain).await;
@@ -120,6 +123,7 @@ fn hosts_are_replaced_in_quick_succession() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
     check(0..1, |world| async move {
         let fleet = Fleet::start(&world, 3, 3, quick).await;

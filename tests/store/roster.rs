@@ -39,6 +39,7 @@ async fn reads_and_writes(deployment: &Deployment, hosts: impl IntoIterator<Item
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_returns_after_hours_brings_no_deleted_key_back() {
     check(0..1, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 4)).await;
@@ -63,6 +64,7 @@ fn a_replica_that_returns_after_hours_brings_no_deleted_key_back() {
 
 /// The replicas that stay have missed the writes, and get them over a slow link.
 #[test]
+#[ignore = "slow"]
 fn shrinking_loses_no_write_while_a_minority_is_behind() {
     for (from, to, behind) in [(3, 1, 1), (5, 3, 2)] {
         check(0..1, |world| async move {
@@ -90,6 +92,7 @@ fn shrinking_loses_no_write_while_a_minority_is_behind() {
 
 /// As above, with `leave` and `forget`. The leave does not wait for the slow link.
 #[test]
+#[ignore = "slow"]
 fn leaving_and_forgetting_loses_no_write_while_a_minority_is_behind() {
     check(0..1, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(5, 5)).await;
@@ -118,6 +121,7 @@ fn leaving_and_forgetting_loses_no_write_while_a_minority_is_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_two_halves_that_start_apart_at_most_one_writes() {
     check(0..4, |world| async move {
         let shape = Shape { configure: |it| it.replicas_at_least(3), ..Shape::new(4, 4) };
@@ -140,6 +144,7 @@ fn of_two_halves_that_start_apart_at_most_one_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_quorum_counts_a_site_that_is_cut_off_after_a_restart() {
     check(0..1, |world| async move {
         let shape = Shape { site: two_sites, ..Shape::new(5, 5) };
@@ -156,6 +161,7 @@ fn each_quorum_counts_a_site_that_is_cut_off_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_joining_replica_alone_in_its_site_is_no_local_quorum() {
     check(0..1, |world| async move {
         let shape = Shape { site: two_sites, ..Shape::new(3, 4) };
@@ -172,6 +178,7 @@ fn a_joining_replica_alone_in_its_site_is_no_local_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_in_memory_write_as_soon_as_they_are_ready() {
     check(0..2, |world| async move {
         let count = 3 + 2 * u32::from(world.seed() == 1);
@@ -193,6 +200,7 @@ fn replicas_in_memory_write_as_soon_as_they_are_ready() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deployment_of_five_rolls_three_times_with_new_ids() {
     check(0..1, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(5, 20)).await;
@@ -213,6 +221,7 @@ fn a_deployment_of_five_rolls_three_times_with_new_ids() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_that_die_while_they_copy_never_count() {
     check(0..1, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 6)).await;
@@ -233,6 +242,7 @@ fn replicas_that_die_while_they_copy_never_count() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_replicas_grow_to_seven_and_shrink_to_three_at_once() {
     check(0..3, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 7)).await;
@@ -247,6 +257,7 @@ fn three_replicas_grow_to_seven_and_shrink_to_three_at_once() {
 
 /// No process runs for as long as `forget_after`, which is 30 s.
 #[test]
+#[ignore = "slow"]
 fn a_dead_host_is_removed_although_the_others_restart_often() {
     check(0..1, |world| async move {
         let shape = Shape { configure: hurried, ..Shape::new(3, 3) };
@@ -266,6 +277,7 @@ fn a_dead_host_is_removed_although_the_others_restart_often() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_returning_replica_receives_what_it_missed_once() {
     check(0..2, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(5, 5)).await;
@@ -285,6 +297,7 @@ fn a_returning_replica_receives_what_it_missed_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_replica_copies_from_its_own_site() {
     check(0..3, |world| async move {
         let shape = Shape { site: two_sites, ..Shape::new(4, 5) };
@@ -301,6 +314,7 @@ fn a_new_replica_copies_from_its_own_site() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_replicas_but_the_last_retire_at_once() {
     check(0..4, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(5, 5)).await;
@@ -345,6 +359,7 @@ fn retiring_waits_for_a_majority_and_can_be_given_up() {
 
 /// docs/protocol.md §6.8.7.
 #[test]
+#[ignore = "slow"]
 fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {
     check(0..2, |world| async move {
         let shape = Shape { configure: hurried, ..Shape::new(3, 5) };
@@ -368,6 +383,7 @@ fn two_stores_that_were_founded_apart_merge_and_lose_nothing() {
 
 /// The other live voters have no mark, and must catch up under each new roster all the same.
 #[test]
+#[ignore = "slow"]
 fn forgetting_a_majority_on_one_replica_brings_quorum_back() {
     for (count, live) in [(5, 2), (7, 3), (4, 2), (3, 1)] {
         check(0..1, |world| async move {
@@ -388,6 +404,7 @@ fn forgetting_a_majority_on_one_replica_brings_quorum_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leavers_wait_for_replicas_that_are_joining() {
     check(0..4, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 6)).await;

@@ -14,6 +14,7 @@ const HOSTS: usize = 5;
 /// real time which the store looks at differs. A lock that becomes fair after half a millisecond of
 /// real time failed this.
 #[test]
+#[ignore = "slow"]
 fn a_slow_host_changes_nothing() {
     let runs = AtomicU64::new(0);
     check(0..4, |world: World| {

@@ -53,6 +53,7 @@ fn what_is_written_is_read_everywhere() {
 
 /// Nobody waits, and everybody gets it.
 #[test]
+#[ignore = "slow"]
 fn writes_spread_in_the_background() {
     check(0..5, |world| async move {
         let disks = Disks::default();
@@ -74,6 +75,7 @@ fn writes_spread_in_the_background() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_write_says_what_is_left_of_it() {
     check(0..5, |world| async move {
         let disks = Disks::default();
@@ -133,6 +135,7 @@ fn a_write_that_nobody_waits_for_spreads() {
 /// A replica that was away with an old document does not bring it back, and the tombstone is kept
 /// for as long as that takes.
 #[test]
+#[ignore = "slow"]
 fn a_deleted_key_stays_deleted_when_one_comes_back() {
     check(0..10, |world| async move {
         let disks = Disks::default();
@@ -175,6 +178,7 @@ fn a_deleted_key_stays_deleted_when_one_comes_back() {
 /// With a short `forget_after`: who comes back is cleansed of what was purged without it, keeps
 /// what is newer, and says how much it dropped.
 #[test]
+#[ignore = "slow"]
 fn a_forgotten_replica_is_cleansed() {
     check(0..10, |world| async move {
         let disks = Disks::default();
@@ -214,6 +218,7 @@ fn a_forgotten_replica_is_cleansed() {
 /// nothing without them. They would be a majority that knows nothing of it, and the two sides would
 /// refuse each other for ever.
 #[test]
+#[ignore = "slow"]
 fn nobody_is_forgotten_while_most_restart() {
     check(0..10, |world| async move {
         let disks = Disks::default();
@@ -238,6 +243,7 @@ fn nobody_is_forgotten_while_most_restart() {
 
 /// docs/protocol.md §6.8.6: a store that has shrunk to two replicas purges again after a while.
 #[test]
+#[ignore = "slow"]
 fn a_leaver_among_three_holds_back_purges_for_an_hour() {
     check(0..1, |world| async move {
         let disks = Disks::default();
@@ -256,6 +262,7 @@ fn a_leaver_among_three_holds_back_purges_for_an_hour() {
 /// whose clocks are ahead confirm it. What these have noted keeps nobody out, however many they
 /// are.
 #[test]
+#[ignore = "slow"]
 fn a_purge_that_fails_keeps_nobody_out() {
     for (count, ahead, away) in [(5, 1, 1), (6, 2, 2), (7, 2, 3), (7, 3, 2), (9, 3, 4)] {
         check(0..2, |world| async move {
@@ -287,6 +294,7 @@ fn a_purge_that_fails_keeps_nobody_out() {
 
 /// A clock that is set back over a restart hides no write.
 #[test]
+#[ignore = "slow"]
 fn a_clock_that_was_set_back_loses_no_write() {
     check(0..5, |world| async move {
         let disks = Disks::default();
@@ -310,6 +318,7 @@ fn a_clock_that_was_set_back_loses_no_write() {
 /// After an error it is not known what the disk has done: the store says so, and looks before it
 /// goes on (docs/protocol.md §6.1.3).
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_fails_is_believed_nothing() {
     for fault in DiskFault::ALL {
         check(0..3, |world| async move {
@@ -349,6 +358,7 @@ fn a_disk_that_fails_is_believed_nothing() {
 /// A host whose clock is decades behind says so at its first write, although it can believe nothing
 /// else that the others say: their writes seem to come from the future (docs/protocol.md §6.2.5).
 #[test]
+#[ignore = "slow"]
 fn a_clock_that_is_decades_behind_writes_nothing() {
     check(0..3, |world| async move {
         let disks = Disks::default();

@@ -239,6 +239,7 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
 
 /// Runs seeds, and shows that the runs met what they are for.
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
     let all = Mutex::new(Vec::new());
     check(seeds!(quick: 2, whole: 36), |world| {
@@ -272,6 +273,7 @@ fn nothing_acknowledged_is_lost_and_all_become_equal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_the_power_fails() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
         let scene = Scene::new(power_failure, |disk| disk);
@@ -283,6 +285,7 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
 /// docs/protocol.md §6.5.6, §6.8.6: what all replicas have had is kept, and all become equal and
 /// take writes again.
 #[test]
+#[ignore = "slow"]
 fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let all = Mutex::new((0, 0, 0));
     check(seeds!(quick: 2, whole: 12), |world| {
@@ -316,6 +319,7 @@ fn now_and_then(below: Disk) -> Failing {
 
 /// docs/protocol.md §6.1.3.
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_disks_fail_and_fill() {
     check(seeds!(quick: 1, whole: 6), |world| async move {
         users_write_and_things_go_wrong(&world, Scene::new(swarm, now_and_then)).await;

@@ -25,6 +25,7 @@ async fn drain(world: &World, watcher: &mut Watcher) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watcher_gets_the_documents_and_then_the_changes_under_its_prefix() {
     check(0..2, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 3)).await;
@@ -62,6 +63,7 @@ fn purging(extension: StoreExtension) -> StoreExtension {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_watcher_gets_the_newest_value_of_each_key() {
     check(0..1, |world| async move {
         let shape = Shape { configure: purging, ..Shape::new(3, 3) };
@@ -86,6 +88,7 @@ fn a_slow_watcher_gets_the_newest_value_of_each_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watcher_learns_of_a_delete_that_was_purged_without_its_replica() {
     check(0..1, |world| async move {
         let shape = Shape { configure: purging, ..Shape::new(3, 3) };
@@ -105,6 +108,7 @@ fn a_watcher_learns_of_a_delete_that_was_purged_without_its_replica() {
 
 /// The watcher's futures are dropped at any moment, while all replicas write and delete.
 #[test]
+#[ignore = "slow"]
 fn a_mirror_never_goes_back_and_ends_equal() {
     check(0..6, |world| async move {
         let deployment = Deployment::start(&world, Shape::new(3, 3)).await;

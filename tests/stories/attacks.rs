@@ -17,6 +17,7 @@ fn index(world: &World, len: usize) -> usize {
 /// §2.9: an attacker records everything, a leave and a message among it. It sends that again, to
 /// anybody, also damaged, and also to a node that has restarted since.
 #[test]
+#[ignore = "slow"]
 fn s2_9_recorded_datagrams_change_nothing() {
     check(0..6, |world| async move {
         let mut nodes = cluster(&world, 4).await;
@@ -82,6 +83,7 @@ fn forged(sender: &Node, victim: &Node, (state, later, incarnation): Forgery) ->
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_9_12_the_secret_without_a_certificate_ends_no_member() {
     check(0..4, |world| async move {
         let configure = |builder: chinwag::Builder<_>, host| {

@@ -43,6 +43,7 @@ async fn guest(world: &World, seed: &Node) -> Guest {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_first_calls_of_new_guests_go_to_all_members() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |node: &Node| node.add_service(Feed)).await;

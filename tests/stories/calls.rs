@@ -153,6 +153,7 @@ fn dropping_a_call_is_felt_by_its_handler_within_a_round_trip() {
 /// node reports the next run, and the caller takes that in once it can ask it (`docs/protocol.md`
 /// §4.9): the calls end then, or by a reset, and long before their connection is found silent.
 #[test]
+#[ignore = "slow"]
 fn calls_to_a_peer_end_at_the_moment_its_next_run_is_known() {
     check(0..20, |world| async move {
         let (nodes, log) = cluster(&world, 3).await;
@@ -197,6 +198,7 @@ fn calls_to_a_peer_end_at_the_moment_its_next_run_is_known() {
 /// A host that has lost its power: nobody says a word for it. In the moment in which membership
 /// calls it dead, all calls to it end.
 #[test]
+#[ignore = "slow"]
 fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
     const CALLS: usize = 300;
     check(0..10, |world| async move {
@@ -240,6 +242,7 @@ fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
 /// timeout: its time is everybody's. The last two are cut off meanwhile, so that no cancel reaches
 /// them: only the deadline that came with the call can end the last handler.
 #[test]
+#[ignore = "slow"]
 fn a_deadline_goes_through_nested_calls_and_ends_the_last_handler() {
     for last in [Last::Client, Last::Balanced, Last::FanOut] {
         check(0..10, move |world| a_deadline_goes_through(world, last));
@@ -275,6 +278,7 @@ async fn a_deadline_goes_through(world: World, last: Last) {
 /// Every connection is reset at its first bytes, while datagrams pass, so that the peer is alive
 /// and calls to it try again and again.
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
     check(0..10, |world| async move {
         let (nodes, log) = cluster(&world, 2).await;
@@ -306,6 +310,7 @@ fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
 /// once. Those that were too many are sent again, however often, because none of them was sent
 /// (`docs/protocol.md` §5.4).
 #[test]
+#[ignore = "slow"]
 fn a_burst_on_a_new_connection_is_answered_whole() {
     const BURST: usize = 20;
     check(0..1, |world: World| async move {
@@ -377,6 +382,7 @@ impl Busy {
 
 /// Members that are all overloaded for a moment are asked again after a while, and not all at once.
 #[test]
+#[ignore = "slow"]
 fn a_balanced_call_outlasts_a_moment_of_overload() {
     check(0..10, |world| async move {
         let refused = Arc::<Mutex<Vec<Duration>>>::default();

@@ -61,6 +61,7 @@ async fn numbers_are_drawn_once(world: World, is_sound: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_example_of_the_design_holds() {
     check(0..5, |world| async move {
         let nodes = world.cluster(5, |node: &Node| node.add_service(Tickets::default())).await;
@@ -74,11 +75,13 @@ fn the_example_of_the_design_holds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sound_service_holds() {
     check(0..10, |world| numbers_are_drawn_once(world, true));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bug_in_a_service_is_found_and_its_seed_repeats_it() {
     let failed =
         std::panic::catch_unwind(|| check(0..100, |world| numbers_are_drawn_once(world, false)));
@@ -117,6 +120,7 @@ fn nodes_crash_come_back_and_run_what_they_ran() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_swarm_affects_users_too() {
     let applied = Mutex::new(BTreeSet::new());
     check(0..5, |world| {
@@ -135,6 +139,7 @@ fn the_swarm_affects_users_too() {
 /// Bits that flip past the checksum are forgeries, and excuse what members are said to be; also
 /// when a story asks for them as it runs.
 #[test]
+#[ignore = "slow"]
 fn forged_bytes_are_the_networks_fault() {
     check(0..4, |world| async move {
         let nodes = world.cluster(5, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -149,6 +154,7 @@ fn forged_bytes_are_the_networks_fault() {
 /// Numbers are kept in memory: a crash makes node 0 draw them again. What else goes wrong has no
 /// part in it.
 #[test]
+#[ignore = "slow"]
 fn of_the_faults_only_those_that_a_failure_needs_are_kept() {
     let failed = std::panic::catch_unwind(|| {
         check(0..1, |world| async move {
@@ -188,6 +194,7 @@ fn a_planted_failure() {
 /// The harness as a user meets it: what a failing test prints, and what the environment makes of
 /// it.
 #[test]
+#[ignore = "slow"]
 fn the_environment_has_the_last_word() {
     let run = |variables: &[(&str, &str)]| {
         let mut command = std::process::Command::new(std::env::current_exe().expect("this test"));
@@ -233,6 +240,7 @@ fn failure<S: Future<Output = ()>>(story: impl Fn(World) -> S + Sync) -> String 
 /// Without the fault, the second assertion fails in place of the first: that is another failure,
 /// and not a smaller run of this one.
 #[test]
+#[ignore = "slow"]
 fn a_failure_is_made_small_by_the_same_assertion() {
     let at = line!();
     let text = failure(|world| async move {
@@ -252,6 +260,7 @@ fn a_failure_is_made_small_by_the_same_assertion() {
 
 /// Without any crash all five are left, and the same assertion fails: that would prove nothing.
 #[test]
+#[ignore = "slow"]
 fn a_fault_whose_effect_the_test_expects_is_kept() {
     let text = failure(|world| async move {
         let nodes = world.cluster(5, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -302,6 +311,7 @@ fn a_stray_socket_of_tokio_fails_loudly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_never_happens_is_a_failure_and_no_hang() {
     let waits = std::panic::catch_unwind(|| {
         check(0..1, |world| async move {

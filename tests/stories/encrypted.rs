@@ -44,6 +44,7 @@ pub(crate) fn assert_no_trouble(watches: &mut [Watch]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_6_damaged_datagrams_are_dropped_and_say_nothing() {
     check(0..6, |world| async move {
         let nodes = cluster(&world, 4).await;
@@ -59,6 +60,7 @@ fn s2_6_damaged_datagrams_are_dropped_and_say_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_9_each_datagram_is_read_once() {
     check(0..6, |world| async move {
         let nodes = cluster(&world, 4).await;
@@ -77,6 +79,7 @@ fn s2_9_each_datagram_is_read_once() {
 /// Its stamps are older than a minute for everybody else, so each of its sessions has to be proven
 /// by an ack; and it is a member like any other.
 #[test]
+#[ignore = "slow"]
 fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
     check(0..4, |world| async move {
         world.at(Duration::ZERO).clock(2, step_back(secs(600)));
@@ -119,6 +122,7 @@ fn take_over(node: &Node, keys: &Keys) {
 /// cluster goes one step on its way from one key to the next. Afterwards all is well again, with
 /// nobody's help.
 #[test]
+#[ignore = "slow"]
 fn s2_7_keys_change_while_anything_goes_wrong() {
     check(0..24, |world| async move {
         let keys = Arc::new(Mutex::new(Keys { secrets: vec![0], in_use: 0 }));

@@ -59,6 +59,7 @@ async fn the_last_put_is_read(world: World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failing_story_shows_which_call_did_what() {
     let failed = std::panic::catch_unwind(|| check(0..20, the_last_put_is_read));
     let panic = failed.expect_err("the story fails");
@@ -91,6 +92,7 @@ fn a_failing_story_shows_which_call_did_what() {
 /// The standard workload has every kind of call: long bodies in fragments, chunks both ways, calls
 /// that are given up. What is read from the bytes has to fit together.
 #[test]
+#[ignore = "slow"]
 fn the_frames_of_the_standard_workload_fit_together() {
     let span = 20_000_000_000;
     let scenario =

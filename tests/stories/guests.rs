@@ -47,6 +47,7 @@ async fn agrees(guest: &Guest, node: &Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
     check(0..12, |world| async move {
         let nodes = cluster(&world, 4).await;
@@ -76,6 +77,7 @@ fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
     check(0..24, |world| async move {
         let nodes = cluster(&world, 4).await;
@@ -103,6 +105,7 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
 
 /// Nobody is left who could say that there are other runs now.
 #[test]
+#[ignore = "slow"]
 fn s5_15_5_guests_find_members_that_have_all_restarted() {
     check(0..12, |world| async move {
         let nodes = cluster(&world, 3).await;

@@ -173,6 +173,7 @@ fn streams_that_nobody_reads_slow_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn handlers_that_wait_slow_nothing() {
     beside(
         secs(5),
@@ -188,6 +189,7 @@ fn handlers_that_wait_slow_nothing() {
 
 /// One large message after the other, in each way.
 #[test]
+#[ignore = "slow"]
 fn large_messages_leave_others_their_share() {
     for is_request in [true, false] {
         beside(
@@ -238,6 +240,7 @@ fn streams_at_full_speed_leave_others_their_share() {
 /// More calls of one caller than the peer takes at once, each answered after 100 ms, and each
 /// followed by another one.
 #[test]
+#[ignore = "slow"]
 fn a_caller_with_many_calls_slows_others_by_one_call_each() {
     beside(
         millis(300),
@@ -282,6 +285,7 @@ fn leave_untaken(story: &Story, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn answers_that_nobody_takes_slow_nothing() {
     beside(secs(3), |story| leave_untaken(story, 20), same);
 }

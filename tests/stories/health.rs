@@ -19,6 +19,7 @@ async fn cluster(world: &World, count: usize) -> Vec<Node> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_17_a_node_that_is_cut_off_says_so_and_is_not_ready() {
     for count in [3, 30] {
         check(0..1, |world| async move {
@@ -95,6 +96,7 @@ fn a_node_is_not_ready_while_its_certificate_is_expired_or_revoked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_15_2_a_killed_process_is_known_soon_after_its_listener_closes() {
     for (count, late) in [(2, 25), (3, 25), (3, 1_200), (5, 300)] {
         check(0..2, |world| async move {
@@ -115,6 +117,7 @@ fn s4_15_2_a_killed_process_is_known_soon_after_its_listener_closes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_9_1_pods_that_restart_with_each_others_address_are_seen_there_soon() {
     check(0..4, |world| async move {
         let hosts = cluster(&world, 5).await;

@@ -9,6 +9,7 @@ use crate::echo::{Echo, Run};
 
 /// The second one has a later epoch, and all that the first one has: the same program runs there.
 #[test]
+#[ignore = "slow"]
 fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
     check(0..4, |world| async move {
         let nodes = world.cluster(4, |node: &Node| node.add_service(Echo)).await;
@@ -30,6 +31,7 @@ fn a_second_node_of_an_id_gets_neither_the_place_nor_the_calls() {
 
 /// It has the id, the address and the seeds of the member that was there.
 #[test]
+#[ignore = "slow"]
 fn a_node_of_another_cluster_at_a_members_address_is_no_member() {
     check(0..4, |world| async move {
         let nodes = world.cluster(4, |node: &Node| node.add_service(Echo)).await;

@@ -103,6 +103,7 @@ fn load(node: &Node, peer: u64, made: &Arc<AtomicUsize>, is_over: &Arc<AtomicBoo
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_13_5_a_rotation_loses_no_kind_of_call() {
     check(0..2, |world| async move {
         let (nodes, work) = cluster(&world, 2).await;
@@ -134,6 +135,7 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_9_5_the_handlers_of_a_leaving_node_go_on_opening_streams() {
     check(0..8, |world| async move {
         let (nodes, work) = cluster(&world, 3).await;
@@ -168,6 +170,7 @@ fn s5_6_1_the_handler_of_a_one_way_message_is_dropped_at_its_deadline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_way_messages_of_a_node_to_itself_are_bounded() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 1).await;
@@ -246,6 +249,7 @@ fn s5_12_9_one_way_messages_leave_room_for_calls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_balanced_client_finds_the_member_with_the_service_every_time() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 3).await;

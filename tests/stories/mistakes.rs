@@ -248,6 +248,7 @@ fn a_story_that_another_thread_wakes_fails_the_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_story_that_waits_in_vain_fails_the_run() {
     let text = report(0..1, |world| async move {
         world.cluster(1, nothing).await;

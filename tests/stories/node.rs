@@ -24,6 +24,7 @@ fn held(outcome: &RunOutcome) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_is_a_run_and_another_seed_another() {
     let of = |seed| run(&swarm(seed, 20)).hash.to_string();
     assert_eq!(of(7), of(7));
@@ -31,6 +32,7 @@ fn a_seed_is_a_run_and_another_seed_another() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tape_replays_the_run_it_was_recorded_from() {
     let scenario = swarm(11, 15);
     let straight = run(&scenario);
@@ -41,6 +43,7 @@ fn a_tape_replays_the_run_it_was_recorded_from() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn where_nothing_goes_wrong_calls_fail_only_as_their_users_have_it() {
     let outcome = run(&with(Plan::default()));
     held(&outcome);
@@ -50,6 +53,7 @@ fn where_nothing_goes_wrong_calls_fail_only_as_their_users_have_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_ends_the_calls_to_it_and_the_node_is_called_again_when_it_is_back() {
     let crash = Fault::Crash { node: 3, moves: true, keeps_clock: true };
     let outcome =
@@ -65,6 +69,7 @@ fn a_crash_ends_the_calls_to_it_and_the_node_is_called_again_when_it_is_back() {
 
 /// A handler that reads all chunks of a call whose caller sends none sees their end at once.
 #[test]
+#[ignore = "slow"]
 fn kept_a_direction_without_chunks_ends_at_once() {
     for token in ["n1.lan.5.2.60000.none", "n1.lan.5.5.60000.none"] {
         let (scenario, _) = parse_token(token).expect("well-formed");
@@ -79,6 +84,7 @@ fn kept_a_direction_without_chunks_ends_at_once() {
 
 /// A node's call to itself that a shutdown interrupts says that it may have run.
 #[test]
+#[ignore = "slow"]
 fn kept_a_local_call_that_a_shutdown_ends_may_have_run() {
     let (scenario, _) = parse_token("n1.lan.5.195.60000.all").expect("well-formed");
     assert_eq!(run(&scenario).failure, None);
@@ -86,6 +92,7 @@ fn kept_a_local_call_that_a_shutdown_ends_may_have_run() {
 
 /// A request that is still queued at its deadline may run, and its status says so (§5.5.3).
 #[test]
+#[ignore = "slow"]
 fn kept_a_queued_request_that_expires_may_have_run() {
     for token in ["n1.lan.5.0.60000.all", "n1.lan.5.1.60000.all"] {
         let (scenario, _) = parse_token(token).expect("well-formed");

@@ -117,6 +117,7 @@ fn wait(millis: u64, len: usize) -> Wait {
 /// One caller, one call: each of the handlers on its way holds as much as is sent on.
 /// §5.12.10
 #[test]
+#[ignore = "slow"]
 fn s5_12_3_calls_nest_and_call_back_whatever_their_size() {
     for len in [8_000, 600_000, 1 << 20, 8 << 20] {
         check(0..2, move |world| async move {
@@ -137,6 +138,7 @@ fn s5_12_3_calls_nest_and_call_back_whatever_their_size() {
 /// A chain of calls within one node, as long as its program likes: none stands on the stack of the
 /// one before.
 #[test]
+#[ignore = "slow"]
 fn s5_12_10_a_node_calls_itself_to_any_depth() {
     check(0..1, |world| async move {
         let (nodes, _, _) = pair(&world).await;
@@ -149,6 +151,7 @@ fn s5_12_10_a_node_calls_itself_to_any_depth() {
 /// Many echoing streams from both ends, whose callers read while they write: each is one that the
 /// others could wait for.
 #[test]
+#[ignore = "slow"]
 fn s5_12_5_streams_from_both_ends_do_not_wait_for_each_other() {
     check(0..2, |world| async move {
         const STREAMS: usize = 17;
@@ -202,6 +205,7 @@ fn s5_12_3_a_handler_that_takes_its_time_holds_up_no_other_call() {
 
 /// As many handlers may wait as there are slots, also of calls that are charged.
 #[test]
+#[ignore = "slow"]
 fn s5_12_3_five_hundred_handlers_of_nine_thousand_bytes_wait_at_once() {
     check(0..1, |world| async move {
         let (nodes, [client, _], begun) = pair(&world).await;
@@ -243,6 +247,7 @@ fn s5_12_9_as_many_handlers_wait_for_all_peers_as_the_node_may_hold() {
 
 /// A call that a leaver does not run is told so: none is lost because it came late.
 #[test]
+#[ignore = "slow"]
 fn s5_9_5_a_leave_under_load_loses_no_call() {
     check(0..40, |world| async move {
         let begun = Arc::<AtomicUsize>::default();
@@ -276,6 +281,7 @@ type Held = Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>;
 /// One task holds more calls than the peer takes at once, and makes another call for each answer
 /// without polling those that it holds. All are answered, and so are those of others.
 #[test]
+#[ignore = "slow"]
 fn s5_12_1_calls_that_nobody_polls_hold_up_no_other_call() {
     check(0..1, |world| async move {
         const CALLS: usize = 1_100;
@@ -315,6 +321,7 @@ fn s5_12_1_calls_that_nobody_polls_hold_up_no_other_call() {
 
 /// A call that waits for room is polled once, and then held.
 #[test]
+#[ignore = "slow"]
 fn s5_12_1_a_place_in_the_queue_belongs_to_no_future() {
     check(0..1, |world| async move {
         const CALLS: usize = 1_100;

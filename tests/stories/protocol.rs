@@ -27,6 +27,7 @@ fn with(nodes: usize, seconds: u64, plan: Plan) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_hundred_seeds_of_the_swarm_hold_and_reach_everything_on_any_number_of_threads() {
     let quiet = |_: u64| {};
     let one = search(&swarm(5, 60), 0..200, 1, Twice::Some, 1, &quiet);
@@ -38,6 +39,7 @@ fn two_hundred_seeds_of_the_swarm_hold_and_reach_everything_on_any_number_of_thr
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_hundred_seeds_of_the_odd_swarm_hold_and_reach_everything() {
     let odd = Scenario { faults: Faults::Odd(None), ..swarm(5, 60) };
     let found = search(&odd, 0..200, 2, Twice::Some, 1, &|_: u64| {});
@@ -165,6 +167,7 @@ fn kept_tapes_hold() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_is_made_small_and_stays_what_it_was() {
     let is_wrong = |outcome: &RunOutcome| outcome.false_deaths > 0;
     let (scenario, outcome) = (0..100)

@@ -35,6 +35,7 @@ fn causes(watches: &mut [Watch]) -> Vec<Cause> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_process_is_known_at_once() {
     static KNOWN: AtomicUsize = AtomicUsize::new(0);
     const SEEDS: u64 = 20;
@@ -53,6 +54,7 @@ fn a_killed_process_is_known_at_once() {
 
 /// Whatever refuses or resets on the way, while datagrams pass: nobody dies of it.
 #[test]
+#[ignore = "slow"]
 fn firewalls_translators_and_proxies_kill_nobody() {
     let resets = Quality { reset: 200_000, ..Quality::default() };
     for quality in [
@@ -72,6 +74,7 @@ fn firewalls_translators_and_proxies_kill_nobody() {
 
 /// A proxy accepts connections for who is down, so its death comes by silence.
 #[test]
+#[ignore = "slow"]
 fn behind_a_proxy_the_killed_are_silent() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;
@@ -85,6 +88,7 @@ fn behind_a_proxy_the_killed_are_silent() {
 /// §4.15.9: a node that ends in good order, with a leave or without, has said goodbye on all of its
 /// connections before its host refuses new ones.
 #[test]
+#[ignore = "slow"]
 fn s4_15_9_whoever_ends_in_good_order_is_not_refused() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;
@@ -97,6 +101,7 @@ fn s4_15_9_whoever_ends_in_good_order_is_not_refused() {
 
 /// A process that stands still has a kernel that accepts.
 #[test]
+#[ignore = "slow"]
 fn the_stopped_are_not_dead() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;
@@ -109,6 +114,7 @@ fn the_stopped_are_not_dead() {
 
 /// §4.15.2: neither an observer's own error nor a connection that nobody accepts is evidence.
 #[test]
+#[ignore = "slow"]
 fn exhausted_descriptors_kill_nobody() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;

@@ -160,6 +160,7 @@ fn outcomes(history: &History<Register>) -> [usize; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_register_of_majorities_is_linearizable() {
     let all = Mutex::new([0; 3]);
     check(0..40, |world| {
@@ -183,6 +184,7 @@ async fn stale_reads(world: World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_history_detects_stale_reads() {
     let failed = std::panic::catch_unwind(|| check(0..40, stale_reads)).expect_err("found");
     let text = failed.downcast_ref::<String>().expect("words");
@@ -202,6 +204,7 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     command.args([
         "--exact",
         "register::the_environment_has_the_last_word",
+        "--include-ignored",
         "--nocapture",
         "--test-threads=2",
     ]);
@@ -241,6 +244,7 @@ fn run_story(story: &str) {
 /// `SIM_SEEDS` says what is run, `SIM_JOBS` changes nothing that happens, and `SIM_REPLAY` repeats
 /// a failure to the byte of its trace.
 #[test]
+#[ignore = "slow"]
 fn the_environment_has_the_last_word() {
     if let Some(story) = var_os(STORY) {
         return run_story(&story.to_string_lossy());

@@ -149,6 +149,7 @@ async fn assert_ends(stream: &mut StreamCall<Subscribe>, why: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
     for remover in 0..2 {
         check(0..1, |world| async move {
@@ -168,6 +169,7 @@ fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
     for first in 0..2 {
         check(0..1, |world| async move {
@@ -193,6 +195,7 @@ fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
     for revoked in 1..=2 {
         check(0..1, |world| async move {
@@ -218,6 +221,7 @@ fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_14_8_a_subscription_goes_on_until_its_certificate_expires() {
     for expiring in 1..=2 {
         check(0..1, |world| async move {

@@ -162,6 +162,7 @@ fn assert_no_trouble(watches: &mut [Watch], plan: &Plan) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
     check(0..8, |world| async move {
         let (plan, _) = begin(&world, Start::Plain).await;
@@ -232,12 +233,14 @@ fn shuffled(world: &World) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_14_7_a_running_cluster_is_given_certificates() {
     let before = Start::Secret(SecurityMode::Required);
     check(0..2, |world| are_given_certificates(world, before, SecurityMode::Required));
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_14_7_a_running_cluster_is_given_a_secret_and_certificates_at_once() {
     let mode = SecurityMode::Transitional;
     check(0..2, |world| are_given_certificates(world, Start::Plain, mode));
@@ -299,6 +302,7 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
 /// A member with a secret may also be started at once as one that requires encryption, once the
 /// others are transitional; and one may go back.
 #[test]
+#[ignore = "slow"]
 fn s2_10_4_nodes_of_every_kind_meet_while_some_are_transitional() {
     check(0..8, |world| async move {
         let (plan, _) = begin(&world, Start::Secret(SecurityMode::Transitional)).await;

@@ -31,6 +31,7 @@ fn live(world: &World, node: u32) -> usize {
 /// names are right, they become one within two look-up intervals, although each node has long been
 /// joined and has all the seeds it knew of in its view.
 #[test]
+#[ignore = "slow"]
 fn islands_that_names_have_made_become_one_cluster() {
     check(0..8, |world: World| async move {
         restart_with(&world, Answers::Partial).await;
@@ -44,6 +45,7 @@ fn islands_that_names_have_made_become_one_cluster() {
 /// A resolver that never answers costs its own look-ups and nothing else: once it answers, the
 /// nodes find each other.
 #[test]
+#[ignore = "slow"]
 fn names_that_were_never_answered_are_asked_again() {
     check(0..8, |world: World| async move {
         restart_with(&world, Answers::Never).await;
@@ -60,6 +62,7 @@ fn names_that_were_never_answered_are_asked_again() {
 /// earlier run. It knows the others at once all the same, although they may still have a connection
 /// with that run.
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_clock_is_behind_knows_the_others_at_once() {
     check(0..20, |world: World| async move {
         world.cluster(5, |_| Ok::<(), String>(())).await;

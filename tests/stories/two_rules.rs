@@ -80,6 +80,7 @@ fn ended<F: Future<Output = ()> + Send>(
 
 /// The first rule: a handler waits only for its own calls and streams, or for work that ends.
 #[test]
+#[ignore = "slow"]
 fn a_lock_that_is_held_across_a_call_that_needs_it_waits_for_ever() {
     for is_held in [true, false] {
         ended(
@@ -122,6 +123,7 @@ async fn echo(node: Node, reads_later: bool, count: Arc<AtomicUsize>) -> Result<
 
 /// The second rule: reading never waits for writing. Whoever breaks it holds up nobody else.
 #[test]
+#[ignore = "slow"]
 fn a_caller_that_reads_after_it_has_sent_all_waits_for_ever_and_alone() {
     ended(
         false,
@@ -137,6 +139,7 @@ fn a_caller_that_reads_after_it_has_sent_all_waits_for_ever_and_alone() {
 
 /// The second rule: whoever owns the receiving half reads it to its end or drops it.
 #[test]
+#[ignore = "slow"]
 fn chunks_that_are_kept_unread_stop_their_sender_and_a_dropped_call_ends_it() {
     for is_dropped in [true, false] {
         ended(

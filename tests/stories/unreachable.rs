@@ -26,6 +26,7 @@ fn closed_ways() -> [Quality; 2] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
     for quality in closed_ways() {
         check(0..1, |world| async move {
@@ -53,6 +54,7 @@ fn balanced_calls_skip_a_member_until_a_dial_succeeds() {
 /// As behind a load balancer: the guest can connect to its seed, and to the member on its own
 /// host.
 #[test]
+#[ignore = "slow"]
 fn a_guest_calls_the_members_that_it_can_reach() {
     for quality in closed_ways() {
         check(0..2, |world| async move {

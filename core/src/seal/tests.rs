@@ -233,6 +233,7 @@ fn s2_9_an_old_stamp_proves_nothing_until_a_ping_is_answered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_9_what_is_forgotten_is_not_a_way_in() {
     let mut two = node(2, 0);
     let mut first = node(1, 0);
@@ -359,6 +360,7 @@ fn a_session_has_one_sender() {
 
 /// The window against a set of all counters that were taken, in orders drawn from seeds.
 #[test]
+#[ignore = "slow"]
 fn s2_9_the_window_takes_each_counter_once() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);

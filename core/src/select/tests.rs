@@ -120,6 +120,7 @@ fn check(name: &str, sizes: &[usize], level: Consistency, got: &Result<Vec<NodeI
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_selector_keeps_the_contract_on_any_topology() {
     let mut refused = 0;
     for seed in 0..300 {

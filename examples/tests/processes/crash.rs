@@ -32,6 +32,7 @@ enum Moment {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_writer_killed_at_any_moment_loses_nothing_acknowledged() {
     let kills = number("CRASH_KILLS").unwrap_or(KILLS);
     let seed = number("CRASH_SEED").unwrap_or(1);

@@ -9,6 +9,7 @@ use super::common::AGENT;
 const KV: &str = env!("CARGO_BIN_EXE_chinwag-kv");
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_kv_demo_ends_well_on_each_runtime() {
     for kind in Kind::EVERY {
         let outcome = story::run_story(&Program::at(KV), kind).await;

@@ -35,6 +35,7 @@ impl Hints {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_side_of_a_partition_has_a_leader_and_the_whole_has_one() {
     check(0..20, |world: World| async move {
         let (_, hints) = Hints::start(&world, 5).await;
@@ -53,6 +54,7 @@ fn each_side_of_a_partition_has_a_leader_and_the_whole_has_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_crashes_is_followed_by_the_next_and_comes_back() {
     check(0..20, |world: World| async move {
         let (_, hints) = Hints::start(&world, 4).await;

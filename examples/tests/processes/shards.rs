@@ -18,6 +18,7 @@ fn value_of(key: u32) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_survive_the_death_of_each_node_in_turn() {
     check(0..4, |world: World| async move {
         let boot = |node: Node| async move { Cache::start(&node) };

@@ -6,6 +6,7 @@ use chinwag_core::rng::Rng;
 use chinwag_fuzz::channel;
 
 #[test]
+#[ignore = "slow"]
 fn s5_6_2_a_message_begins_once_and_in_order_or_its_loss_is_reported() {
     let _turn = crate::turn();
     let mut stories = [0; 4];

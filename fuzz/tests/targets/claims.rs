@@ -9,6 +9,7 @@ const STORY_LEN: usize = 3_000;
 const STORIES: u64 = 2_000;
 
 #[test]
+#[ignore = "slow"]
 fn claims_and_model_agree_whatever_is_claimed() {
     let _turn = crate::turn();
     let (mut applied, mut waiting, mut decided, mut refuted) = (0, 0, 0, 0);

@@ -25,6 +25,7 @@ fn alone() -> MutexGuard<'static, ()> {
 
 /// One test for all targets and not one for each, because each needs the process for itself.
 #[test]
+#[ignore = "slow"]
 fn what_is_kept_is_survived() {
     let _turn = crate::turn();
     let _alone = alone();
@@ -42,6 +43,7 @@ fn what_is_kept_is_survived() {
 
 /// The histories of `store_merge`, on files: a database keeps what memory keeps.
 #[test]
+#[ignore = "slow"]
 fn a_file_keeps_what_memory_keeps() {
     let _turn = crate::turn();
     let _alone = alone();

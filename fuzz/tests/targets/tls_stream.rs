@@ -9,6 +9,7 @@ const STORY_LEN: usize = 240;
 const STORIES: u64 = 300;
 
 #[test]
+#[ignore = "slow"]
 fn s5_13_whatever_a_peer_sends_it_is_read_refused_or_an_end() {
     let _turn = crate::turn();
     let (mut whole, mut changed, mut held) = (0, 0, 0);

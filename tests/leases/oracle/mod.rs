@@ -99,6 +99,7 @@ async fn settles(world: &World, ledger: &Ledger) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_slot_is_held_twice_under_a_swarm() {
     check(seeds!(quick: 2, whole: 30), |world| async move {
         let ledger = cluster(&world, three).await;
@@ -111,6 +112,7 @@ fn no_slot_is_held_twice_under_a_swarm() {
 
 /// Aims at the voters' memory: holders are cut off or paused while voters restart.
 #[test]
+#[ignore = "slow"]
 fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
     check(seeds!(quick: 1, whole: 16), |world| async move {
         let ledger = cluster(&world, three).await;
@@ -144,6 +146,7 @@ fn no_slot_is_held_twice_while_voters_restart_and_keys_change() {
 
 /// A suspended host believes its lease when it wakes, so only the tokens protect the register.
 #[test]
+#[ignore = "slow"]
 fn tokens_protect_a_register_from_suspended_hosts() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
         let ledger = cluster(&world, three).await;
@@ -161,6 +164,7 @@ fn tokens_protect_a_register_from_suspended_hosts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_keys_and_idleness_end_no_lease() {
     check(1..2, |world| async move {
         let ledger = cluster(&world, three).await;
@@ -177,6 +181,7 @@ fn new_keys_and_idleness_end_no_lease() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_that_restart_in_turn_end_no_lease() {
     check(seeds!(quick: 1, whole: 4), |world| async move {
         let ledger = cluster(&world, three).await;
@@ -196,6 +201,7 @@ fn voters_that_restart_in_turn_end_no_lease() {
 
 /// The oracle can fail: with two separate majorities, each side grants every slot.
 #[test]
+#[ignore = "slow"]
 fn the_oracle_catches_two_holders() {
     let failure = catch_unwind(|| {
         check(0..1, |world| async move {

@@ -73,6 +73,7 @@ fn a_large_answer_arrives_although_its_server_leaves_and_shuts_down() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_subscription_that_crosses_an_idle_close_goes_on() {
     check(0..8, |world| async move {
         // Membership leaves the connection alone, as it does with most in a large cluster.

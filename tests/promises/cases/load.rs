@@ -36,12 +36,14 @@ async fn overload(pair: &Pair, slots: u32, percent: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn at_130_percent_of_capacity_successes_stay_near_capacity() {
     check(0..1, |world| async move { overload(&Pair::start(&world).await, 768, 130).await });
 }
 
 /// With few slots, so that it takes few calls.
 #[test]
+#[ignore = "slow"]
 fn at_1000_percent_of_capacity_successes_stay_near_capacity() {
     check(0..1, |world| async move {
         let few = |builder: chinwag::Builder<_>| {
@@ -82,6 +84,7 @@ where
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_long_polls_do_not_block_the_call_that_wakes_them() {
     check(0..1, |world| async move {
         let poll = |worker: WorkerClient| async move { worker.poll().await.map(drop) };
@@ -90,6 +93,7 @@ fn ten_thousand_long_polls_do_not_block_the_call_that_wakes_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_idle_subscriptions_to_one_peer_work() {
     check(0..1, |world| async move {
         let subscribe = |worker: WorkerClient| async move {

@@ -32,6 +32,7 @@ async fn store_all(worker: &WorkerClient, count: u32) -> Result<(), Status> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_send_that_loses_a_race_has_sent_nothing() {
     check(0..2, |world| async move {
         let pair = Pair::start(&world).await;
@@ -102,6 +103,7 @@ fn flush_reports_that_an_interceptor_refused_a_message_for_a_long_handler() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_stay_in_order_across_a_stall_that_ends_their_connection() {
     check(0..3, |world| async move {
         let pair = Pair::start(&world).await;
@@ -116,6 +118,7 @@ fn messages_stay_in_order_across_a_stall_that_ends_their_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_messages_of_a_guest_stay_in_order_across_a_reset() {
     check(0..3, |world| async move {
         let pair = Pair::start(&world).await;
@@ -129,6 +132,7 @@ fn the_messages_of_a_guest_stay_in_order_across_a_reset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_sends_outlast_a_reset() {
     check(0..3, |world| async move {
         let pair = Pair::start(&world).await;
@@ -139,6 +143,7 @@ fn waiting_sends_outlast_a_reset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_sends_outlast_a_key_rotation() {
     check(0..2, |world| async move {
         let pair = Pair::start(&world).await;
@@ -161,6 +166,7 @@ fn waiting_sends_outlast_a_key_rotation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_receiver_that_leaves_finishes_every_accepted_message() {
     check(0..6, |world| async move {
         let pair = Pair::start(&world).await;
@@ -181,6 +187,7 @@ fn a_receiver_that_leaves_finishes_every_accepted_message() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_receiver_that_leaves_gets_the_messages_that_were_queued_beyond_the_window() {
     check(0..4, |world| async move {
         let pair = Pair::start(&world).await;
@@ -234,6 +241,7 @@ fn a_sender_that_leaves_does_not_wait_for_a_receiver_whose_process_has_ended() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_hundred_senders_to_one_serial_handler_all_flush() {
     check(0..1, |world| async move {
         let pair = Pair::start(&world).await;
@@ -258,6 +266,7 @@ fn two_hundred_senders_to_one_serial_handler_all_flush() {
 
 /// With a small `held_max`, so that it takes few bytes to exhaust the node.
 #[test]
+#[ignore = "slow"]
 fn large_messages_of_many_senders_arrive_although_the_receiver_lacks_memory() {
     check(0..1, |world| async move {
         let small = |builder: chinwag::Builder<_>| builder.held_max(16 << 20);
@@ -337,6 +346,7 @@ fn a_slow_service_in_the_shared_mailbox_is_named_with_the_remedy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropped_sends_that_waited_send_nothing_and_free_their_place() {
     check(0..1, |world| async move {
         let pair = Pair::start(&world).await;

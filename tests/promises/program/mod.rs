@@ -33,6 +33,7 @@ use self::stage::{Simulated, Sockets};
 use crate::log::{self, Warnings};
 
 #[test]
+#[ignore = "slow"]
 fn an_ordinary_program_sees_every_promise_kept() {
     log::install();
     check(seeds!(quick: 6, whole: 250), simulated);

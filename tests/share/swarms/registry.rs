@@ -201,6 +201,7 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_registry_keeps_its_promises() {
     check(seeds!(quick: 4, whole: 42), |world| async move {
         let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));

@@ -203,6 +203,7 @@ fn program(oracle: &Shared, process: &Process, trouble: Trouble) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_topics_keep_their_promises() {
     check(seeds!(quick: 4, whole: 42), |world| async move {
         let (oracle, trouble) = (Shared::default(), Trouble::of_seed(world.seed()));

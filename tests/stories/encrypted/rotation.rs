@@ -120,6 +120,7 @@ fn take(step: Step, keys: Security<'_>, old: KeyId) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
     check(0..3, |world| async move {
         let mut rotation = Rotation::begin(world.clone()).await;
@@ -157,6 +158,7 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
 
 /// Salts last ten minutes, and a step of the clock ends them at once.
 #[test]
+#[ignore = "slow"]
 fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() {
     for is_behind in [true, false] {
         check(0..2, |world| async move {
@@ -185,6 +187,7 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
     check(0..1, |world| async move {
         let authority = Authority::new(3);

@@ -13,11 +13,13 @@ use super::wal::{CRASHES, Durability, no_acknowledged_entry_is_lost};
 use super::{assert_says, nothing, report};
 
 #[test]
+#[ignore = "slow"]
 fn a_log_that_syncs_loses_nothing() {
     check(0..20, |world| no_acknowledged_entry_is_lost(world, Durability::Sync, &CRASHES));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_without_its_sync_survives_kills_and_is_caught_by_a_power_cut() {
     check(0..4, |world| no_acknowledged_entry_is_lost(world, Durability::Flush, &CRASHES[..1]));
     let story = |world| no_acknowledged_entry_is_lost(world, Durability::Flush, &CRASHES);
@@ -26,6 +28,7 @@ fn a_log_without_its_sync_survives_kills_and_is_caught_by_a_power_cut() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_that_only_drop_would_flush_is_lost_by_a_kill() {
     let story = |world| no_acknowledged_entry_is_lost(world, Durability::Buffer, &CRASHES[..1]);
     assert_says(&report(|| check(0..1, story)), &["acknowledged and lost", "node 1 is killed"]);

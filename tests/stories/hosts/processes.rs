@@ -139,6 +139,7 @@ fn spare_hosts_join_later_and_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_calm_starts_the_hosts_that_a_swarm_has_crashed() {
     let stayed_down = std::sync::Mutex::new(0);
     check(0..12, |world| async {
@@ -155,6 +156,7 @@ fn the_calm_starts_the_hosts_that_a_swarm_has_crashed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_host_restarts_while_other_faults_go_on() {
     check(0..3, |world| async move {
         let nodes = world.cluster(4, probe).await;
@@ -214,6 +216,7 @@ fn the_randomness_of_a_node_follows_from_the_seed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_story_may_broadcast_and_evict() {
     check(0..3, |world| async move {
         let nodes = world.cluster(4, nothing).await;

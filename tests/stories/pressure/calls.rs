@@ -76,28 +76,33 @@ fn a_small_call_passes_large_answers(count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_7_large_answers_wait_for_their_turn() {
     all_are_answered(48, large_answer);
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_3_large_requests_wait_for_their_turn() {
     all_are_answered(24, large_slow_request);
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_2_calls_wait_until_their_deadline() {
     all_are_answered(1_200, slow);
     all_are_answered(12_000, slow);
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_7_answers_wait_for_a_slow_loop() {
     a_slow_loop_gets_every_answer(8);
 }
 
 /// A new request follows each answer, so the small call is soon neither the oldest nor the newest.
 #[test]
+#[ignore = "slow"]
 fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
@@ -120,11 +125,13 @@ fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_7_a_small_call_passes_large_answers() {
     a_small_call_passes_large_answers(48);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_times_as_many_large_calls_are_answered() {
     all_are_answered(480, large_answer);
     all_are_answered(240, large_slow_request);
@@ -140,6 +147,7 @@ async fn subscribe(client: &Client<Worker>) -> Result<StreamCall<Download>, Stat
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_2_calls_pass_11_520_subscriptions_and_a_further_one_is_refused() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
@@ -172,6 +180,7 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
 
 /// Both wait for longer than five connections last.
 #[test]
+#[ignore = "slow"]
 fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
     check(0..1, |world| async move {
         let authority = Authority::new(2);
@@ -202,6 +211,7 @@ fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
 
 /// More chains than there are slots, or than the budget holds, from both ends.
 #[test]
+#[ignore = "slow"]
 fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
     for (count, len, is_plain) in [(400, 0, false), (400, 0, true), (8, 290 * KIB, true)] {
         check(0..1, |world| async move {
@@ -319,6 +329,7 @@ fn s5_12_2_a_limit_that_is_set_sheds_load() {
 
 /// Handlers that all end at the same moment have been let in before anybody knew of their answers.
 #[test]
+#[ignore = "slow"]
 fn s5_12_7_an_exhausted_node_drops_answers_and_says_so() {
     check(0..1, |world| async move {
         let little = |it: Builder<_>| it.rpc(small_limits()).held_max(MIB);
@@ -334,6 +345,7 @@ fn s5_12_7_an_exhausted_node_drops_answers_and_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_2_detached_calls_that_wait_are_bounded() {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;

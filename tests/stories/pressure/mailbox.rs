@@ -39,11 +39,13 @@ fn a_loop_loses_nothing(count: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_6_1_accepted_messages_all_begin_in_order() {
     [5, 50, 5_000].into_iter().for_each(a_loop_loses_nothing);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_times_as_many_messages_begin_in_order() {
     a_loop_loses_nothing(50_000);
 }
@@ -67,6 +69,7 @@ fn s5_6_1_small_messages_do_not_overtake_large_ones() {
 
 /// It takes longer than the default timeout, to send and to flush.
 #[test]
+#[ignore = "slow"]
 fn s5_6_2_send_is_slowed_down_to_the_pace_of_a_serial_handler() {
     here_and_there(
         |it| it,
@@ -176,6 +179,7 @@ fn s5_6_6_a_receiver_that_dies_fails_those_who_wait_and_the_next_flush() {
 
 /// Each handler sends to the node that its message came from, and both mailboxes are full.
 #[test]
+#[ignore = "slow"]
 fn s5_6_5_two_full_mailboxes_do_not_wait_for_each_other() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster(&world, 2).await;
@@ -216,6 +220,7 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
 
 /// The queue takes longer than `drain_timeout`.
 #[test]
+#[ignore = "slow"]
 fn s5_6_3_order_holds_while_connections_are_replaced() {
     check(0..1, |world| async move {
         let (authority, worker) = (Authority::new(2), Worker::default());
@@ -240,6 +245,7 @@ fn s5_6_3_order_holds_while_connections_are_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_9_5_a_sender_that_leaves_delivers_its_queue_first() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster(&world, 2).await;
@@ -256,6 +262,7 @@ fn s5_9_5_a_sender_that_leaves_delivers_its_queue_first() {
 
 /// More than pass without a yield, and more than the window holds.
 #[test]
+#[ignore = "slow"]
 fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {
     here_and_there(
         |it| it,

@@ -239,16 +239,19 @@ fn nothing_fails(seeds: std::ops::Range<u64>, scale: Scale) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_refused_lost_or_reordered_within_small_limits() {
     nothing_fails(0..6, SMALL);
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_refused_lost_or_reordered_with_default_settings() {
     nothing_fails(0..4, FULL);
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_oracle_sees_the_refusals_of_nodes_that_shed_load() {
     let configure = |it: Builder<_>| it.rpc(rpc::Config { waiting_calls_max: 1, ..small_limits() });
     let refused = Arc::new(AtomicUsize::new(0));

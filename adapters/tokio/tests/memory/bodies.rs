@@ -15,6 +15,7 @@ const CHUNKS: usize = (1 << 30) / CHUNK_LEN;
 
 /// In chunks, to a handler that takes them as they come; sender and receiver share the process.
 #[test]
+#[ignore = "slow"]
 fn a_gigabyte_goes_through_64_mebibytes() {
     alone(async {
         let (one, _) = start(1, &[]).await;

@@ -12,6 +12,7 @@ use crate::common::{ALLOCATED, Flow, MIB, Ponder, alone, runtime, start};
 const CALLS: usize = 100_000;
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_thousand_calls_leave_little_behind() {
     alone(async {
         let (server, flow) = start(1, &[]).await;

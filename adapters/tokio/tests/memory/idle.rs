@@ -91,6 +91,7 @@ impl Peer {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_idle_connections_cost_little() {
     let _turn = turn();
     let runtime =

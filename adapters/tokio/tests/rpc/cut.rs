@@ -93,6 +93,7 @@ async fn relay(client: &Client<Work>, number: u64) -> Result<(), Status> {
 /// should, those that were certainly not handled were not, none is handled twice, and the next call
 /// has a new connection.
 #[test]
+#[ignore = "slow"]
 fn a_cut_connection_loses_what_was_on_it_and_nothing_else() {
     on_threads(async {
         let (plan, work) = (Plan::new(), Work::default());

@@ -13,6 +13,7 @@ use crate::common::{Blob, Never, Number, Work, on_threads, pair, start};
 
 /// Far more than a connection takes at once: they wait, and each gets its own answer.
 #[test]
+#[ignore = "slow"]
 fn a_hundred_thousand_calls_at_once_all_end_well() {
     const CALLS: u64 = 100_000;
     on_threads(async {

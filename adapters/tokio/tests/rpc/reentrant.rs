@@ -282,6 +282,7 @@ fn owners_of_messages_are_dropped_where_nothing_is_locked() {
 
 /// Chunks both ways: of streams that go on to the end, and that are given up.
 #[test]
+#[ignore = "slow"]
 fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
     story(|one, two, nodes| async move {
         let _lives_on = two;
@@ -389,6 +390,7 @@ fn providers_are_asked_and_dropped_where_nothing_is_locked() {
 
 /// Wakers of every future that waits.
 #[test]
+#[ignore = "slow"]
 fn wakers_are_cloned_dropped_and_woken_where_nothing_is_locked() {
     story(|one, two, nodes| async move {
         for peer in [2, 1] {

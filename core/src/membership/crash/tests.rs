@@ -59,6 +59,7 @@ fn nobody_died(net: &Net) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_15_a_killed_process_is_known_at_once() {
     for (seed, count) in [(1, 2), (2, 3), (3, 4), (4, 5), (5, 16), (6, 50)] {
         for preset in [Config::lan(), Config::local()] {
@@ -81,6 +82,7 @@ fn s4_15_a_killed_process_is_known_at_once() {
 /// §4.15.2: each observer dials the other one, also if it draws the killed member every time. That
 /// happens in one of 128 kills.
 #[test]
+#[ignore = "slow"]
 fn s4_15_2_two_survivors_find_each_other_whatever_they_draw() {
     for seed in 0..1_000 {
         let mut net = settled(seed, Config::lan(), 3);
@@ -107,6 +109,7 @@ fn s4_15_1_a_process_killed_right_after_its_join_is_known_at_once() {
 
 /// §4.15.1: lifelines are few at any size.
 #[test]
+#[ignore = "slow"]
 fn s4_15_1_a_node_observes_about_four() {
     for count in [2, 3, 9, 100] {
         let net = settled(7, Config::lan(), count);

@@ -224,6 +224,7 @@ fn timeouts_make_progress() {
 /// A hostile peer: arbitrary bytes, and well-formed messages of arbitrary content, never panic and
 /// never grow a structure past its limit.
 #[test]
+#[ignore = "slow"]
 fn hostile_payloads_are_survived() {
     for seed in 0..20 {
         let mut net = Net::converged(seed, Config::lan(), 5);

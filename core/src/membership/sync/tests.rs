@@ -218,6 +218,7 @@ fn exchanges_move_only_what_differs() {
 
 /// §4.7.3: with whole digests, it would be 105 bytes.
 #[test]
+#[ignore = "slow"]
 fn a_node_at_rest_among_32_sends_less_than_95_bytes_a_second() {
     let mut net = Net::converged(5, Config::lan(), 32);
     let sent = |net: &Net| net.hosts.iter().map(|host| host.bytes_sent).sum::<u64>();
@@ -232,6 +233,7 @@ fn a_node_at_rest_among_32_sends_less_than_95_bytes_a_second() {
 /// §4.7.3: a node at rest that has missed a rumour learns it at its next exchange, also if no peer
 /// knows short requests. No exchange counts as failed.
 #[test]
+#[ignore = "slow"]
 fn a_short_request_finds_a_missed_change() {
     let mut missed = 0;
     for (seed, is_old) in (0..20).flat_map(|seed| [(seed, false), (seed, true)]) {

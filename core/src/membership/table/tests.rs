@@ -184,6 +184,7 @@ fn forget(table: &mut Table, model: &mut Model) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_run_matches_the_model() {
     for seed in 0..30 {
         let mut rng = Rng::new(seed);

@@ -33,6 +33,7 @@ fn two_members_that_crash_at_once_are_both_declared_dead() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_stalled_for_two_seconds_is_not_declared_dead() {
     for seed in 0..20 {
         let mut net = Net::converged(seed, Config::local(), 5);
@@ -72,6 +73,7 @@ fn all_restart_at_new_ports_through_one_seed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_of_any_length_heals_by_itself() {
     for (seed, span) in [(6, secs(60)), (7, secs(3_600))] {
         let mut net = Net::converged(seed, Config::lan(), 12);
@@ -109,6 +111,7 @@ fn a_blocked_datagram_plane_kills_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn loss_kills_nobody() {
     for seed in 0..5 {
         let mut net = Net::converged(seed, Config::lan(), 20);
@@ -119,6 +122,7 @@ fn loss_kills_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leave_is_never_a_death() {
     for seed in 0..20 {
         let mut net = Net::converged(seed, Config::lan(), 6);

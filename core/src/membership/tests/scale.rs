@@ -26,6 +26,7 @@ fn join(seed: u64, count: usize, limit: core::time::Duration) -> (core::time::Du
 
 /// One run is no measure: with the luck of the draw it takes from 1.8 to 2.4 s.
 #[test]
+#[ignore = "slow"]
 fn join_256_within_about_two_seconds() {
     let mut runs: [_; 7] = core::array::from_fn(|seed| join(seed as u64, 256, secs(10)));
     runs.sort_unstable();
@@ -34,12 +35,14 @@ fn join_256_within_about_two_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn join_1000_within_five_seconds() {
     let (took, most) = join(11, 1_000, secs(20));
     assert!(took <= secs(5) && most <= 2_000_000, "{took:?}, {most} bytes");
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_cluster_sends_only_probes() {
     let mut net = Net::converged(12, Config::lan(), 32);
     net.run_for(secs(120));

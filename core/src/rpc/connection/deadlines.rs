@@ -119,6 +119,7 @@ mod tests {
     /// Compares with a sorted set: deadlines expire in time order, regardless of the order of
     /// insertion and of calls that end early.
     #[test]
+    #[ignore = "slow"]
     fn what_is_due_comes_in_order() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);

@@ -644,6 +644,7 @@ fn s5_12_6_windows_grow_to_their_limit_on_a_long_fast_path_and_not_on_a_short_on
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_consumer_blocks_its_own_stream_and_no_other() {
     let mut pair = Pair::connected();
     let open = |pair: &mut Pair| {

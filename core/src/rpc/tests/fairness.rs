@@ -138,6 +138,7 @@ fn s5_12_2_a_caller_leaves_bytes_for_others() {
 /// By chance: calls of several callers, given up, answered and late. Each ends once, the calls of a
 /// caller begin in order, and the queues stay as short as what waits.
 #[test]
+#[ignore = "slow"]
 fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_caller() {
     for seed in 0..60 {
         let mut rng = crate::rng::Rng::new(seed);

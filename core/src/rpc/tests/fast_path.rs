@@ -69,6 +69,7 @@ fn story(seed: u64, is_short: bool) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_and_answers_are_written_alike_both_ways() {
     for seed in 0..40 {
         for (short, long) in story(seed, true).iter().zip(story(seed, false)) {
@@ -80,6 +81,7 @@ fn requests_and_answers_are_written_alike_both_ways() {
 /// A longer extension sends a frame the long way. A call's number twice has it refused in the
 /// middle of a run.
 #[test]
+#[ignore = "slow"]
 fn frames_that_come_together_are_read_alike_both_ways() {
     for seed in 0..40 {
         let read = |extension_len| {

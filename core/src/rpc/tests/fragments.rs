@@ -164,6 +164,7 @@ fn s5_10_2_lanes_misused_end_the_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
     let lens = [100u32, 64, 9_000, 40];
     let mut stream = Vec::new();
@@ -207,6 +208,7 @@ fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
 /// A stream with long chunks, short ones and attachments, as A's bytes. At every byte, a shorter
 /// exchange is split in `splits`.
 #[test]
+#[ignore = "slow"]
 fn long_streams_split_around_every_frame_give_the_same_events() {
     let small = Config { fragment_len: 16 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());

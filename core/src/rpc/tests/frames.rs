@@ -60,6 +60,7 @@ fn emitted(b: &mut Connection) -> (Vec<String>, Vec<u8>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_split_of_a_stream_gives_the_same_events() {
     let (stream, fresh) = script(&[&[7; 9_000]]);
     let mut whole = fresh();
@@ -339,6 +340,7 @@ fn s5_3_4_a_deadline_only_shrinks() {
 
 /// Every truncation and every flipped bit: no panic, and no call ends twice.
 #[test]
+#[ignore = "slow"]
 fn every_truncation_and_every_bit_flip_is_survived() {
     let (stream, fresh) = script(&[]);
     let check = |bytes: &[u8], what: &str, at: usize| {

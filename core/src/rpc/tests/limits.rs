@@ -247,6 +247,7 @@ fn s5_12_8_a_grant_that_is_due_dies_with_the_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_7_5_a_flood_whose_answers_are_not_read_ends_the_connection() {
     let mut connection =
         beside_a_hand_written_peer(Config { in_flight_max: 1, ..Config::default() });

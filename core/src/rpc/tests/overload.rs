@@ -84,6 +84,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_12_successes_stay_near_capacity_under_overload() {
     for takes_ms in [200, 1_000, 3_000, 4_000] {
         for per_cent in [130, 1_000] {

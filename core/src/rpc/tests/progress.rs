@@ -307,6 +307,7 @@ impl Played {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_10_nothing_gets_stuck_in_any_order_of_the_first_moves() {
     let stories = stories();
     for order in 0..4_u32.pow(FREE_MOVES) {

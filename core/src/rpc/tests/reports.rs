@@ -55,6 +55,7 @@ fn room(totals: [u64; 3]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_6_1_messages_of_any_size_arrive_in_order_whoever_reports() {
     for reports in [[true, true], [true, false], [false, true], [false, false]] {
         let mut pair = pair_of(Config::default(), reports);

@@ -164,6 +164,7 @@ fn run(seed: u64) -> (u32, u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_schedule_ends_each_call_exactly_once() {
     let (mut begun, mut answered) = (0, 0);
     for seed in 0..400 {

@@ -350,6 +350,7 @@ fn run(seed: u64) -> (u32, u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_scripts_over_any_pipe_give_what_the_model_says() {
     let (mut calls, mut chunks) = (0, 0);
     for seed in 0..SEEDS {

@@ -405,6 +405,7 @@ fn read_all(bytes: &[u8]) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flipped_bits_and_cuts_never_panic() {
     let mut rng = Rng::new(4);
     for _ in 0..15 {

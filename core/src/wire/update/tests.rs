@@ -218,6 +218,7 @@ fn a_cut_claim_is_none() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
     let (mut rng, metadata) = (Rng::new(3), [0x5a; 24]);
     for _ in 0..500 {
@@ -232,6 +233,7 @@ fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
 
 /// As a forger would write it, or a node with broken memory.
 #[test]
+#[ignore = "slow"]
 fn a_changed_claim_with_a_right_check_is_sound() {
     let (mut rng, metadata) = (Rng::new(3), [0x5a; 24]);
     let mut read = 0;

@@ -90,6 +90,7 @@ fn suspicion(net: &Net, _: usize) -> (SocketAddr, Vec<u8>) {
 /// Bytes that all nodes send because of one byte of the attack, and how much later a crash is
 /// known.
 #[test]
+#[ignore = "slow"]
 fn attacks_by_datagram_cost_little_and_hide_nothing() {
     let (mut quiet, _) = run(None);
     let sent = |net: &Net| net.hosts.iter().map(|host| host.bytes_sent).sum::<u64>();

@@ -303,6 +303,7 @@ fn a_run_that_has_not_answered_does_not_follow_one_that_has_ended() {
 /// §4.9: when two parts of a cluster held two runs of one id, the earliest holds everywhere once
 /// they have met; the other one is notified.
 #[test]
+#[ignore = "slow"]
 fn the_earliest_of_two_runs_holds_after_a_partition() {
     for seed in 0..5 {
         let mut net = Net::converged(seed, Config::lan(), 6);

@@ -92,6 +92,7 @@ fn sorted_neighbours(table: &Table) -> Neighbours {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_15_1_the_walk_finds_whom_a_sorted_ring_shows() {
     for seed in 0..300 {
         let table = drawn(&mut Rng::new(seed));

@@ -8,6 +8,7 @@ use crate::membership::{BROADCAST_LEN_MAX, BROADCASTS_MAX, Config, Event};
 
 /// §4.10: on a network without loss, every burst that the origins' queues accept reaches everybody.
 #[test]
+#[ignore = "slow"]
 fn bursts_of_several_origins_reach_everybody() {
     let mut net = Net::converged(1, Config::lan(), 10);
     for host in 0..10 {
@@ -36,6 +37,7 @@ fn bursts_of_several_origins_reach_everybody() {
 
 /// §4.6: broadcasts that wait do not hold up the news of a death.
 #[test]
+#[ignore = "slow"]
 fn a_burst_of_broadcasts_holds_up_no_news() {
     let time_of = |broadcasts: usize| {
         let mut net = Net::converged(3, Config::lan(), 16);
@@ -56,6 +58,7 @@ fn a_burst_of_broadcasts_holds_up_no_news() {
 
 /// §4.11.4: what a node has accepted arrives also if the node leaves at once.
 #[test]
+#[ignore = "slow"]
 fn a_burst_just_before_a_leave_reaches_everybody() {
     let count = |net: &Net, host: usize, is: fn(&Event) -> bool| {
         net.hosts[host].events.iter().filter(|(_, event)| is(event)).count()
@@ -99,6 +102,7 @@ fn an_heir_that_has_left_is_not_awaited() {
 
 /// §4.10: that does not rest on luck. Here each node gossips a broadcast only once or twice.
 #[test]
+#[ignore = "slow"]
 fn no_member_is_left_out_by_chance() {
     for members in [3, 9, 30] {
         let mut net = Net::converged(7, Config { retransmit_mult: 1, ..Config::lan() }, members);

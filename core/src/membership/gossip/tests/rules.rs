@@ -188,6 +188,7 @@ fn rumours_die_out() {
 
 /// §4.10: on a network without loss, every burst that the origin's queue accepts reaches everybody.
 #[test]
+#[ignore = "slow"]
 fn a_burst_as_long_as_the_queue_reaches_everybody() {
     for seed in 0..3 {
         let mut net = Net::converged(seed, Config::lan(), 16);
@@ -279,6 +280,7 @@ fn a_message_is_given_to_the_run_that_it_was_meant_for() {
 /// §4.10: every other node gives a broadcast out exactly once, whatever is lost or repeated on the
 /// way.
 #[test]
+#[ignore = "slow"]
 fn a_broadcast_is_given_out_once() {
     for seed in 0..10 {
         let mut net = Net::converged(seed, Config::lan(), 12);

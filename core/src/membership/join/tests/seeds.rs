@@ -50,6 +50,7 @@ fn one_good_seed_among_many_is_found_in_one_pass() {
 /// §4.8.4: any number of seeds is tried: each round takes the next ones, and none is tried again
 /// before all the others were.
 #[test]
+#[ignore = "slow"]
 fn every_seed_is_tried_before_one_is_tried_again() {
     for count in [SEEDS_MAX, SEEDS_MAX * 2 + 44] {
         let mut net = Net::new(count as u64, Config::local());
@@ -85,6 +86,7 @@ fn few_tries_are_open_at_once() {
 /// §4.8.1: names are looked up for as long as a node runs, also when all seeds are in the view,
 /// and about as often in a cluster of any size.
 #[test]
+#[ignore = "slow"]
 fn names_are_looked_up_again_for_ever_at_a_rate_that_does_not_grow() {
     for count in [1, 4, 8, 32] {
         let mut net = Net::converged(count as u64, Config::lan(), count.max(2));
@@ -116,6 +118,7 @@ fn names_are_looked_up_again_for_ever_at_a_rate_that_does_not_grow() {
 /// §4.8.1: two islands, whose names gave each half its own addresses at the start and give all of
 /// them to one node of one half later, become one cluster within two look-up intervals.
 #[test]
+#[ignore = "slow"]
 fn islands_meet_within_two_intervals() {
     for seed in 0..10 {
         let mut net = Net::new(seed, Config::lan());

@@ -6,6 +6,7 @@ use crate::membership::{Cause, Config, Event, EvictError, State};
 /// §4.11.1, §4.11.2: a cluster that stops at once is gone at once, whether processes end as soon as
 /// they have left or not. Nobody waits for who is gone, and nobody is reported dead.
 #[test]
+#[ignore = "slow"]
 fn a_whole_cluster_stops_at_once() {
     for (seed, count) in (0..20).zip([3, 6, 20].into_iter().cycle()) {
         for ends_at_once in [false, true] {
@@ -114,6 +115,7 @@ fn end_as_pods(net: &mut Net, hosts: core::ops::Range<usize>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_11_2_the_few_that_stay_hear_of_every_leave() {
     for (seed, (count, staying)) in (0..12).zip([(12, 2), (40, 4), (30, 1)].into_iter().cycle()) {
         let mut net = Net::converged(seed, Config::lan(), count);

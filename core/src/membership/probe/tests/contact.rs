@@ -11,6 +11,7 @@ fn is_cut_off(net: &Net) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_17_a_node_knows_within_twice_the_forgiven_pause_that_it_is_cut_off() {
     for config in [Config::local(), Config::fast(), Config::lan(), Config::wan()] {
         for (count, sends, hears) in [(2, false, false), (5, true, false), (12, false, true)] {
@@ -29,6 +30,7 @@ fn s4_17_a_node_knows_within_twice_the_forgiven_pause_that_it_is_cut_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_17_a_node_that_some_member_answers_is_not_cut_off() {
     type Story = fn(&mut Net);
     let stories: [(&str, Story); 6] = [

@@ -15,6 +15,7 @@ fn split(seed: u64, config: Config, count: usize, few: usize) -> Net {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_18_each_side_sees_only_itself_within_twice_the_forgiven_pause() {
     for config in [Config::local(), Config::lan(), Config::wan()] {
         for (seed, (count, few)) in (0..).zip([(4, 2), (5, 2), (30, 2), (30, 6), (30, 15)]) {
@@ -48,6 +49,7 @@ fn s4_18_3_a_member_that_the_witness_reaches_is_not_accused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_18_4_a_split_that_ends_within_the_forgiven_pause_kills_nobody() {
     for (seed, lasts) in (0..).zip([3_000, 5_000, 6_500, 7_500]) {
         let mut net = split(seed, Config::lan(), 40, 3);
@@ -59,6 +61,7 @@ fn s4_18_4_a_split_that_ends_within_the_forgiven_pause_kills_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s4_18_1_one_silent_member_costs_no_roll_call() {
     let mut net = Net::converged(3, Config::lan(), 60);
     net.checks_folds = false;

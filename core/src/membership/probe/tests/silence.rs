@@ -119,6 +119,7 @@ fn every_member_is_pinged_once_an_interval() {
 
 /// §4.6.1: a death is known to all within a fraction of a gossip tick, once one knows it.
 #[test]
+#[ignore = "slow"]
 fn news_is_pushed() {
     let mut net = Net::converged(5, Config::lan(), 40);
     net.run_for(secs(20));

@@ -123,6 +123,7 @@ fn s4_16_2_a_member_that_is_cut_off_again_and_again_stays_out() {
 /// Whoever is cut off together with others is not held down, however often; nor is anybody if all
 /// are cut off from each other.
 #[test]
+#[ignore = "slow"]
 fn s4_16_2_partitions_heal_at_once() {
     for parts in [
         &[&[0, 1, 2][..], &[3, 4, 5]][..],

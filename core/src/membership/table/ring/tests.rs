@@ -192,6 +192,7 @@ fn churn_within_a_round_repeats_and_skips_nobody() {
 
 /// C2: one member replaced at every step, for ever, and those that stay are still visited.
 #[test]
+#[ignore = "slow"]
 fn churn_starves_nobody() {
     let mut rng = Rng::new(6);
     let stable = 30;

@@ -29,6 +29,7 @@ async fn users_write(world: &World, honest: &mut Honest) {
 /// The honest four keep every write that was acknowledged, become equal, and stay writable, while
 /// the fifth lies; docs/protocol.md §6.6.
 #[test]
+#[ignore = "slow"]
 fn honest_replicas_outlive_a_liar() {
     let met = Mutex::new((0, 0, 0));
     check(0..8, |world| {

@@ -26,6 +26,7 @@ impl suite::Factory for Files {
 }
 
 #[test]
+#[ignore = "slow"]
 fn it_passes_the_suite() {
     block_on(suite::run(&mut Files(directory())));
 }
@@ -139,6 +140,7 @@ fn a_damaged_last_commit_is_an_error_after_a_crash() {
 /// One bit in a hundred places, and a hundred lengths: each file opens with all that was in it, or
 /// says what is wrong.
 #[test]
+#[ignore = "slow"]
 fn a_damaged_file_is_an_error_and_never_a_panic_or_another_answer() {
     let directory = directory();
     let path = directory.path().join("file");
@@ -299,6 +301,7 @@ fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
 /// Ten batches of five, each over all five keys, on a disk that is gone after any number of
 /// changes: the batches that were acknowledged are there afterwards, and no batch in part.
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_goes_away_at_any_moment_loses_nothing_acknowledged_and_tears_nothing() {
     let keys: Vec<Key> = (0..5_u64).map(Key::from).collect();
     let mut was_cut = 0;

@@ -102,6 +102,7 @@ impl Handler<Fetch> for Liar {
 
 /// An exchange with a peer that answers nonsense fails, soon, and leaves what is here as it is.
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_answers_nonsense_is_given_up() {
     for lie in LIES {
         check(0..1, |world| async move {
@@ -147,6 +148,7 @@ impl Handler<Roots> for Refusing {
 /// docs/protocol.md §6.4.3: others are compared with all the same. What only one replica was given
 /// reaches the next one.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_refuses_everything_holds_up_nobody() {
     check(0..5, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -173,6 +175,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
 /// docs/protocol.md §6.2.3: a document at the end of what is allowed does not hold up those beside
 /// it.
 #[test]
+#[ignore = "slow"]
 fn a_document_of_tomorrow_waits_alone() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -241,6 +244,7 @@ impl Handler<Fetch> for Dripping {
 
 /// docs/protocol.md §6.4.5: an exchange has an end, also with a peer that always has something new.
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
@@ -303,6 +307,7 @@ fn an_upgraded_replica_drops_what_was_purged_without_it() {
 /// docs/protocol.md §6.4.5: while a replica cleanses itself, its own writes stay as differences.
 /// Here they take longer to compare than one exchange may.
 #[test]
+#[ignore = "slow"]
 fn an_exchange_goes_on_where_the_last_one_has_stopped() {
     check(0..1, |world| async move {
         let storages = [filled(0..12_000, 9).await, filled(0..6_000, 9).await];

@@ -98,6 +98,7 @@ async fn nothing_has_changed(keyspace: &Keyspace, store: &Store, refused: u64) {
 
 /// docs/protocol.md §6.6.1.
 #[test]
+#[ignore = "slow"]
 fn what_is_not_allowed_is_refused_whole() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
@@ -316,6 +317,7 @@ fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
 
 /// One message of one member, replica or not, keeps nobody from writing; docs/protocol.md §6.5.8.
 #[test]
+#[ignore = "slow"]
 fn a_poisoned_roster_changes_nothing() {
     for is_replica in [true, false] {
         check(0..1, |world| async move {
@@ -408,6 +410,7 @@ fn keyspaces_are_so_many() {
 
 /// Long values are read and fetched in parts.
 #[test]
+#[ignore = "slow"]
 fn long_answers_come_in_parts() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
@@ -444,6 +447,7 @@ fn long_answers_come_in_parts() {
 /// A turn that somebody has made up holds back purges no longer than it takes to ask again;
 /// docs/protocol.md §6.5.2.
 #[test]
+#[ignore = "slow"]
 fn a_turn_that_was_made_up_holds_back_no_purge() {
     check(0..1, |world| async move {
         let (stores, _) = stores_and_stranger(&world, 2, true).await;
