@@ -94,7 +94,7 @@ impl Home {
 
     pub(crate) fn timer(&self) -> HomeTimer {
         let number = self.shared().timers_made.fetch_add(1, Ordering::Relaxed);
-        HomeTimer { home: self.clone(), key: (Instant::FAR_FUTURE, number) }
+        HomeTimer { home: self.clone(), key: (Instant::FAR_FUTURE, number), has_yielded: false }
     }
 
     fn shared(&self) -> &Shared {
@@ -180,6 +180,20 @@ impl Drop for Porter {
 pub(crate) struct HomeTimer {
     home: Home,
     key: (Instant, u64),
+    /// Whether the last poll has yielded, after the runtime has ended.
+    has_yielded: bool,
+}
+
+impl HomeTimer {
+    /// Expires at every second poll, so that a task of another runtime that sleeps in a loop yields.
+    fn poll_after_the_end(&mut self, waker: Waker) -> Poll<()> {
+        if std::mem::take(&mut self.has_yielded) {
+            return Poll::Ready(());
+        }
+        self.has_yielded = true;
+        waker.wake();
+        Poll::Pending
+    }
 }
 
 impl Timer for HomeTimer {
@@ -202,7 +216,8 @@ impl Timer for HomeTimer {
         let (_replaced, porter) = {
             let mut state = self.home.shared().state();
             if state.has_ended {
-                return Poll::Ready(());
+                drop(state);
+                return self.poll_after_the_end(waker);
             }
             let is_earliest = state.wakes_at.is_none_or(|at| deadline < at);
             (state.timers.insert(self.key, waker), state.porter.take_if(|_| is_earliest))

@@ -101,6 +101,7 @@ impl Handler<Hang> for Local {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a thread for each core")]
 fn handlers_that_are_not_send_serve_other_cores() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let (host, count) = (OnCompio::new(None), Rc::new(Cell::new(0)));
     host.executor.block_on(async {
         let (node, done) = (start(&host, 1, &[]).await, Arc::new(Tally::default()));
@@ -127,6 +128,7 @@ fn handlers_that_are_not_send_serve_other_cores() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a thread for each core")]
 fn a_node_ends_with_its_runtime() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let (sends, nodes) = mpsc::channel();
     let core = thread::spawn(move || {
         let host = OnCompio::new(None);

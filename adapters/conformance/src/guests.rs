@@ -41,7 +41,7 @@ impl Interceptor for MembersAlone {
 }
 
 /// A guest of the cluster `test` that is configured with `seeds`.
-async fn guest(host: &dyn Host, seeds: &[&Node]) -> Result<Guest, ConnectError> {
+pub(crate) async fn guest(host: &dyn Host, seeds: &[&Node]) -> Result<Guest, ConnectError> {
     let seeds = seeds.iter().map(|node| node.advertised_addr().to_string());
     let builder = Guest::builder(seeds).cluster("test");
     let builder = match host.secret() {

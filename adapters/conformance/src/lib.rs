@@ -34,6 +34,7 @@
 //! | what a runtime has to do, method by method | [`chinwag::runtime`] |
 //! | the cases of that contract | [`timers`], [`tasks`], [`udp`], [`tcp`], [`names`], [`threads`] |
 //! | how nodes start, meet and end | [`membership`], [`leaving`], [`life`] |
+//! | that a program ends when its `main` returns | [`endings`] |
 //! | what nodes do for each other | [`calls`], [`clients`], [`streams`], [`room`], [`services`] |
 //! | who calls members and is none | [`guests`] |
 //! | what libraries get from a node | [`libraries`] |
@@ -41,8 +42,9 @@
 //! | one case alone | [`run`] |
 //!
 //! A case waits for a condition, never for time to pass, except where a timer is what is tested. A
-//! case that hangs fails by name after [`CASE_MAX`]. The cases themselves are tested: this crate's
-//! own `tests/broken` breaks a runtime in one way after the other, and names the case that fails.
+//! case that hangs fails by name after [`CASE_MAX`], and a [`Watchdog`] does that for an adapter's
+//! own tests. The cases themselves are tested: this crate's own `tests/broken` breaks a runtime in
+//! one way after the other, and names the case that fails.
 //!
 //! The suite does not measure speed, and it does not test the protocol under faults: the simulator
 //! does that.
@@ -60,11 +62,13 @@ pub mod calls;
 pub mod clients;
 pub mod corners;
 pub mod counted;
+pub mod endings;
 mod flows;
 pub mod guests;
 pub mod leaving;
 pub mod libraries;
 pub mod life;
+mod loops;
 pub mod membership;
 pub mod names;
 pub mod probe;
@@ -77,6 +81,7 @@ pub mod threads;
 pub mod timers;
 pub mod tools;
 pub mod udp;
+mod watchdog;
 
 #[cfg(test)]
 mod tests;
@@ -89,6 +94,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use chinwag::{Runtime, Secret};
+
+pub use crate::watchdog::Watchdog;
 
 /// How long one case may take, in real time. The slowest takes about a second on a free host.
 pub const CASE_MAX: Duration = Duration::from_secs(90);
@@ -143,6 +150,17 @@ where
         host.block_on(Box::pin(case(&host)));
     };
     on_a_thread(limit, Box::new(work));
+}
+
+/// Runs a case of [`endings`], which starts and drops hosts by itself.
+///
+/// # Panics
+/// As [`run`].
+pub fn run_ending<H: Host + 'static>(
+    make: impl Fn() -> H + Send + 'static,
+    case: fn(endings::MakeHost<'_>),
+) {
+    on_a_thread(CASE_MAX, Box::new(move || case(&|| Box::new(make()))));
 }
 
 /// Not generic, so that it is compiled once and not for every case.
@@ -314,6 +332,7 @@ macro_rules! suite {
                 a_node_leaves_nothing_behind
                 connections_are_limited_and_those_there_are_go_on
                 a_start_that_cannot_work_says_why
+                a_loop_yields_after_its_node_has_ended
             }
             libraries {
                 handlers_and_tasks_find_their_node
@@ -321,6 +340,11 @@ macro_rules! suite {
                 a_task_has_a_result_or_a_reason
                 a_timeout_gives_up_and_a_sleep_moves
             }
+        }
+        $crate::ending_cases! {
+            $host;
+            a_timer_yields_after_its_runtime_has_ended
+            a_program_with_looping_tasks_ends
         }
     };
 }
@@ -338,5 +362,21 @@ macro_rules! cases {
                 $crate::run(|| $host, $crate::$part::$case);
             })*
         })*
+    };
+}
+
+/// The part of [`suite!`] for the cases of [`endings`].
+#[doc(hidden)]
+#[macro_export]
+macro_rules! ending_cases {
+    ($host:expr; $($case:ident)*) => {
+        mod endings {
+            #[allow(unused_imports, reason = "the host may be named by a path")]
+            use super::*;
+            $(#[test]
+            fn $case() {
+                $crate::run_ending(|| $host, $crate::endings::$case);
+            })*
+        }
     };
 }

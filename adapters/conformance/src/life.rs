@@ -9,8 +9,9 @@ use chinwag::{Code, Config, Node, StartError};
 use futures_lite::future::{or, zip};
 
 use crate::counted::Counted;
+use crate::loops::Loop;
 use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, builder_at, cluster, echo, sees, start};
-use crate::tools::{eventually, read, takes_a_port_again, tick};
+use crate::tools::{eventually, poll_and_drop, read, takes_a_port_again, tick};
 use crate::{Host, Story};
 
 /// Another node can have it then, and connections of the first do not stand in its way.
@@ -249,5 +250,19 @@ impl Host for CountedHost<'_> {
 
     fn addr(&self) -> SocketAddr {
         self.host.addr()
+    }
+}
+
+/// Checks that a task yields although each of its operations fails at once. Its runtime could not
+/// drop it otherwise, and no other task of its thread would run.
+pub async fn a_loop_yields_after_its_node_has_ended(host: &dyn Host) {
+    let node = crate::probe::start(host, 1, &[]).await;
+    let guest = crate::guests::guest(host, &[&node]).await.expect("connected");
+    guest.shutdown().await;
+    node.shutdown().await;
+    for kind in Loop::ON_NODES {
+        let mut rounds = 0..1_000;
+        let polled = poll_and_drop(kind.run(&node, &guest, || rounds.next().is_some()));
+        assert!(polled.is_pending(), "{kind:?} was repeated 1,000 times without a yield");
     }
 }

@@ -108,7 +108,7 @@ impl Runtime for Tokio {
     }
 
     fn timer(&self) -> Box<dyn Timer> {
-        Box::new(TokioTimer { runtime: self.clone(), sleep: None })
+        Box::new(TokioTimer { runtime: self.clone(), sleep: None, has_yielded: false })
     }
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<io::Result<Box<dyn UdpSocket>>> {
@@ -179,6 +179,8 @@ impl Drop for Task {
 struct TokioTimer {
     runtime: Tokio,
     sleep: Option<Pin<Box<Sleep>>>,
+    /// Whether the last poll has yielded, after the runtime has ended.
+    has_yielded: bool,
 }
 
 impl Timer for TokioTimer {
@@ -203,14 +205,21 @@ impl Timer for TokioTimer {
 
     fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(sleep) = &mut self.sleep else { return Poll::Pending };
-        if self.runtime.has_ended.load(Ordering::SeqCst) {
+        let has_ended = &self.runtime.has_ended;
+        if !has_ended.load(Ordering::SeqCst) {
+            // A runtime that had no task of ours when it ended shows that by its panic only.
+            match catch_unwind(AssertUnwindSafe(|| sleep.as_mut().poll(cx))) {
+                Ok(polled) => return polled,
+                Err(_) => has_ended.store(true, Ordering::SeqCst),
+            }
+        }
+        // tokio can drop a task only between two polls, so a task that sleeps in a loop must yield.
+        if std::mem::take(&mut self.has_yielded) {
             return Poll::Ready(());
         }
-        // A runtime that had no task of ours when it ended shows that by its panic only.
-        catch_unwind(AssertUnwindSafe(|| sleep.as_mut().poll(cx))).unwrap_or_else(|_| {
-            self.runtime.has_ended.store(true, Ordering::SeqCst);
-            Poll::Ready(())
-        })
+        self.has_yielded = true;
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 }
 

@@ -135,6 +135,7 @@ async fn start(id: u64, seed: Option<&Node>) -> Node {
 /// From node 1 to 2, and from there to 3: four spans, one trace, each the child of the one before.
 #[tokio::test]
 async fn spans_join_across_nodes() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     tracing::subscriber::set_global_default(Global).expect("the first one");
     let one = start(1, None).await;
     let (two, three) = (start(2, Some(&one)).await, start(3, Some(&one)).await);

@@ -102,6 +102,7 @@ impl<S: Service> SlotClient<S> {
             runtime.sleep(pause).await;
             pause = (pause * 2).min(pause_max);
         };
+        runtime.cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
     }
 }

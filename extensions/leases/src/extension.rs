@@ -134,6 +134,7 @@ impl Leases {
     /// competes for. `Unavailable` after three terms, with the state of each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
         let Shared { runtime, voters, term, settings, .. } = &*self.shared;
+        runtime.cooperate().await;
         let deadline = runtime.now().mono + term.0 * 3;
         let ended = || Status::never_ran(Code::Unavailable, "the node has ended");
         loop {

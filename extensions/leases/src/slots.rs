@@ -64,7 +64,11 @@ impl Slots {
                 Some(Some(Lease::new(self.clone(), ticket, cargo, signal)))
             });
             match taken {
-                Some(lease) => return lease,
+                Some(Some(lease)) => return Some(lease),
+                Some(None) => {
+                    set.shared.runtime.cooperate().await;
+                    return None;
+                }
                 None => arrival.await,
             }
         }

@@ -78,6 +78,7 @@ fn anywhere() -> SocketAddr {
 
 #[test]
 fn a_node_on_each_runtime_makes_one_cluster() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let board = &Board::default();
     std::thread::scope(|threads| {
         threads.spawn(move || {

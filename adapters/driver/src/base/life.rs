@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use chinwag_core::time::Instant;
 
 use crate::base::leave_hook::LeaveHook;
+use crate::base::streak::Streak;
 use crate::base::sync::{Registration, WaitList, lock};
 
 /// A node's lifecycle state (leaving, draining, closed), and the count of its running tasks.
@@ -31,6 +32,8 @@ pub(crate) struct Life {
     /// The wakers of the tasks to cancel when the node ends
     /// ([`OwnedTask`](crate::base::owned_task::OwnedTask)).
     pub(crate) owned: WaitList,
+    /// Operations that have ended without a wait, other than calls.
+    pub(crate) quick_results: Streak,
 }
 
 /// The reason why a node ends abruptly, without notifying its peers.

@@ -6,6 +6,7 @@ mod sleep;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chinwag_core::id::NodeId;
@@ -119,6 +120,20 @@ impl NodeRuntime {
     /// clock.
     pub fn timeout_at<F: Future>(&self, deadline: Instant, future: F) -> Timeout<F> {
         Timeout::new(self.sleep_until(deadline), future)
+    }
+
+    /// Counts an operation that has ended without a wait, and yields to the async runtime once in
+    /// [`STREAK_MAX`](crate::limits::STREAK_MAX) of them.
+    ///
+    /// An extension awaits it before an `async` method fails because the node has ended. A task
+    /// that repeats the method would otherwise never yield, and its process could not exit.
+    pub async fn cooperate(&self) {
+        self.scope.life.quick_results.extend().await;
+    }
+
+    /// [`NodeRuntime::cooperate`] for hand-written futures and streams.
+    pub fn poll_cooperate(&self, cx: &Context<'_>) -> Poll<()> {
+        self.scope.life.quick_results.poll_extend(cx)
     }
 
     /// Runs a task until it is done or the node ends, as [`Node::spawn`](crate::Node::spawn), and

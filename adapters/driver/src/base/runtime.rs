@@ -29,7 +29,9 @@
 //!   side without it meets delayed acknowledgements: 44 ms a call.)
 //! * **Tasks.** A spawned task runs until it returns. If it panics, it ends alone. Tasks may run in
 //!   parallel. A runtime that ends drops its tasks, and those that are spawned later: that is how
-//!   its nodes learn of it. Its timers then keep working or expire at once, and do not panic.
+//!   its nodes learn of it. Its timers do not panic then. They keep working, or they expire early
+//!   and *yield before each expiry*: they wake their waker and return [`Poll::Pending`], as the one
+//!   exception to the rule on wakers. Otherwise a task that sleeps in a loop could not be dropped.
 //!
 //! # Which thread calls what
 //!

@@ -16,6 +16,7 @@ use chinwag_core::select::{Outstanding, Topology};
 
 use crate::base::debug_as_display;
 use crate::base::limits::WATCH_EVENTS_MAX;
+use crate::base::streak::Streak;
 use crate::base::sync::lock;
 
 /// An immutable snapshot of the cluster's members. It is cheap to clone. Ask the node again for a
@@ -49,6 +50,8 @@ pub(crate) struct Board {
     has_selected: AtomicBool,
     /// The lock held while the topology is rebuilt, so that each one derives from its predecessor.
     topology_writer: Mutex<()>,
+    /// Counts how often watches have reported the node's end.
+    ends: Arc<Streak>,
     watches: Arc<Mutex<Watches>>,
 }
 
@@ -73,6 +76,7 @@ impl Board {
             has_selected: AtomicBool::new(false),
             topology_writer: Mutex::new(()),
             current: ArcSwap::from_pointee(snapshot),
+            ends: Arc::default(),
             watches: Arc::default(),
         }
     }
@@ -139,7 +143,8 @@ impl Board {
         } else {
             watches.queues.insert(key, queue.clone());
         }
-        Watch { queue, members: self.members(), key, watches: self.watches.clone() }
+        let (watches, ends) = (self.watches.clone(), self.ends.clone());
+        Watch { queue, members: self.members(), key, watches, ends }
     }
 
     /// Closes all watches. Each still returns its queued events before it ends.
@@ -225,6 +230,7 @@ pub struct Watch {
     /// The key of this watch's queue in `watches`.
     key: u64,
     watches: Arc<Mutex<Watches>>,
+    ends: Arc<Streak>,
 }
 
 impl Drop for Watch {
@@ -256,7 +262,8 @@ impl Watch {
                 return Poll::Ready(Some(event));
             }
             if state.is_closed {
-                return Poll::Ready(None);
+                drop(state);
+                return self.ends.poll_extend(cx).map(|()| None);
             }
             state.waker.replace(waker)
         };
@@ -280,7 +287,8 @@ impl Watch {
                 return Poll::Ready(true);
             }
             if state.is_closed {
-                return Poll::Ready(false);
+                drop(state);
+                return self.ends.poll_extend(cx).map(|()| false);
             }
             (events, state.waker.replace(waker))
         };

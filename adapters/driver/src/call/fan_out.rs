@@ -111,6 +111,9 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
+        if self.target.shared.node.life.is_closed() {
+            self.target.shared.node.quick_calls.extend().await;
+        }
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
         let mut calls = match self.begin_method::<M>(request) {
             Ok(calls) => calls,

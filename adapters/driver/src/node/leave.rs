@@ -82,6 +82,7 @@ impl Node {
     pub async fn leave(&self) -> Result<LeaveReport, LeaveError> {
         let shared = self.shared();
         let until = begin(shared);
+        shared.node.life.quick_results.extend().await;
         let mut registration = shared.node.life.leavers.registration();
         poll_fn(|cx| shared.node.life.poll_draining(cx, &mut registration)).await;
         let runtime = &*shared.node.runtime;

@@ -204,6 +204,7 @@ impl Node {
     /// See [`AdvertiseError`]; nothing has changed then.
     pub async fn set_advertised(&self, addr: SocketAddr) -> Result<(), AdvertiseError> {
         let node = &self.shared().node;
+        node.life.quick_results.extend().await;
         let is_own_host = is_own_address(&*node.runtime, addr.ip(), node.bound.ip()).await;
         self.command(AdvertiseError::HasLeft, |membership, now| {
             membership.set_addr(now, addr, is_own_host)?;

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chinwag_conformance::Watchdog;
 use chinwag_conformance::probe::PATIENCE;
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
@@ -19,9 +20,9 @@ pub(crate) const KIB: usize = 1 << 10;
 pub(crate) const MIB: usize = 1 << 20;
 
 /// Keeps every other test from running, and so from allocating.
-pub(crate) fn turn() -> MutexGuard<'static, ()> {
+pub(crate) fn turn() -> (MutexGuard<'static, ()>, Watchdog) {
     static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    (TURN.lock().unwrap_or_else(PoisonError::into_inner), Watchdog::start())
 }
 
 /// Runs `story` on two threads, and no other story meanwhile.

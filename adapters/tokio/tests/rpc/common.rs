@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chinwag_conformance::Watchdog;
 use chinwag_conformance::probe::{PATIENCE, sees};
 use chinwag_conformance::tools::Tally;
 use chinwag_tokio::chinwag::Node;
@@ -18,6 +19,7 @@ use chinwag_tokio::{
 pub(crate) fn on_threads(story: impl Future<Output = ()>) {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = lock(&TURN);
+    let _watchdog = Watchdog::start();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(in_time(story));
@@ -25,6 +27,7 @@ pub(crate) fn on_threads(story: impl Future<Output = ()>) {
 
 /// A story that hangs fails, and the next one gets its turn.
 pub(crate) async fn in_time(story: impl Future<Output = ()>) {
+    let _watchdog = Watchdog::start();
     tokio::time::timeout(10 * PATIENCE, story).await.expect("the story ends");
 }
 

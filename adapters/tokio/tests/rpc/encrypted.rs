@@ -218,6 +218,7 @@ async fn nothing_leaves_a_node_in_clear() {
 
 #[tokio::test]
 async fn who_has_another_secret_or_none_is_not_let_in() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let record = Record::default();
     let one = start(1, Some(secret(1)), &[], &record).await;
     let other = start(2, Some(secret(2)), &[&one], &record).await;
@@ -276,6 +277,7 @@ async fn s5_13_3_a_handshake_that_stands_still_ends() {
 /// A datagram that nobody could have sealed changes nothing, whatever it says.
 #[tokio::test]
 async fn a_datagram_in_clear_is_not_heard() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let record = Record::default();
     let clear = Record::default();
     // A cluster of the same name without a secret gives true datagrams in clear.
@@ -306,6 +308,7 @@ async fn a_datagram_in_clear_is_not_heard() {
 /// §5.13.5).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_change_under_load_and_no_call_fails() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let record = Record::default();
     let one = start(1, Some(secret(0)), &[], &record).await;
     let two = start(2, Some(secret(0)), &[&one], &record).await;
@@ -372,6 +375,7 @@ async fn keys_change_under_load_and_no_call_fails() {
 
 #[tokio::test]
 async fn a_key_that_a_member_uses_is_not_removed_by_mistake() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let record = Record::default();
     let one = start(1, Some(secret(0)), &[], &record).await;
     let two = start(2, Some(secret(0)), &[&one], &record).await;
@@ -414,6 +418,7 @@ fn authority(folder: &std::path::Path, ids: &[u64]) {
 
 #[tokio::test]
 async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let folder = tempfile::tempdir().expect("a folder");
     authority(folder.path(), &[1, 2]);
     let begin = async |id: u64, seeds: &[&Node]| {

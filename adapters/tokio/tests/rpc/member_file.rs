@@ -13,6 +13,7 @@ fn builder(id: u64) -> Builder<Tokio> {
 
 #[tokio::test]
 async fn a_node_finds_its_cluster_through_the_members_that_it_knew() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("members");
     let first = builder(1).start().await.expect("started");
@@ -34,6 +35,7 @@ async fn a_node_finds_its_cluster_through_the_members_that_it_knew() {
 
 #[tokio::test]
 async fn a_lone_node_is_ready_whatever_its_member_file_holds() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("members");
     let first = builder(1).member_file(&path).start().await.expect("started");

@@ -152,6 +152,7 @@ fn a_batch_that_turns_out_to_be_long_is_spread_over_tasks() {
 /// A long handler of the caller's own node does not run in the caller's task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_handler_that_is_said_to_be_long_runs_beside_a_local_caller() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let node = start(1, &[], rpc::Config::default()).await;
     node.add_service(Gate::default()).expect("added");
     let client = node.client::<Gate>(1).timeout(PATIENCE);

@@ -158,6 +158,7 @@ mod endings {
 
     #[test]
     fn every_operation_ends_once_the_runtime_has() {
+        let _watchdog = chinwag_conformance::Watchdog::start();
         for threads in [0, 2] {
             let (first, probe) = (runtime(threads), Probe::default());
             let (one, two, guest) = first.block_on(async {

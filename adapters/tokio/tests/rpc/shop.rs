@@ -71,6 +71,7 @@ async fn start(id: u64, role: &str, seeds: Option<String>) -> Node {
 
 #[tokio::test]
 async fn errors_come_back_as_they_were_from_members_with_the_role() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let front = start(1, "front", None).await;
     let seed = Some(front.local_addr().to_string());
     let nodes = [

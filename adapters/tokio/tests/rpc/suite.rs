@@ -59,6 +59,7 @@ fn a_node_starts_on_the_runtime_it_is_started_in() {
             Node::builder(id, ([127, 0, 0, 1], 0).into()).config(Config::local()).seeds(seeds);
         builder.start().await
     }
+    let _watchdog = chinwag_conformance::Watchdog::start();
     one_thread().0.block_on(async {
         let one = start(1, Vec::new()).await.expect("starts");
         let two = start(2, vec![one.local_addr().to_string()]).await.expect("starts");
@@ -74,6 +75,7 @@ fn a_node_starts_on_the_runtime_it_is_started_in() {
 /// As tokio counts them, with whatever it needs for chinwag.
 #[test]
 fn no_task_is_left() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     let host = one_thread();
     let tasks = || host.0.metrics().num_alive_tasks();
     host.0.block_on(async {

@@ -15,6 +15,7 @@ type Lines = BTreeMap<&'static str, String>;
 
 #[test]
 fn every_mistake_says_what_the_table_says() {
+    let _watchdog = chinwag_conformance::Watchdog::start();
     log::listen();
     let rows = table::rows();
     let mut lines = Lines::new();

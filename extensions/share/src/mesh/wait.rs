@@ -53,6 +53,7 @@ impl<P: Protocol> Mesh<P> {
         timeout: Duration,
         is_done: impl Fn(&State<P>, Run) -> bool,
     ) -> Result<(), Unmet> {
+        self.runtime.cooperate().await;
         let now = self.runtime.now().mono;
         let unannounced = match probing {
             Probing::WhileStarting if now.since(self.started_at) > STARTING_TIME => Vec::new(),

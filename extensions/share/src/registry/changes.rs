@@ -49,10 +49,14 @@ impl Stream for Changes {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change>> {
         self.bell.register(cx.waker());
-        self.mesh.with(|state, _| match state.feeds.sink.table.poll_change(&self.id) {
-            None if !state.is_closed => Poll::Pending,
+        let (change, is_closed) = self
+            .mesh
+            .with(|state, _| (state.feeds.sink.table.poll_change(&self.id), state.is_closed));
+        match change {
+            None if is_closed => self.mesh.runtime.poll_cooperate(cx).map(|()| None),
+            None => Poll::Pending,
             change => Poll::Ready(change),
-        })
+        }
     }
 }
 

@@ -107,7 +107,10 @@ impl<T: Body> Stream for Subscription<T> {
     type Item = Item<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<T>>> {
-        self.poll_item(|bell| bell.register(cx.waker()))
+        match ready!(self.poll_item(|bell| bell.register(cx.waker()))) {
+            None => self.mesh.runtime.poll_cooperate(cx).map(|()| None),
+            item => Poll::Ready(item),
+        }
     }
 }
 

@@ -77,6 +77,7 @@ impl Store {
     /// # Errors
     /// [`ForgetError`] if the replica is live or unknown, or the storage fails.
     pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), ForgetError> {
+        drop(self.shared.replica.node_for_user().await?);
         // In a task: it locks the state, and the user may stop polling this future.
         self.shared.replica.to_the_end(departure::forget(self.shared.clone(), id.into())).await?
     }
@@ -92,6 +93,7 @@ impl Store {
     /// [`RetireError::Last`] if there is no other replica, and [`RetireError::Closed`] if the store
     /// was closed or its node ended first.
     pub async fn retire(&self) -> Result<(), RetireError> {
+        drop(self.shared.replica.node_for_user().await?);
         let store = self.clone();
         let retired = self.shared.replica.while_wanted(async move {
             let _retiring = departure::retire(&store.shared).await?;
@@ -115,7 +117,7 @@ impl Store {
             if self.is_ready() {
                 return Ok(());
             }
-            drop(self.shared.replica.node()?);
+            drop(self.shared.replica.node_for_user().await?);
             stirred.await;
         }
     }

@@ -171,6 +171,13 @@ impl Replica {
         self.node.upgrade().filter(|_| is_open).ok_or(Failure::Closed)
     }
 
+    /// [`Replica::node`] for the start of a user's operation, which may end without a wait. A task
+    /// that repeats it yields here now and then.
+    pub(crate) async fn node_for_user(&self) -> Result<Node, Failure> {
+        self.node.runtime().cooperate().await;
+        self.node()
+    }
+
     fn storage(&self) -> Result<Arc<Opened>, StorageError> {
         lock(&self.storage).clone().ok_or_else(|| StorageError::new(Closed))
     }

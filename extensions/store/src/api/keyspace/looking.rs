@@ -96,7 +96,7 @@ impl Keyspace {
     ) -> Result<Page<Entry>, ReadError> {
         let max = max.clamp(1, BATCH_MAX);
         let replica = &self.shared.replica;
-        drop(replica.node()?);
+        drop(replica.node_for_user().await?);
         let (mut items, after) = match start {
             Bound::Unbounded => (Vec::new(), None),
             Bound::Excluded(key) => (Vec::new(), Some(key)),

@@ -46,7 +46,7 @@ impl Keyspace {
         keys: Vec<Key>,
         level: Consistency,
     ) -> Result<Vec<Option<Document>>, ReadError> {
-        let (shared, node) = (&self.shared, self.shared.replica.node()?);
+        let (shared, node) = (&self.shared, self.shared.replica.node_for_user().await?);
         let plan_by = |until| shared.plan(&node, (level, Access::Read), until);
         let mut plan =
             plan_by(node.now().mono + shared.config.timeout).await.map_err(ReadError::Select)?;

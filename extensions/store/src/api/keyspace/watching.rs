@@ -70,7 +70,7 @@ impl Watcher {
     pub async fn next(&mut self) -> Result<Update, ReadError> {
         let Keyspace { shared, name } = &self.keyspace;
         loop {
-            drop(shared.replica.node()?);
+            drop(shared.replica.node_for_user().await?);
             self.turn = self.turn.take().or_else(|| shared.replica.next_turn(&self.interest));
             let Some(Turn { key, .. }) = self.turn.clone() else {
                 self.interest.bell.notified().await;

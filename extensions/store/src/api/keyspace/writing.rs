@@ -70,7 +70,7 @@ impl Keyspace {
     ) -> Result<Written, WriteError> {
         check(&values)?;
         let (shared, replica) = (&self.shared, &self.shared.replica);
-        let node = replica.node()?;
+        let node = replica.node_for_user().await?;
         let plan_by = |until| shared.plan(&node, (level, Access::Write), until);
         // Before anything is written: too few replicas is an error that leaves nothing behind.
         let mut plan =

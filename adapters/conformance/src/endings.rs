@@ -1,0 +1,81 @@
+//! A program ends when its `main` returns, whatever its tasks repeat.
+//!
+//! These cases drop their host, so they run with [`run_ending`](crate::run_ending).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+use std::time::Duration;
+
+use crate::Host;
+use crate::guests::guest;
+use crate::loops::Loop;
+use crate::probe::cluster;
+use crate::tools::{Tally, poll_with, spawn};
+
+/// Starts a new host at each call.
+pub type MakeHost<'a> = &'a dyn Fn() -> Box<dyn Host>;
+
+/// The looping tasks on each node.
+const TASKS: usize = 20;
+
+/// Checks that a timer with a far deadline is never ready at two polls in a row, whether or not it
+/// is reset between them.
+pub fn a_timer_yields_after_its_runtime_has_ended(make: MakeHost<'_>) {
+    let host = make();
+    let runtime = host.runtime();
+    // An adapter may notice the end of its runtime by the drop of a task that waits.
+    runtime.spawn(Box::pin(std::future::pending()));
+    host.block_on(Box::pin(spawn(&*runtime, async {})));
+    let mut timer = runtime.timer();
+    drop(host);
+    let mut was_ready = true;
+    for poll in 0..12 {
+        if poll % 3 == 0 {
+            timer.reset(runtime.now().mono + Duration::from_secs(3_600));
+        }
+        let is_ready = poll_with(Waker::noop(), |cx| timer.poll_expired(cx)).is_ready();
+        assert!(!(is_ready && was_ready), "the timer expires without a yield, at poll {poll}");
+        was_ready = is_ready;
+    }
+}
+
+/// Drops the host while twenty tasks on each of three nodes repeat sleeps, calls and watches, and a
+/// guest follows the members. The drop must return.
+pub fn a_program_with_looping_tasks_ends(make: MakeHost<'_>) {
+    // Whether a task is being polled at the end of its runtime is a matter of chance.
+    for _ in 0..3 {
+        let (host, has_ended) = (make(), Arc::new(AtomicBool::new(false)));
+        host.block_on(Box::pin(start_loops(&*host, &has_ended)));
+        drop(host);
+        // A global executor outlives its host, and would keep the tasks.
+        has_ended.store(true, Ordering::SeqCst);
+    }
+}
+
+async fn start_loops(host: &dyn Host, has_ended: &Arc<AtomicBool>) {
+    let (nodes, begun) = (cluster(host, 3).await, Arc::new(Tally::default()));
+    let guest = guest(host, &[&nodes[0].0]).await.expect("connected");
+    let kinds = Loop::ON_TIMERS.into_iter().chain(Loop::ON_NODES).cycle();
+    for (node, _) in &nodes {
+        for (number, kind) in kinds.clone().take(TASKS).enumerate() {
+            let (own, guest) = (node.clone(), guest.clone());
+            let (begun, has_ended) = (begun.clone(), has_ended.clone());
+            let task = async move {
+                begun.add();
+                let looping = kind.run(&own, &guest, || !has_ended.load(Ordering::SeqCst));
+                looping.await;
+                // The other tasks may wait for the node, and keep it alive.
+                own.abort();
+                guest.shutdown().await;
+            };
+            // Each kind runs once as a task of the node, and once as a task of the program.
+            if number < TASKS / 2 {
+                node.spawn(task);
+            } else {
+                host.runtime().spawn(Box::pin(task));
+            }
+        }
+    }
+    begun.reaches(nodes.len() * TASKS).await;
+}
