@@ -261,8 +261,11 @@ pub async fn a_loop_yields_after_its_node_has_ended(host: &dyn Host) {
     guest.shutdown().await;
     node.shutdown().await;
     for kind in Loop::ON_NODES {
-        let mut rounds = 0..1_000;
-        let polled = poll_and_drop(kind.run(&node, &guest, || rounds.next().is_some()));
-        assert!(polled.is_pending(), "{kind:?} was repeated 1,000 times without a yield");
+        let mut rounds = 0..2_000;
+        let mut looping = std::pin::pin!(kind.run(&node, &guest, || rounds.next().is_some()));
+        for _ in 0..10 {
+            let polled = poll_and_drop(looping.as_mut());
+            assert!(polled.is_pending(), "{kind:?} yields fewer than 10 times in 2,000 rounds");
+        }
     }
 }

@@ -17,6 +17,7 @@ pub(crate) enum Loop {
     Call,
     Balanced,
     FanOut,
+    FanOutCalls,
     Watch,
     WaitFor,
     GuestCall,
@@ -27,10 +28,11 @@ impl Loop {
     /// The loops that wait for time.
     pub(crate) const ON_TIMERS: [Self; 3] = [Self::Sleep, Self::Interval, Self::Timeout];
     /// The loops whose operation ends at once after the node has.
-    pub(crate) const ON_NODES: [Self; 7] = [
+    pub(crate) const ON_NODES: [Self; 8] = [
         Self::Call,
         Self::Balanced,
         Self::FanOut,
+        Self::FanOutCalls,
         Self::Watch,
         Self::WaitFor,
         Self::GuestCall,
@@ -52,6 +54,10 @@ impl Loop {
                 Self::Call => _ = node.client::<Probe>(1).call(&Hang).await,
                 Self::Balanced => _ = node.balanced::<Probe>().call(&Hang).await,
                 Self::FanOut => _ = node.fan_out::<Probe>([1, 2]).first(2, &Hang).await,
+                Self::FanOutCalls => {
+                    let mut calls = node.fan_out::<Probe>([1, 2]).begin(&Hang).expect("encoded");
+                    while calls.next().await.is_some() {}
+                }
                 Self::Watch => _ = node.watch().next().await,
                 Self::WaitFor => _ = node.wait_for(|_| false, PATIENCE).await,
                 Self::GuestCall => {

@@ -111,8 +111,9 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        if self.target.shared.node.life.is_closed() {
-            self.target.shared.node.quick_calls.extend().await;
+        let life = &self.target.shared.node.life;
+        if life.is_closed() {
+            life.quick_results.extend().await;
         }
         let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new() };
         let mut calls = match self.begin_method::<M>(request) {
@@ -132,8 +133,15 @@ impl<S: Service> FanOut<S> {
         }
         if self.keeps_rest {
             calls.detach();
+        } else {
+            drop(calls);
         }
-        if error.answered.len() >= needed { Ok(error.answered) } else { Err(error) }
+        if error.answered.len() >= needed {
+            return Ok(error.answered);
+        }
+        // Calls can fail without a wait on a running node too, for example to non-members.
+        life.quick_results.extend().await;
+        Err(error)
     }
 
     /// Calls every member, and gives the calls: what is done with their answers, and which further
@@ -210,6 +218,12 @@ impl<M: Method> Calls<M> {
 
     /// The next call that ends, and how; `None` when all have. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Answer<M>> {
+        // The yield of one call is lost if the next one ends in the same poll, so this counts in
+        // another streak than the calls do.
+        let life = &self.target.shared.node.life;
+        if life.is_closed() {
+            life.quick_results.extend().await;
+        }
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
