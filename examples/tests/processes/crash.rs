@@ -1,7 +1,8 @@
 //! A process that writes to a file is killed at moments drawn from a seed; nothing that it
 //! acknowledged is lost, and nothing is torn.
 //!
-//! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash -- --nocapture`
+//! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash --
+//! --include-ignored --nocapture`
 //! kills more often, `CRASH_SEED` at other moments.
 
 use std::path::Path;

@@ -192,7 +192,11 @@ impl Test {
     fn command(&self, variables: &str, option: &str) -> String {
         let name =
             if self.name == "story" { String::new() } else { format!(" --exact {}", self.name) };
-        let harness = format!("{name} {option}");
+        // Without this flag, the command would skip a test that has `#[ignore]`.
+        let runs_ignored =
+            std::env::args_os().any(|it| it == "--ignored" || it == "--include-ignored");
+        let ignored = if runs_ignored { " --include-ignored" } else { "" };
+        let harness = format!("{ignored}{name} {option}");
         let dashes = if harness.trim().is_empty() { "" } else { " --" };
         format!("{variables} cargo test{}{dashes}{}", self.target, harness.trim_end())
     }
