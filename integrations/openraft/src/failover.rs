@@ -1,7 +1,7 @@
 //! Early elections. When the leader's process is known to have ended, a follower does two things:
 //!
 //! 1. It ends the leader's lease, during which it would refuse every candidate.
-//! 2. It asks for pre-votes, in turns with the other voters, until somebody stands for election.
+//! 2. It asks for pre-votes, taking turns with the other voters, until an election begins.
 //!
 //! The election itself is Raft's own, so a wrong report cannot harm the log. But openraft never
 //! renews an ended lease within its term. So a leader that is only silent is left to Raft's
@@ -17,11 +17,13 @@ use openraft::raft::TransferLeaderRequest;
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 
-/// The time between the first attempts of two voters. Turns avoid split votes, and the next voter
-/// steps in if a log is too short to win. They double with each round, for slow links.
+/// The time between the first attempts of two voters. Taking turns avoids split votes, and lets the
+/// next voter try if a log is too short to win. The interval doubles with each round, for slow
+/// links.
 const TURN: Duration = Duration::from_millis(5);
 
-/// Runs until the node ends, or a call of openraft fails.
+/// Starts an early election whenever `events` show that the leader's process has ended. Runs until
+/// the node ends, or a call of openraft fails.
 pub(crate) async fn watch<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, mut events: Watch) {
     while let Some(event) = events.next().await {
         if let Some(gone) = ended_process(&event)
@@ -45,7 +47,7 @@ fn ended_process(event: &Event) -> Option<u64> {
     }
 }
 
-/// Hastens the election if `gone` is the leader.
+/// Ends the lease and starts an early election, if the node `gone` is the current leader.
 async fn replace<C: RaftGroup, M: Machine<C>>(
     member: &Member<C, M>,
     gone: u64,
@@ -61,7 +63,7 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     else {
         return Ok(());
     };
-    // A transfer to another node ends the lease here, and does nothing else.
+    // A transfer that names another node as its target only ends the lease on this member.
     let transfer = TransferLeaderRequest::new(before.vote.clone(), gone, None);
     let _only_its_target_refuses = raft.handle_transfer_leader(transfer).await?;
 

@@ -1,4 +1,4 @@
-//! A leader that is about to go passes its leadership on, so that writes hardly pause.
+//! Passes the leadership to another voter before the leader stops, so that writes hardly pause.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -12,19 +12,21 @@ use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::methods::MayStand;
 
-/// The wait for a voter to say whether it would lead. Writes go on meanwhile.
+/// The timeout for asking a voter whether it would take the leadership. Writes go on meanwhile.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// The wait for one successor. A leave waits 5 s for all of them.
+/// The time that one successor gets to take over. A leave waits 5 s for all attempts together.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns when another voter leads, or when none can. Does nothing unless this member leads.
+/// Transfers the leadership, and returns when another voter leads or none can. Does nothing unless
+/// this member is the leader.
 pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, node: &WeakNode) {
     let before = raft.metrics().borrow_watched().clone();
     let others = successors(&before);
     if !before.state.is_leader() || others.is_empty() {
         return;
     }
-    // The writes that this member has accepted are answered before the first entry of the next.
+    // This member has answered all writes that it accepted once it has applied an entry of the next
+    // leader.
     let own = before.vote.leader_id().to_committed();
     let is_replaced = |now: &RaftMetrics<C>| {
         now.last_applied.as_ref().is_some_and(|entry| *entry.committed_leader_id() > own)
@@ -37,12 +39,14 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, no
             return;
         }
     }
-    // A transfer to itself only ends this member's reads and writes. The followers end its lease
-    // when they hear of the leave, so a read by that lease could be stale.
+    // No voter took over. A transfer to itself stops this member's reads and writes. That is needed
+    // because the followers end its lease when they learn of the leave, so a lease read could be
+    // stale.
     let _has_stopped = raft.trigger().transfer_leader(before.id).await;
 }
 
-/// Has a successor stand at once, after openraft has failed on a leader and can ask nobody itself.
+/// Tells a successor to start an election at once. It is for a leader whose openraft has failed,
+/// and so cannot transfer the leadership itself.
 #[cfg(feature = "redb")]
 pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(raft: &Raft<C, M>, node: &WeakNode) {
     let last = raft.metrics().borrow_watched().clone();
@@ -70,14 +74,15 @@ fn successors<C: RaftGroup>(leader: &RaftMetrics<C>) -> Vec<u64> {
     others
 }
 
-/// Asks a voter whether it runs, has caught up with what it may have lost, and stays.
+/// Asks the voter `id` whether it would take the leadership: it runs, has reached its floor, and is
+/// not leaving.
 pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(node: &WeakNode, id: u64) -> bool {
     let Some(client) = node.upgrade().map(|node| node.client::<Member<C, M>>(id)) else {
         return false;
     };
     match client.timeout(ASK_TIMEOUT).call_method::<MayStand>(&Cbor::new(())).await {
         Ok(may_stand) => *may_stand,
-        // A member of 0.1.2 cannot be asked.
+        // A member of release 0.1.2 lacks this method, so assume that it would.
         Err(status) => status.code == Code::UnknownMethod,
     }
 }

@@ -1,4 +1,4 @@
-//! [`Member`]: one node's openraft, and the tasks beside it.
+//! [`Member`]: one node's openraft instance, and the tasks that accompany it.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -29,8 +29,9 @@ impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C
 pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
     pub(crate) raft: Raft<C, M>,
     pub(crate) node: WeakNode,
-    /// The last entry that this member may have held before it lost its log. It helps no shorter
-    /// log than that to win an election, and neither its own.
+    /// The id of the last entry that this member may have held before it lost its log. The member
+    /// votes for no candidate whose log ends earlier, and starts no election until its own log
+    /// reaches this entry.
     pub(crate) floor: Option<LogIdOf<C>>,
     may_stand: AtomicBool,
 }
@@ -44,7 +45,8 @@ pub(crate) fn complete(mut config: Config) -> Result<Config, ConfigError> {
 }
 
 impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
-    /// Starts openraft. The caller offers the service. The tasks end when openraft does.
+    /// Starts openraft and the member's tasks, which end when openraft does. The caller must add
+    /// the member's service to the node.
     pub(crate) async fn start(
         node: WeakNode,
         mut config: Config,
@@ -64,12 +66,13 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         Ok(member)
     }
 
-    /// Whether this member may begin an election.
+    /// Returns whether this member may start an election.
     pub(crate) fn may_stand(&self) -> bool {
         self.may_stand.load(Ordering::SeqCst)
     }
 
-    /// Stands for election no more, and hands the leadership over if this member has it.
+    /// Stops this member from starting elections, and transfers the leadership if the member has
+    /// it.
     pub(crate) async fn withdraw(&self) {
         self.set_may_stand(false);
         handover::hand_over(&self.raft, &self.node).await;

@@ -27,12 +27,12 @@ macro_rules! methods {
 
 methods! {
     Append "append": AppendEntriesRequest<C> => AppendEntriesResponse<C>;
-    /// A request of [`Append`] with one entry that exceeds a batch, as chunks.
+    /// A request of [`Append`] that is too large for one message, streamed in chunks.
     AppendLarge "append large": () => AppendEntriesResponse<C>;
     Vote "vote": VoteRequest<C> => VoteResponse<C>;
     PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
     Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
-    /// The snapshot's data follows as chunks.
+    /// Installs a snapshot. The request holds its metadata, and its data follows in chunks.
     Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
 }
 

@@ -27,13 +27,14 @@ use crate::methods::{Append, AppendLarge, Install, PreVote, Transfer, Vote};
 use crate::service::owned;
 use crate::transfer::SnapshotData;
 
-/// Bytes of entries that have the node's call timeout.
+/// The size in bytes up to which a batch of entries is sent with the node's default call timeout.
 const SHORT_LEN_MAX: usize = 64 << 10;
-/// A longer batch has this much time for each byte, which suits a link of 80 kbit/s. It needs some
-/// timeout, because openraft purges no entry that is on its way.
+/// The timeout per byte of a larger batch, which suits a link of 80 kbit/s. A batch needs a
+/// timeout, because openraft purges no entry while it is being sent.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
-/// The node's service holds openraft, so openraft must not hold the node.
+/// openraft's factory of connections to other members. It holds the node weakly, because the node's
+/// service holds openraft.
 pub(crate) struct Network<C, M> {
     node: WeakNode,
     types: PhantomData<fn(C, M)>,
@@ -53,14 +54,14 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
     }
 }
 
-/// The calls to one member. It has no client if this node has ended.
+/// The client for the calls to one other member, or `None` if this node has ended.
 pub(crate) struct Peer<C: RaftGroup, M: Machine<C>>(Option<Client<Member<C, M>>>);
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
 
-    /// openraft limits a request by its number of entries, and chinwag by its bytes, so a request
-    /// may become several. openraft's timeout is ignored: it is one heartbeat
+    /// Sends the entries in one or more calls, because openraft limits a request by its number of
+    /// entries and chinwag by its bytes. openraft's timeout is ignored: it is one heartbeat
     /// interval, within which a slow disk or link would never finish a batch.
     async fn append_entries(
         &mut self,
@@ -81,7 +82,8 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
             };
             match self.append(batch, len).await {
                 Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
-                // These would be taken as the answer to the whole request.
+                // Earlier batches have succeeded, and openraft would take this answer for that of
+                // the whole request.
                 Ok(AppendEntriesResponse::Conflict) | Err(_) if !is_first => {
                     return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
                 }
@@ -146,7 +148,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
     }
 
-    /// Sends a request whose entries have `len` bytes.
+    /// Sends one batch, whose entries have `len` bytes, as a single message or else as a stream.
     async fn append(
         &self,
         batch: AppendEntriesRequest<C>,
@@ -158,7 +160,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let timeout = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
             let client = if len > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
             match client.call_method::<Append<C>>(&batch).await {
-                // The node's message limit is below a batch.
+                // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}
                 reply => return reply.map(owned),
             }
@@ -167,7 +169,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         self.stream::<AppendLarge<C>, _>(&Cbor::new(()), bytes).await
     }
 
-    /// No timeout fits every length. The call ends when the peer or the connection does.
+    /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
+    /// timeout, because none fits every length: the call ends when the peer or the connection does.
     async fn stream<K, R>(
         &self,
         request: &K::Request,
@@ -185,7 +188,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             if chunk.is_empty() {
                 return Ok(owned(call.reply().await?.body));
             }
-            // Asking for the reply instead would tell the peer that the data is complete.
+            // Return a failed send at once. Asking for the reply would tell the peer that the data
+            // is complete.
             call.send(&Raw(chunk)).await?;
         }
     }
@@ -206,7 +210,7 @@ fn first_batch<E: Serialize + DeserializeOwned>(entries: &[E], len_max: usize) -
     (count, len)
 }
 
-/// openraft waits before it retries after this error, and after no other.
+/// Wraps `status` as `Unreachable`, the only error after which openraft waits before it retries.
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn unreachable<C: RaftGroup>(status: Status) -> Unreachable<C> {
     Unreachable::new(&status)

@@ -76,7 +76,7 @@ impl AsyncRuntime for OnNode {
         Xoshiro256PlusPlus::seed_from_u64(home::runtime().seed())
     }
 
-    /// The node has its threads already.
+    /// Ignores the number of threads, because the node's runtime has its threads already.
     fn new(_threads: usize) -> Self {
         Self
     }

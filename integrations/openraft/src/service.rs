@@ -94,11 +94,12 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
 
 fn admit(cx: &Context) -> Result<(), Status> {
     let caller = cx.caller();
-    // A guest may have any id.
+    // A guest chooses its own id, so it could pose as a voter.
     if caller.is_guest {
         return Err(Status::new(Code::AppError, "a guest cannot take part in a Raft group"));
     }
-    // A leader that has left can still send while it drains, and would keep its followers.
+    // A leader that has left can still send while it drains, and its heartbeats would delay the
+    // next election.
     let view = cx.node().map(|node| node.members()).filter(|view| view.get(caller.id).is_none());
     let mut gone = view.iter().flat_map(|view| view.gone()).map(|gone| &gone.member);
     if gone.any(|it| (it.id, it.epoch, it.state) == (caller.id, caller.epoch, State::Left)) {
@@ -117,7 +118,8 @@ fn reaches_floor<C: RaftGroup, M: Machine<C>>(
     Ok(())
 }
 
-/// The value of a body that has just arrived. openraft's types need not be `Clone`.
+/// Takes the value out of a body that has just arrived, without cloning it. openraft's types need
+/// not be `Clone`.
 pub(crate) fn owned<T>(body: Cbor<T>) -> T {
     Arc::into_inner(body.into_arc()).expect("a body that was not cloned has one owner")
 }

@@ -25,7 +25,7 @@ impl SnapshotData for Bytes {
     }
 }
 
-/// It is read from its position on.
+/// Sends the bytes from the cursor's position to the end.
 impl SnapshotData for Cursor<Vec<u8>> {
     async fn read(&mut self, len_max: usize) -> io::Result<Bytes> {
         let mut chunk = vec![0; len_max];

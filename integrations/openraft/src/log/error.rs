@@ -16,7 +16,7 @@ pub struct LogError {
     pub fault: LogFault,
 }
 
-/// The text of `Display`, because `main` prints its error with `Debug`.
+/// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
 impl fmt::Debug for LogError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -69,7 +69,7 @@ impl From<redb::Error> for LogFault {
         use redb::Error::*;
         match error {
             DatabaseAlreadyOpen | LockProtocolMismatch => Self::InUse,
-            // redb says so when its magic number is missing.
+            // redb returns this error when the file lacks its magic number.
             Io(error) if error.kind() == io::ErrorKind::InvalidData => Self::NotALog,
             Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Self::Damaged("the file is cut short".into())

@@ -1,4 +1,5 @@
-//! [`Journal`]: makes a change readable at once, and saves changes in their order and in groups.
+//! [`Journal`]: makes each change readable at once, and saves the changes in order, several per
+//! transaction.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -14,13 +15,13 @@ use super::error::{LogError, LogFault};
 use super::tables::{self, Change, Mark, Reader, StoredSnapshot};
 use super::tail::Tail;
 
-/// Bytes of entries that may wait for the disk before an append waits too.
+/// The bytes of entries that may be queued for the disk before `append` waits.
 const QUEUED_LEN_MAX: usize = 16 << 20;
 
-/// Is called when a change is on the disk, or has failed.
+/// A callback that runs when a change is on the disk, or has failed.
 type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
-/// Where the work on a file runs.
+/// The place where blocking work on a log's file runs.
 pub(super) enum Executor {
     /// On the threads of `blocking`.
     Pool,
@@ -45,7 +46,7 @@ impl Executor {
     }
 }
 
-/// One open file.
+/// An open log file, with its recent entries and the queue of changes that are not saved yet.
 pub(super) struct Journal {
     pub(super) path: PathBuf,
     pub(super) executor: Executor,
@@ -53,13 +54,15 @@ pub(super) struct Journal {
 }
 
 struct State {
-    /// The fault stays, because only opening the file again shows what the disk has kept.
+    /// The open database, or the fault that ended its use. A fault is permanent, because only
+    /// opening the file again shows which changes the disk has kept.
     database: Result<Arc<Database>, LogFault>,
     marks: BTreeMap<Mark, Bytes>,
     tail: Tail,
-    /// The next transaction.
+    /// The changes that the next transaction will save.
     queued: Group,
-    /// A commit index that goes with the next transaction, and does not cause one.
+    /// The encoded id of the last committed entry. It is saved with the next transaction, but
+    /// starts none.
     committed: Option<Bytes>,
     has_writer: bool,
 }
@@ -69,7 +72,7 @@ struct State {
 struct Group {
     number: u64,
     changes: Vec<Change>,
-    /// The bytes of its entries.
+    /// The total bytes of the entries in `changes`.
     len: usize,
     waiters: Vec<Done>,
 }
@@ -100,7 +103,8 @@ impl Journal {
         self.state().tail.last_index()
     }
 
-    /// Returns the entries in `range`, but none after the one that reaches `len_max` bytes.
+    /// Returns the encoded entries in `range`. Stops after the entry with which they reach
+    /// `len_max` bytes.
     pub(super) async fn entries(
         &self,
         range: Range<u64>,
@@ -109,7 +113,8 @@ impl Journal {
         let (saved, recent) = {
             let state = self.open_state()?;
             let (older, recent) = state.tail.read(&range);
-            // It begins under the lock, so that both parts are of the same moment.
+            // Begin the read transaction under the lock, so that the file and the tail are read at
+            // the same moment.
             let reader = (!older.is_empty()).then(|| self.reader(&state)).transpose()?;
             (reader.map(|reader| move || reader.entries(older, len_max)), recent)
         };
@@ -137,7 +142,8 @@ impl Journal {
         state.committed = Some(committed);
     }
 
-    /// Queues entries. It waits only while too many are queued.
+    /// Queues entries, and calls `done` when they are saved. Waits only while more than
+    /// `QUEUED_LEN_MAX` bytes are queued.
     pub(super) async fn append(
         self: &Arc<Self>,
         entries: Vec<(u64, Bytes)>,
@@ -148,7 +154,7 @@ impl Journal {
         if is_behind { self.flush(None).await } else { Ok(()) }
     }
 
-    /// Returns when the change is on the disk.
+    /// Queues `change`, and waits until it is on the disk.
     pub(super) async fn write(self: &Arc<Self>, change: Change) -> Result<(), LogError> {
         self.flush(Some(change)).await
     }
@@ -181,7 +187,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Refuses all further work, also what is queued. Returns the database if it was still open.
+    /// Makes all queued and future operations fail with `fault`. Returns the database if it was
+    /// still open.
     fn fail(&self, fault: &LogFault) -> Option<Arc<Database>> {
         let mut state = self.state();
         state.database.as_ref().ok()?;
@@ -233,7 +240,7 @@ impl State {
     }
 }
 
-/// Saves the queued changes until there are none. A journal has at most one writer.
+/// The job that saves queued changes until there are none. A journal has at most one writer.
 struct Writer {
     journal: Arc<Journal>,
     is_done: bool,
@@ -265,7 +272,8 @@ impl Writer {
         }
     }
 
-    /// Takes all that is queued, and returns it with the work that saves it.
+    /// Takes all queued changes. Returns their group and a closure that commits them, or `None` if
+    /// nothing is queued or the log has failed.
     fn next_group(&mut self) -> Option<(Group, impl FnOnce() -> Result<(), LogFault> + use<>)> {
         let mut state = self.journal.state();
         let database = state.database.as_ref().ok().filter(|_| !state.queued.waiters.is_empty());
@@ -276,7 +284,7 @@ impl Writer {
         let mut group = take(&mut state.queued);
         state.queued.number = group.number + 1;
         let mut changes = take(&mut group.changes);
-        // Every entry up to this index is in this transaction or in an earlier one.
+        // Every entry up to the commit index is in this transaction or in an earlier one.
         changes.extend(state.committed.take().map(|id| Change::Mark(Mark::Committed, id)));
         let commit =
             move || if changes.is_empty() { Ok(()) } else { tables::commit(&database, &changes) };
@@ -293,7 +301,8 @@ impl Writer {
     }
 }
 
-/// A writer that has panicked, or whose node has ended, leaves nobody waiting.
+/// Fails the journal if the writer has panicked or its node has ended, so that no caller waits
+/// forever.
 impl Drop for Writer {
     fn drop(&mut self) {
         if !self.is_done {

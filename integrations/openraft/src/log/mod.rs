@@ -82,7 +82,7 @@ impl RedbLog {
         Ok(Self { journal: Arc::new(journal.map_err(|fault| LogError { path, fault })?) })
     }
 
-    /// Returns why every call fails, if it does.
+    /// Returns the error with which every call fails, if the log has failed or is closed.
     pub(crate) fn failure(&self) -> Option<LogError> {
         self.journal.mark(Mark::Vote).err()
     }
@@ -94,7 +94,7 @@ impl RedbLog {
         self.journal.mark(mark)?.map(decode).transpose()
     }
 
-    /// Returns when the value is on the disk.
+    /// Saves `value` as the mark, and waits until it is on the disk.
     pub(crate) async fn save_mark<T: Serialize + DeserializeOwned>(
         &self,
         mark: Mark,
@@ -107,12 +107,12 @@ impl RedbLog {
         Ok(self.journal.snapshot().await?)
     }
 
-    /// Replaces the saved snapshot, unless that covers at least as many entries.
+    /// Replaces the saved snapshot, unless the saved one covers at least as many entries.
     pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<()> {
         Ok(self.journal.write(Change::Snapshot(snapshot)).await?)
     }
 
-    /// Runs long work beside the node's threads, if this log uses threads.
+    /// Runs `work` on the log's executor, which for a real file is a thread pool for blocking work.
     pub(crate) async fn unblock<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! [`RedbLog`] on a disk of the simulator: the same file, and no thread.
+//! [`RedbLog`] on a disk of the simulator, with the same file format and without threads.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,8 @@ impl RedbLog {
     }
 }
 
-/// The steps of [`file::open`](super::file::open).
+/// Opens or creates the log on a simulated disk, by the same steps as
+/// [`file::open`](super::file::open).
 fn open(disk: &Disk, path: &Path) -> Result<Database, LogFault> {
     if !disk.exists(path)? {
         let mut new = path.as_os_str().to_owned();
@@ -34,7 +35,7 @@ fn open(disk: &Disk, path: &Path) -> Result<Database, LogFault> {
     Ok(database)
 }
 
-/// A file whose lock this process holds.
+/// A simulated file as redb's storage. This process holds the file's lock.
 #[derive(Debug)]
 struct Backend(File);
 

@@ -12,7 +12,7 @@ use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 use super::tables::{Change, Mark};
 use super::{RedbLog, decode, encode};
 
-/// Bytes of entries that are read for one request to a follower, unless one entry has more.
+/// The bytes of entries after which reading for one request to a follower stops.
 const READ_LEN_MAX: usize = 4 << 20;
 
 impl RedbLog {
@@ -75,8 +75,9 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
         Ok(())
     }
 
-    /// The saved index can be behind. openraft takes every change of voters but the last for
-    /// committed, and asserts that it never truncates one, so the result covers those too.
+    /// Returns the id of the last entry that is known to be committed. The saved id can be
+    /// outdated. openraft treats every membership entry except the last as committed, and asserts
+    /// that it never truncates one, so the result covers those entries too.
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
         let mut committed = self.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
         let (mut next, mut last_change) = (committed.next_index(), None);

@@ -13,23 +13,24 @@ use super::error::LogFault;
 
 /// The version of this layout.
 const FORMAT: u64 = 1;
-/// Bytes of the file that redb keeps in memory. Its own default is 1 GiB.
+/// The bytes of the file that redb caches in memory. Its own default is 1 GiB.
 const CACHE_LEN: usize = 16 << 20;
-/// Bytes of a snapshot in one value. redb rounds a value and its header up to a power of two.
+/// The bytes of a snapshot that one value holds. It is just under 1 MiB, because redb rounds a
+/// value and its header up to a power of two.
 const CHUNK_LEN: usize = (1 << 20) - 4096;
 
-/// Holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
+/// The table that holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
 /// The entries by their index.
 const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
 const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
-/// The description of the snapshot at 0, and its data in chunks from 1 on.
+/// The snapshot: its metadata under key 0, and its data in chunks under the keys from 1.
 const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("snapshot");
 
 const FORMAT_KEY: &str = "format";
 const SNAPSHOT_END_KEY: &str = "snapshot end";
 
-/// A single value beside the entries.
+/// The name of a single value that the log saves beside its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mark {
     Vote,
@@ -37,9 +38,9 @@ pub(crate) enum Mark {
     Purged,
     /// The id of an entry that is known to be committed.
     Committed,
-    /// The group and the node that the log belongs to.
+    /// The name of the group and the id of the node that the log belongs to.
     Owner,
-    /// The floor with which the replica was admitted to its group.
+    /// The floor (see `Member::floor`) with which the replica was admitted to its group.
     Floor,
 }
 
@@ -59,7 +60,7 @@ impl Mark {
 
 /// A snapshot as it is saved.
 pub(crate) struct StoredSnapshot {
-    /// The index after the last entry that it covers.
+    /// The index after the last entry that the snapshot covers.
     pub(crate) end: u64,
     pub(crate) meta: Bytes,
     pub(crate) data: Bytes,
@@ -90,7 +91,7 @@ pub(super) fn create(backend: impl StorageBackend) -> Result<Database, LogFault>
 }
 
 pub(super) fn open(backend: impl StorageBackend) -> Result<Database, LogFault> {
-    // redb would make a new database of it.
+    // redb would initialise an empty file as a new database.
     if backend.len()? == 0 {
         return Err(LogFault::NotALog);
     }
@@ -143,7 +144,8 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
 
 fn replace_snapshot(writes: &WriteTransaction, new: &StoredSnapshot) -> Result<(), LogFault> {
     let mut head = writes.open_table(HEAD)?;
-    // It is the saved one, as at a start, or a later one was installed while it was built.
+    // Keep a saved snapshot that is as recent. That happens at a start, and when a later snapshot
+    // was installed while this one was built.
     if head.get(SNAPSHOT_END_KEY)?.is_some_and(|end| end.value() >= new.end) {
         return Ok(());
     }
@@ -156,7 +158,7 @@ fn replace_snapshot(writes: &WriteTransaction, new: &StoredSnapshot) -> Result<(
     Ok(())
 }
 
-/// The file at one moment.
+/// A read transaction, which sees the file as it was when the transaction began.
 pub(super) struct Reader(ReadTransaction);
 
 impl Reader {
@@ -181,7 +183,8 @@ impl Reader {
         Ok(ends.map_or(0..0, |(first, last)| first.0.value()..last.0.value() + 1))
     }
 
-    /// Returns the entries in `range`, but none after the one that reaches `len_max` bytes.
+    /// Returns the encoded entries in `range`. Stops after the entry with which they reach
+    /// `len_max` bytes.
     pub(super) fn entries(
         &self,
         range: Range<u64>,

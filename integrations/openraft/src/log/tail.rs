@@ -9,10 +9,10 @@ use chinwag::Bytes;
 /// machine. Older ones are read from the file.
 const KEPT_LEN_MAX: usize = 1 << 20;
 
-/// The indices of a log, and its last entries. These include all that are not saved yet.
+/// The range of a log's indices, and its last entries, which include all that are not saved yet.
 pub(super) struct Tail {
     indices: Range<u64>,
-    /// Each with the number of the transaction that saves it.
+    /// The encoded entries by index, each with the number of the transaction that saves it.
     entries: BTreeMap<u64, (Bytes, u64)>,
     /// The bytes of `entries`.
     len: usize,
@@ -43,7 +43,8 @@ impl Tail {
         self.len = self.entries.values().map(|(entry, _)| entry.len()).sum();
     }
 
-    /// The transaction with this number is on the disk.
+    /// Records that the transaction with this number is on the disk, and evicts the oldest saved
+    /// entries beyond `KEPT_LEN_MAX` bytes.
     pub(super) fn saved(&mut self, transaction: u64) {
         while self.len > KEPT_LEN_MAX
             && let Some(first) = self.entries.first_entry().filter(|it| it.get().1 <= transaction)

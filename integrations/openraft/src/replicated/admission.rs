@@ -5,9 +5,9 @@
 //! lacks committed entries. So it first asks the other replicas:
 //!
 //! - If none has any history, and a majority of the voters agree, they found the group.
-//! - Otherwise it waits for so many voters that each majority has one of them. Their highest vote
-//!   and their longest log are at least what it can have promised, so it adopts them as its own
-//!   vote and as its [floor](crate::member::Member::floor).
+//! - Otherwise it waits for answers from enough voters to intersect every majority. It cannot
+//!   have promised more than their highest vote and their longest log, so it adopts these as its
+//!   own vote and as its [floor](crate::member::Member::floor).
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,11 @@ use super::wire::{Ballot, Ids, Position, Standing};
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admission {
-    /// It writes the first entry. These runs had an empty log too. The first founder calls an
+    /// The replica founds a new group by writing entry 0. `with` lists the runs (see
+    /// `Standing::run`) of the other founders. If `is_first`, this replica starts the first
     /// election.
     Found { with: Vec<u64>, is_first: bool },
-    /// The group has a history.
+    /// The replica joins a group that has a history, and adopts this vote and this floor.
     Join { vote: Ballot, floor: Option<Position> },
 }
 
@@ -27,17 +28,18 @@ pub(super) enum Admission {
 pub(super) struct Applicant<'a> {
     pub(super) id: u64,
     pub(super) run: u64,
-    /// The voters that the program has named.
+    /// The voters that the program passed to `Replicated::start`.
     pub(super) voters: &'a Ids,
     pub(super) may_found: bool,
-    /// Whether the voters that have not answered have had their time.
+    /// Whether the time that a majority must wait for the remaining voters has passed.
     pub(super) has_waited: bool,
 }
 
 impl Applicant<'_> {
-    /// Returns the admission that the answers of other nodes allow, or what is missing.
+    /// Decides from the probe answers of other nodes how this replica may enter the group. An error
+    /// describes the missing condition, and completes the sentence "the replica waits for".
     pub(super) fn decide(&self, answers: &BTreeMap<u64, Standing>) -> Result<Admission, String> {
-        // This run was there at the founding, so it has forgotten nothing.
+        // A founder saw this very run with an empty log, so this run has lost no promise.
         if let Some(founder) = answers.values().find(|it| it.founded_with.contains(&self.run))
             && self.may_found
         {
@@ -67,7 +69,7 @@ impl Applicant<'_> {
         Ok(Admission::Join { vote: progress().map(|it| it.vote).max().unwrap_or_default(), floor })
     }
 
-    /// Whether no voter with a lower id has answered.
+    /// Returns whether this replica has the lowest id among the voters that have answered.
     fn is_first(&self, answers: &BTreeMap<u64, Standing>) -> bool {
         !self.voters.range(..self.id).any(|id| answers.contains_key(id))
     }

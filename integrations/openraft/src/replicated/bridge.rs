@@ -54,7 +54,7 @@ pub struct Proposal<T>(pub T);
 /// A state machine in memory, whose snapshots are saved beside its log.
 pub struct Machine<S: StateMachine> {
     state: S,
-    /// The last entry and the last voters that were applied.
+    /// The id of the last applied entry, and the last applied membership.
     applied: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
 }
@@ -128,7 +128,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
     }
 }
 
-/// Encodes and saves one copy of the state, while later commands are applied.
+/// A copy of the state, which is encoded and saved while the state machine applies later commands.
 pub struct SnapshotBuilder<S: StateMachine> {
     /// Never locked. The mutex makes the builder `Sync`, which openraft asks for.
     copy: tokio::sync::Mutex<Option<io::Result<S::Snapshot>>>,
@@ -163,7 +163,8 @@ async fn save<S: StateMachine>(
     log.save_snapshot(StoredSnapshot { end, meta: encode(meta)?, data }).await
 }
 
-/// Turns a panic in a method of the user's state machine into an error that names it.
+/// Runs `work`, which calls `method` of the user's state machine. Returns a panic as an error that
+/// names the method.
 pub(super) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -172,7 +173,7 @@ pub(super) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T>
     })
 }
 
-// openraft asks for these traits. A derive would ask them of the parameter too.
+// openraft requires these traits. Deriving them would require them of the type parameter too.
 
 impl<S> Clone for Types<S> {
     fn clone(&self) -> Self {

@@ -34,7 +34,7 @@ pub enum ReplicaError {
     Stopped,
 }
 
-/// The text of `Display`, because `main` prints its error with `Debug`.
+/// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
 impl fmt::Debug for ReplicaError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

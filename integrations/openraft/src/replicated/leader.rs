@@ -1,4 +1,4 @@
-//! [`Leader`]: what a replica does for handles while it leads.
+//! [`Leader`]: serves the requests of handles while this replica is the leader.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -20,12 +20,13 @@ use super::wire::{Ids, Outcome, Report};
 use crate::handover::would_lead;
 use crate::log::{decode, encode};
 
-/// A replica that was the leader a moment ago.
+/// A replica that was the leader when this value was made. It may lose the leadership at any time.
 pub(super) struct Leader<S: StateMachine>(Arc<MemberOf<S>>);
 
 impl<S: StateMachine> Leader<S> {
-    /// Returns `None` unless the member leads, is heard by a majority, and stays a voter. A leader
-    /// that is being removed would not learn what became of further writes.
+    /// Returns `None` unless the member is the leader, has recent acknowledgements from a majority,
+    /// and is still a voter. A leader that is being removed would not learn the result of further
+    /// writes.
     pub(super) fn of(member: &Arc<MemberOf<S>>) -> Option<Self> {
         let (metrics, lease) = (member.raft.metrics(), member.raft.config().election_timeout_max);
         let now = metrics.borrow_watched();
@@ -36,8 +37,8 @@ impl<S: StateMachine> Leader<S> {
     }
 
     pub(super) async fn write(self, command: S::Command) -> Result<Outcome<S::Output>, Status> {
-        // An entry that the followers cannot decode would hold up all later ones. The arrays put
-        // the command as deep as it is in a request to a follower.
+        // An entry that the followers cannot decode would block all later ones. The four arrays
+        // nest the command as deep as it is nested in a request to a follower.
         let nested = [[[[command]]]];
         if let Err(why) = encode(&nested).and_then(decode::<[[[[S::Command; 1]; 1]; 1]; 1]>) {
             return Ok(Outcome::Refused(format!("the command cannot be replicated: {why}")));
@@ -51,7 +52,8 @@ impl<S: StateMachine> Leader<S> {
     }
 
     pub(super) async fn read(self, query: S::Query) -> Result<Outcome<S::Answer>, Status> {
-        // A majority confirms the leader. Its lease would not do, because followers may end that.
+        // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
+        // because followers may end it early.
         if self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
             return Ok(deposed());
         }
@@ -88,8 +90,9 @@ impl<S: StateMachine> Leader<S> {
         }))
     }
 
-    /// The caller waits for `remaining`. The change runs in a task, so that it does not stop
-    /// halfway when the caller gives up.
+    /// Makes `wanted` the voters. `remaining` is the time until the caller's deadline, and `turn`
+    /// is the lock that allows one change at a time. The change runs in a task of its own, so that
+    /// it does not stop halfway when the caller gives up.
     pub(super) async fn set_voters(
         self,
         wanted: Ids,
@@ -100,9 +103,9 @@ impl<S: StateMachine> Leader<S> {
             return Ok(Outcome::Refused("a group needs at least one voter".into()));
         }
         let runtime = self.0.node.runtime();
-        // The caller should still hear which replicas were missing.
+        // Give up a little early, so that the caller still learns which replicas were missing.
         let deadline = remaining.map(|time| runtime.now().mono + (time - time / 10));
-        // One change at a time, or it would remove the learners of another.
+        // Concurrent changes would remove each other's learners.
         let turn = turn.lock_owned().await;
         let change = runtime.spawn(async move {
             let outcome = self.change_voters(&wanted, deadline).await;
@@ -120,7 +123,7 @@ impl<S: StateMachine> Leader<S> {
     ) -> Result<Outcome<()>, Status> {
         let (raft, voters) = (&self.0.raft, self.metrics().membership_config);
         if voters.get_joint_config() == std::slice::from_ref(wanted) {
-            // The entry that says so may not be committed yet.
+            // The entry that names these voters may be uncommitted. A blank entry commits it.
             return raft.write_blank().await.map(|_| Outcome::Done(())).map_err(unknown);
         }
         // New replicas first copy the log without a vote, so that they never slow the group down.
@@ -156,7 +159,7 @@ impl<S: StateMachine> Leader<S> {
         changed.await.map(|_| Outcome::Done(())).map_err(unknown)
     }
 
-    /// Forgets replicas that did not become voters, so that the leader stops calling them.
+    /// Removes the replicas that did not become voters, so that the leader stops calling them.
     async fn remove_learners(&self) {
         let learners: Ids = self.metrics().membership_config.membership().learner_ids().collect();
         if !learners.is_empty() {
@@ -171,7 +174,7 @@ impl<S: StateMachine> Leader<S> {
     }
 }
 
-/// Whether a majority has answered the leader within the last `lease` milliseconds.
+/// Returns whether a majority has acknowledged the leader within the last `lease` milliseconds.
 #[expect(deprecated, reason = "its successor is not set for a leader that is the only voter")]
 fn is_heard<S: StateMachine>(now: &RaftMetrics<Types<S>>, lease: u64) -> bool {
     now.millis_since_quorum_ack.is_some_and(|age| age < lease)
@@ -181,7 +184,8 @@ fn deposed<T>() -> Outcome<T> {
     Outcome::NotNow("it is no leader with a majority any more".into())
 }
 
-/// The caller learns that the request may have run, as after any failure of a handler.
+/// Returns the status for a request whose result the leader does not know. As after any failure of
+/// a handler, the caller sees that the request may have run.
 fn unknown(why: impl Display) -> Status {
     Status::new(Code::Unavailable, format!("the leader does not know the result: {why}"))
 }

@@ -1,4 +1,5 @@
-//! [`Life`]: the task that takes a replica from its log into its group, and closes it at the end.
+//! [`Life`]: the task that loads a replica's log, gets the replica admitted to its group, runs it,
+//! and closes the log at the end.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -27,27 +28,28 @@ use crate::log::Mark;
 use crate::{RedbLog, handover};
 
 const TARGET: &str = "chinwag::raft";
-/// A majority waits so long for the other voters before it founds a group without them.
+/// The time that a majority of the voters waits for the rest before it founds a group without them.
 const FOUNDING_WAIT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause between two rounds of probes is an eighth of the time since the first, within these.
+/// The bounds of the pause between two rounds of probes, which is an eighth of the time waited so
+/// far.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// A replica that is not admitted says why, so often.
+/// The interval at which a replica that is not admitted yet logs the reason.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// What the handles and the task of a replica tell each other.
+/// The one-time signals between a replica's task and its handles.
 #[derive(Default)]
 pub(super) struct Signals {
-    /// The log was accepted. If it has entries, they were applied.
+    /// Set when the log has been accepted, and its committed entries have been applied.
     pub(super) started: SetOnce<()>,
     pub(super) stop: SetOnce<()>,
     pub(super) ended: SetOnce<ReplicaError>,
 }
 
 impl Signals {
-    /// Waits until the replica has started. Stops it if the wait is dropped, because nobody gets
-    /// its handle then.
+    /// Waits until the replica has started. Dropping the future stops the replica, because the
+    /// caller then gets no handle to stop it with.
     pub(super) async fn until_started(&self) -> Result<(), ReplicaError> {
         struct StopOnDrop<'a>(&'a Signals);
 
@@ -78,7 +80,7 @@ pub(super) struct Life<S: StateMachine> {
     pub(super) signals: Arc<Signals>,
 }
 
-/// The node drops its tasks when it ends.
+/// Reports `Stopped` to the handles when the node ends and drops this task.
 impl<S: StateMachine> Drop for Life<S> {
     fn drop(&mut self) {
         let _may_have_ended = self.signals.ended.set(ReplicaError::Stopped);
@@ -104,7 +106,7 @@ impl<S: StateMachine> Life<S> {
         if let Some(member) = self.replica.member.get() {
             let _already_stopped = member.raft.shutdown().await;
         }
-        // A log of another owner may be in use there.
+        // A log that belongs to another replica may be in use by that replica, so leave it open.
         if !matches!(end, ReplicaError::OtherOwner { .. }) {
             let _the_end_names_the_failure = self.log.close().await;
         }
@@ -117,7 +119,7 @@ impl<S: StateMachine> Life<S> {
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
         let (floor, elects) = match self.log.mark::<Option<Position>>(Mark::Floor)? {
             Some(floor) => (floor, false),
-            // The log has grown under `start`, which admits everybody.
+            // The log was written under `crate::start`, which has no admission and saves no floor.
             None if last.is_some_and(|last| last.index > 0) => (None, false),
             None => {
                 let _is_the_first = self.signals.started.set(());
@@ -138,7 +140,7 @@ impl<S: StateMachine> Life<S> {
         let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
         let cause =
             cause.map_or_else(|| io::Error::other("openraft has panicked"), io::Error::other);
-        // The log's own words are plainer than openraft's account of them.
+        // Prefer the log's own error, which is clearer than openraft's wrapping of it.
         Err(self.log.failure().map_or(cause, io::Error::from).into())
     }
 
@@ -188,10 +190,11 @@ impl<S: StateMachine> Life<S> {
         }
     }
 
-    /// Saves an admission. Returns the floor, and whether this replica calls the first election.
+    /// Saves an admission in the log. Returns the floor, and whether this replica starts the first
+    /// election.
     async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, bool)> {
         let mut log = self.log.clone();
-        // An earlier run may have died between the first entry and the floor.
+        // An earlier run may have died after it wrote entry 0 and before it saved the floor.
         RaftLogStorage::<Types<S>>::truncate_after(&mut log, None).await?;
         let (floor, elects) = match admission {
             Admission::Found { with, is_first } => {
@@ -213,7 +216,8 @@ impl<S: StateMachine> Life<S> {
         Ok((floor, elects))
     }
 
-    /// Asks for pre-votes while the other founders start, so that no election timeout has to pass.
+    /// Asks for pre-votes repeatedly while the other founders start, so that the first election
+    /// need not wait for an election timeout.
     async fn stand_first(&self, member: &MemberOf<S>) {
         let (runtime, metrics) = (self.node.runtime(), member.raft.metrics());
         let mut pause = PAUSE_MIN;

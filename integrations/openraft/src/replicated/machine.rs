@@ -1,4 +1,4 @@
-//! [`StateMachine`]: what a user writes.
+//! [`StateMachine`]: the trait that a user implements.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -37,7 +37,7 @@ pub use self::wire::Report;
 use self::wire::{Describe, Ids, Read, SetVoters, Write};
 use crate::RedbLog;
 
-/// It covers the replacement of a leader whose host is lost.
+/// The default timeout of an operation. It is long enough to replace a leader whose host is lost.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The handle of a replicated [`StateMachine`]: feature `redb`.
@@ -46,7 +46,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router<S>>,
-    /// `None` if this handle came with no replica.
+    /// The signals of this node's replica, or `None` for a handle made by `client` or `guest`.
     signals: Option<Arc<Signals>>,
     timeout: Duration,
 }

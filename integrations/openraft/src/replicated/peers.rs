@@ -1,4 +1,4 @@
-//! [`Peers`]: the nodes that may have a replica, and how to call them.
+//! [`Peers`]: lists the nodes that may run a replica, and calls them.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use super::service::Replica;
 use super::wire::{Ids, Probe, Standing};
 use crate::service::owned;
 
-/// Members beside the known voters that are asked at once. The voters may all have been replaced.
+/// The number of random members that one round asks in addition to the known voters, which may all
+/// have been replaced.
 const SAMPLE_LEN: usize = 8;
 
 /// The node or the guest that makes the calls.
@@ -20,7 +21,7 @@ pub(super) enum Origin {
     Guest(Guest),
 }
 
-/// The way to the replicas of the group `S`.
+/// The access to the replicas of the group `S`, from one node or guest.
 pub(super) struct Peers<S> {
     origin: Origin,
     pub(super) runtime: NodeRuntime,
@@ -49,12 +50,13 @@ impl<S: StateMachine> Peers<S> {
         client.call_method::<Probe<S>>(&Cbor::new(())).await.map(owned)
     }
 
-    /// Returns whether the view has one of these nodes as live.
+    /// Returns whether one of these nodes is a live member in the local view of the cluster.
     pub(super) fn sees_any(&self, ids: &Ids) -> bool {
         self.view().is_some_and(|view| ids.iter().any(|&id| view.get(id.into()).is_some()))
     }
 
-    /// Returns some live members that are not in `known`, chosen at random. This node can be one.
+    /// Returns up to `SAMPLE_LEN` random live members that are not in `known`. They may include
+    /// this node.
     pub(super) fn sample(&self, known: &Ids) -> Ids {
         let Some(view) = self.view() else { return Ids::new() };
         let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());

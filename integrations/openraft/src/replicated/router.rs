@@ -17,23 +17,25 @@ use super::service::Replica;
 use super::wire::{Ids, Outcome};
 use crate::service::owned;
 
-/// A leader that has not answered for so long is looked for again. A write that is sent to a lost
-/// host ends with an unknown result, but a probe costs only a round trip.
+/// The time after its last answer for which a leader gets requests without being probed first. A
+/// write that is sent to a lost host has an unknown result, while a probe costs only a round trip.
 const TRUST_TIME: Duration = Duration::from_secs(1);
-/// A search that has only hearsay of the voters asks other nodes too after so long.
+/// The time after which a search for the leader also asks random members, if this node is no voter
+/// and so may know outdated voters.
 const FIRST_ROUND_TIME: Duration = Duration::from_millis(250);
-/// Any search does so after this time, and asks others in each further round.
+/// The duration of every other round of the search, and the timeout of a probe. Each new round asks
+/// other random members.
 const ROUND_TIME: Duration = Duration::from_secs(2);
-/// A replaced leader has so long to answer the requests that it has taken.
+/// The time that a replaced leader gets to answer the requests that it has accepted.
 const GRACE_TIME: Duration = Duration::from_millis(250);
-/// The pause between two attempts is an eighth of the time since the first, within these bounds.
+/// The bounds of the pause between two attempts, which is an eighth of the time since the first.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// The way to the leader of the group `S`.
+/// Sends the requests of a handle to the leader of the group `S`.
 pub(super) struct Router<S: StateMachine> {
     peers: Peers<S>,
-    /// The voters that the program has named.
+    /// The voters that the program passed when it made the handle.
     named: Ids,
     /// The replica on this node, while it runs.
     local: Weak<Replica<S>>,
@@ -42,18 +44,18 @@ pub(super) struct Router<S: StateMachine> {
 
 #[derive(Default)]
 struct Known {
-    /// The leader, and when it last answered as one.
+    /// The id of the leader, and the time at which it last answered as the leader.
     leader: Option<(u64, Instant)>,
-    /// The voters that the last leader has named.
+    /// The voters that the last known leader reported.
     voters: Ids,
 }
 
-/// What each node has said last, for the error at the deadline.
+/// For each node, the latest reason why it did not serve a request. A timeout error lists them.
 type Reasons = Mutex<BTreeMap<u64, String>>;
 
 enum Finding {
     Leader(u64),
-    /// Voters that the search did not know.
+    /// A probed node has reported these voters, and the search did not know all of them.
     Voters(Ids),
 }
 
@@ -62,7 +64,8 @@ impl<S: StateMachine> Router<S> {
         Self { peers, named, local, known: Mutex::default() }
     }
 
-    /// Has the leader answer `request`. One that is not idempotent runs at most once.
+    /// Sends `request` to the leader and returns the answer, retrying until `timeout`. A request
+    /// that is not idempotent is retried only if it has certainly not run.
     pub(super) async fn ask<K, T>(
         &self,
         request: &K::Request,
@@ -115,7 +118,8 @@ impl<S: StateMachine> Router<S> {
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 
-    /// Returns a failure once another node than `leader` leads.
+    /// Waits until a node other than `leader` leads, and then returns an error for the call that
+    /// `leader` has not answered.
     async fn replaced<T>(&self, leader: u64) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
@@ -127,7 +131,8 @@ impl<S: StateMachine> Router<S> {
         }
     }
 
-    /// Waits until a node leads. Returns `None` if this node has ended.
+    /// Searches until it finds the leader, and returns its id. Returns `None` if this node has
+    /// ended.
     async fn leader(&self, reasons: &Reasons) -> Option<u64> {
         if let Some(leader) = self.trusted() {
             return Some(leader);
@@ -159,7 +164,8 @@ impl<S: StateMachine> Router<S> {
         None
     }
 
-    /// Probes one node until it leads, or knows further voters.
+    /// Probes the node `id` repeatedly, until it is the leader or reports voters that are not in
+    /// `voters`.
     async fn keep_asking(
         &self,
         id: u64,
@@ -217,7 +223,7 @@ impl<S: StateMachine> Router<S> {
     }
 }
 
-/// Whether a failure is one of the moment or of one node, and not of the request.
+/// Returns whether a failure is temporary or specific to one node, so that a retry may succeed.
 fn is_passing(code: Code) -> bool {
     use Code::*;
     matches!(
@@ -232,7 +238,7 @@ fn is_passing(code: Code) -> bool {
     )
 }
 
-/// Says what a failure of the call to the leader means for a group.
+/// Rewrites the message of a failed call to the leader in the terms of a Raft group.
 fn explained(mut status: Status, leader: u64) -> Status {
     match status.code {
         Code::DeadlineExceeded => {

@@ -21,9 +21,9 @@ pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
 /// One run of a replica. It answers only probes until it is admitted to its group.
 pub(super) struct Replica<S: StateMachine> {
     pub(super) member: OnceLock<Arc<MemberOf<S>>>,
-    /// The answer to a probe, apart from what openraft knows.
+    /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
-    /// Held during a change of the voters.
+    /// The lock that the leader holds during a change of the voters.
     change: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -53,7 +53,7 @@ impl<S: StateMachine> Replica<S> {
         })
     }
 
-    /// Runs `work` if this replica leads.
+    /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.
     async fn lead<T, F>(
         &self,
         work: impl FnOnce(Leader<S>) -> F,
@@ -106,7 +106,7 @@ impl<S: StateMachine> Handler<SetVoters<S>> for Replica<S> {
     }
 }
 
-/// Handlers that only the leader runs.
+/// Implements the handlers that only the leader serves.
 macro_rules! of_leader {
     ($($method:ident => |$leader:ident, $request:pat_param| $work:expr;)*) => {$(
         impl<S: StateMachine> Handler<$method<S>> for Replica<S> {

@@ -7,7 +7,8 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use super::error::ReplicaError;
 use crate::member;
 
-/// Entries that stay in the log behind a snapshot, at most, for followers that are a little late.
+/// The upper limit on the number of entries that stay in the log behind a snapshot, so that a
+/// slightly late follower needs no snapshot.
 const KEPT_ENTRIES_MAX: u64 = 1_000;
 
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
@@ -61,7 +62,7 @@ impl Settings {
         }
         let config = Config {
             cluster_name: name.to_owned(),
-            // It is also the timeout of a heartbeat.
+            // openraft also uses this interval as the timeout of a heartbeat.
             heartbeat_interval: timeout * 3 / 10,
             election_timeout_min: timeout,
             election_timeout_max: timeout * 2,

@@ -16,9 +16,9 @@ pub(super) type Ids = BTreeSet<u64>;
 #[derive(Serialize, Deserialize)]
 pub(super) enum Outcome<T> {
     Done(T),
-    /// Nothing was done, and a later attempt may succeed.
+    /// The request was not run, for this reason. A later attempt may succeed.
     NotNow(String),
-    /// Nothing was done, and the request is at fault.
+    /// The request was not run, for this reason. Repeating it would not help.
     Refused(String),
 }
 
@@ -61,26 +61,27 @@ pub struct Report {
     pub behind: BTreeMap<u64, u64>,
 }
 
-/// What one replica says about itself.
+/// A replica's answer to a probe: its admission, its role and the progress of its log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Standing {
-    /// A random number that names this run of the replica.
+    /// A random number that identifies this run, which is one lifetime of the replica from start to
+    /// end.
     pub(super) run: u64,
-    /// The runs that had an empty log when this run founded the group.
+    /// The runs that had an empty log when this run founded the group. Empty if it founded none.
     pub(super) founded_with: Vec<u64>,
-    /// Whether it counts among the founders of a new group.
+    /// Whether the replica counts towards the majority that founds a new group.
     pub(super) may_found: bool,
-    /// Whether it takes writes.
+    /// Whether the replica is the leader and accepts writes.
     pub(super) leads: bool,
-    /// The sets of voters of which a decision needs a majority each: one, or two during a change.
+    /// The sets of voters: one, or two during a change. A decision needs a majority of each set.
     pub(super) voters: Vec<Ids>,
-    /// `None` until the replica is admitted.
+    /// The state of the replica's log, or `None` until the replica is admitted and running.
     pub(super) progress: Option<Progress>,
-    /// Why it is not admitted yet.
+    /// The reason why the replica is not admitted yet, as the end of "it waits for".
     pub(super) waits_for: String,
 }
 
-/// How far the log of a replica has come.
+/// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) vote: Ballot,
@@ -88,14 +89,14 @@ pub(super) struct Progress {
     pub(super) floor: Option<Position>,
 }
 
-/// A term and its candidate, in Raft's order.
+/// A term and the id of its candidate. Ballots compare as Raft's votes do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ballot {
     pub(super) term: u64,
     pub(super) node: u64,
 }
 
-/// The id of an entry, in Raft's order.
+/// The id of a log entry. Positions compare as Raft's log ids do: by leader, and then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Position {
     pub(super) leader: Ballot,

@@ -1,8 +1,8 @@
-//! Finds the node for a call of openraft that is made outside of it.
+//! Finds the node on which to run a timer when openraft is called outside of any node.
 //!
 //! openraft asks for a timer without saying for which member. But before it waits for metrics, it
-//! reads their watch channel in the same poll. So each channel knows the node on which it was made,
-//! and a thread remembers the node of the channel that it has read last.
+//! reads their watch channel in the same poll. So each channel records the node on which it was
+//! made, and each thread remembers the node of the channel that it has read last.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
@@ -30,7 +30,8 @@ impl Home {
     }
 }
 
-/// Returns the runtime of the current node, or else that of the home visited last.
+/// Returns the runtime of the current node, or else that of the channel which this thread has read
+/// last.
 ///
 /// # Panics
 /// If there is neither.

@@ -15,10 +15,10 @@ use chinwag::protocol::time::{self, nanos};
 #[derive(Clone, Copy, Debug)]
 pub struct Instant {
     clock: Clock,
-    /// Nanoseconds. It is signed because a clock may begin at zero, and openraft computes times
-    /// before the present.
+    /// The monotonic time in nanoseconds. It is signed because a clock may begin at zero, and
+    /// openraft computes times before the present.
     mono: i128,
-    /// Nanoseconds from `mono` to the time since the Unix epoch.
+    /// The nanoseconds to add to `mono` to get the time since the Unix epoch.
     wall_offset: i64,
 }
 
@@ -58,7 +58,7 @@ impl Instant {
     }
 }
 
-/// Zero for a negative number.
+/// Converts nanoseconds to a duration. A negative number becomes zero.
 fn duration(nanos: i128) -> Duration {
     Duration::from_nanos(u64::try_from(nanos.max(0)).unwrap_or(u64::MAX))
 }

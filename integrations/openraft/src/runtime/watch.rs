@@ -22,14 +22,14 @@ pub struct Sender<T>(Arc<Shared<T>>);
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
-    /// The version that was seen last.
+    /// The version of the value that this receiver has seen last.
     seen: u64,
 }
 
 #[derive(Debug)]
 struct Shared<T> {
     value: RwLock<T>,
-    /// Rises while the value is locked for writing.
+    /// The number of changes of the value. It is incremented while the value is locked for writing.
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
@@ -91,7 +91,7 @@ impl<T: Send + Sync> WatchSender<Watch, T> for Sender<T> {
 impl<T: Send + Sync> WatchReceiver<Watch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // It hears of every change from here on, also before it is polled.
+            // This future is woken by every change from now on, even before its first poll.
             let changed = pin!(self.shared.changed.notified());
             let is_closed = self.shared.senders.load(SeqCst) == 0;
             let version = self.shared.version.load(SeqCst);
