@@ -81,7 +81,7 @@ where
     M: RaftStateMachine<C, SnapshotData: SnapshotData>,
 {
     let config = member::complete(config).map_err(StartError::Config)?;
-    let member = Member::start(node.downgrade(), config, log, machine, None).await;
+    let member = Member::start(node.downgrade(), config, log, machine, None, None).await;
     let member = member.map_err(StartError::Raft)?;
     let raft = member.raft.clone();
     if let Err(error) = node.add_service(member) {

@@ -13,7 +13,7 @@ use openraft::type_config::alias::LogIdOf;
 use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
-use crate::network::Network;
+use crate::network::{Network, Sender};
 use crate::transfer::SnapshotData;
 use crate::{failover, handover};
 
@@ -53,11 +53,12 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         log: impl RaftLogStorage<C>,
         machine: M,
         floor: Option<LogIdOf<C>>,
+        sender: Option<Arc<dyn Sender>>,
     ) -> Result<Arc<Self>, Fatal<C>> {
         let stands_later = config.enable_elect && floor.is_some();
         config.enable_elect &= !stands_later;
         let may_stand = AtomicBool::new(config.enable_elect);
-        let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.clone()));
+        let (runtime, network) = (node.runtime(), Network::<C, M>::new(node.clone(), sender));
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
         let member = Arc::new(Self { raft: runtime.scope(raft).await?, node, floor, may_stand });
         if let Some(node) = member.node.upgrade() {

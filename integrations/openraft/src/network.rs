@@ -1,7 +1,10 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
 use std::future::Future;
+use std::io;
 use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::codec::CborCodec;
@@ -33,16 +36,29 @@ const SHORT_LEN_MAX: usize = 64 << 10;
 /// timeout, because openraft purges no entry while it is being sent.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The key and the value of a call's header.
+pub(crate) type Header = (&'static str, Vec<u8>);
+
+/// The data that a replica of `Replicated` adds to openraft's calls. A member that was started by
+/// [`start`](crate::start) adds none.
+pub(crate) trait Sender: Send + Sync {
+    /// Returns the headers for the next call.
+    fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
+}
+
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
 /// service holds openraft.
 pub(crate) struct Network<C, M> {
     node: WeakNode,
+    sender: Option<Arc<dyn Sender>>,
     types: PhantomData<fn(C, M)>,
 }
 
 impl<C, M> Network<C, M> {
-    pub(crate) fn new(node: WeakNode) -> Self {
-        Self { node, types: PhantomData }
+    pub(crate) fn new(node: WeakNode, sender: Option<Arc<dyn Sender>>) -> Self {
+        Self { node, sender, types: PhantomData }
     }
 }
 
@@ -50,12 +66,19 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
     type Network = Peer<C, M>;
 
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
-        Peer(self.node.upgrade().map(|node| node.client(target)))
+        Peer {
+            client: self.node.upgrade().map(|node| node.client(target)),
+            sender: self.sender.clone(),
+        }
     }
 }
 
-/// The client for the calls to one other member, or `None` if this node has ended.
-pub(crate) struct Peer<C: RaftGroup, M: Machine<C>>(Option<Client<Member<C, M>>>);
+/// The connection to one other member.
+pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
+    /// The client for that member, or `None` if this node has ended.
+    client: Option<Client<Member<C, M>>>,
+    sender: Option<Arc<dyn Sender>>,
+}
 
 impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
@@ -134,8 +157,16 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
 }
 
 impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
-    fn client(&self) -> Result<&Client<Member<C, M>>, Status> {
-        self.0.as_ref().ok_or_else(|| Status::unsent(Code::Unavailable, "this node has ended"))
+    /// Returns a client with the headers for one call.
+    async fn client(&self) -> Result<Client<Member<C, M>>, Status> {
+        let ended = || Status::unsent(Code::Unavailable, "this node has ended");
+        let mut client = self.client.clone().ok_or_else(ended)?;
+        if let Some(sender) = &self.sender {
+            for (key, value) in sender.headers().await.map_err(unsent)? {
+                client = client.header(key, &value).map_err(unsent)?;
+            }
+        }
+        Ok(client)
     }
 
     async fn call<K, R>(&self, request: &K::Request, option: &RPCOption) -> Result<R, RPCError<C>>
@@ -144,7 +175,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
         Member<C, M>: Handler<K>,
     {
-        let client = self.client().map_err(unreachable)?.clone().timeout(option.hard_ttl());
+        let client = self.client().await.map_err(unreachable)?.timeout(option.hard_ttl());
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
     }
 
@@ -156,7 +187,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     ) -> Result<AppendEntriesResponse<C>, Status> {
         let batch = Cbor::new(batch);
         if len <= C::BATCH_LEN_MAX {
-            let client = self.client()?.clone();
+            let client = self.client().await?;
             let timeout = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
             let client = if len > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
             match client.call_method::<Append<C>>(&batch).await {
@@ -181,7 +212,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         R: Serialize + DeserializeOwned + Send + Sync + 'static,
         Member<C, M>: StreamHandler<K>,
     {
-        let client = self.client()?.clone().without_timeout();
+        let client = self.client().await?.without_timeout();
         let mut call = client.open_with::<K>(request, &[]).await?;
         loop {
             let chunk = data.read(K::CHUNK_LEN_MAX as usize).await.map_err(unsent)?;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
-    Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw, Received,
-    Service, State, Status, StreamHandler,
+    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw,
+    Received, Service, State, Status, StreamHandler,
 };
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
@@ -68,9 +68,7 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
         incoming: Incoming<Raw>,
         _: Outgoing<Never>,
     ) -> Result<<AppendLarge<C> as Method>::Reply, Status> {
-        admit(cx)?;
-        let bytes = Chunks::new(incoming, C::TRANSFER_LEN_MAX).collect().await.map_err(failed)?;
-        let request = CborCodec::decode(bytes.into()).map_err(failed)?;
+        let request = CborCodec::decode(collect::<C>(cx, incoming).await?).map_err(failed)?;
         self.raft.append_entries(request).await.map(Cbor::new).map_err(failed)
     }
 }
@@ -92,7 +90,17 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
     }
 }
 
-fn admit(cx: &Context) -> Result<(), Status> {
+/// Reads a whole stream into memory, if its sender may take part in a group.
+pub(crate) async fn collect<C: RaftGroup>(
+    cx: &Context,
+    incoming: Incoming<Raw>,
+) -> Result<Bytes, Status> {
+    admit(cx)?;
+    Bytes::receive(&mut Chunks::new(incoming, C::TRANSFER_LEN_MAX)).await.map_err(failed)
+}
+
+/// Refuses a caller that cannot take part in a group: a guest, or a node that has left.
+pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
     let caller = cx.caller();
     // A guest chooses its own id, so it could pose as a voter.
     if caller.is_guest {
@@ -124,6 +132,6 @@ pub(crate) fn owned<T>(body: Cbor<T>) -> T {
     Arc::into_inner(body.into_arc()).expect("a body that was not cloned has one owner")
 }
 
-fn failed(error: impl Display) -> Status {
+pub(crate) fn failed(error: impl Display) -> Status {
     Status::new(Code::Internal, format!("the Raft member did not take it: {error}"))
 }

@@ -66,7 +66,7 @@ impl Chunks {
         Ok(chunk)
     }
 
-    pub(crate) async fn collect(&mut self) -> io::Result<Vec<u8>> {
+    async fn collect(&mut self) -> io::Result<Vec<u8>> {
         let mut all = Vec::new();
         while let Some(chunk) = self.next().await? {
             all.extend_from_slice(&chunk);

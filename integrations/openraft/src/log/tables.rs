@@ -42,10 +42,13 @@ pub(crate) enum Mark {
     Owner,
     /// The floor (see `Member::floor`) with which the replica was admitted to its group.
     Floor,
+    /// The id that tells the replica's group from other groups of the same name.
+    Group,
 }
 
 impl Mark {
-    const ALL: [Self; 5] = [Self::Vote, Self::Purged, Self::Committed, Self::Owner, Self::Floor];
+    const ALL: [Self; 6] =
+        [Self::Vote, Self::Purged, Self::Committed, Self::Owner, Self::Floor, Self::Group];
 
     const fn key(self) -> &'static str {
         match self {
@@ -54,6 +57,7 @@ impl Mark {
             Self::Committed => "committed",
             Self::Owner => "owner",
             Self::Floor => "floor",
+            Self::Group => "group",
         }
     }
 }

@@ -4,24 +4,26 @@
 //! and the entries that it acknowledged, so it could follow a deposed leader or elect one that
 //! lacks committed entries. So it first asks the other replicas:
 //!
-//! - If none has any history, and a majority of the voters agree, they found the group.
+//! - If none has any history or is still loading its log, and a majority of the voters agree, they
+//!   found the group.
 //! - Otherwise it waits for answers from enough voters to intersect every majority. It cannot
 //!   have promised more than their highest vote and their longest log, so it adopts these as its
 //!   own vote and as its [floor](crate::member::Member::floor).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::wire::{Ballot, Ids, Position, Standing};
+use super::wire::{Ballot, Ids, LOADING, Position, Standing};
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     /// The replica founds a new group by writing entry 0. `with` lists the runs (see
-    /// `Standing::run`) of the other founders. If `is_first`, this replica starts the first
+    /// `Standing::run`) of all founders. If `is_first`, this replica starts the first
     /// election.
     Found { with: Vec<u64>, is_first: bool },
-    /// The replica joins a group that has a history, and adopts this vote and this floor.
-    Join { vote: Ballot, floor: Option<Position> },
+    /// The replica joins a group that has a history, and adopts this vote, this floor and the
+    /// id of the group, if an answer had one.
+    Join { vote: Ballot, floor: Option<Position>, group: Option<u64> },
 }
 
 /// A replica with an empty log.
@@ -48,25 +50,18 @@ impl Applicant<'_> {
                 is_first: self.is_first(answers),
             });
         }
-        let progress = || answers.values().filter_map(|it| it.progress);
-        let floor = progress().filter_map(|it| it.last.max(it.floor)).max();
-        if floor.is_none_or(|floor| floor.index == 0) {
+        if reach(answers.values()).is_none_or(|reach| reach.index == 0) {
             return self.found(answers);
         }
-        // A replica that is still catching up may know only earlier voters.
-        let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
-        for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
-            let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
-            let (heard, needed) =
-                (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
-            if heard < needed {
-                return Err(format!(
-                    "{needed} of the voters {voters:?} to answer with a log, since its own is \
-                     empty; {heard} did"
-                ));
-            }
-        }
-        Ok(Admission::Join { vote: progress().map(|it| it.vote).max().unwrap_or_default(), floor })
+        // Answers of different groups never count together. One without an id counts for any.
+        let groups: BTreeSet<u64> = answers.values().filter_map(group_of).collect();
+        let join_group = |group: Option<u64>| {
+            let mut own = answers.clone();
+            own.retain(|_, it| group_of(it).is_none_or(|id| Some(id) == group));
+            join(&own, group)
+        };
+        let attempts = groups.into_iter().map(|id| join_group(Some(id)));
+        attempts.reduce(|first, next| first.or(next)).unwrap_or_else(|| join_group(None))
     }
 
     /// Returns whether this replica has the lowest id among the voters that have answered.
@@ -83,6 +78,9 @@ impl Applicant<'_> {
         } else if !voters.contains(&self.id) {
             return Err(format!("the voters {voters:?} to form the group"));
         }
+        if let Some((id, _)) = answers.iter().find(|(_, it)| it.waits_for == LOADING) {
+            return Err(format!("node {id} to read its log, which may hold an existing group"));
+        }
         let (agreeing, others): (Vec<_>, Vec<_>) = answers
             .iter()
             .filter(|(id, _)| voters.contains(id))
@@ -90,7 +88,7 @@ impl Applicant<'_> {
             .partition(|(_, it)| it.voters == std::slice::from_ref(voters));
         let count = agreeing.len() + 1;
         if count == voters.len() || (count > voters.len() / 2 && self.has_waited) {
-            let with = agreeing.iter().map(|(_, it)| it.run).collect();
+            let with = agreeing.iter().map(|(_, it)| it.run).chain([self.run]).collect();
             return Ok(Admission::Found { with, is_first: self.is_first(answers) });
         }
         Err(match others.first() {
@@ -101,4 +99,32 @@ impl Applicant<'_> {
             None => format!("more of the voters {voters:?} to start; {count} did"),
         })
     }
+}
+
+/// Decides whether the answers of one group suffice to join it.
+fn join(answers: &BTreeMap<u64, Standing>, group: Option<u64>) -> Result<Admission, String> {
+    let floor = reach(answers.values());
+    // A replica that is still catching up may know only earlier voters.
+    let newest = answers.values().find(|it| it.progress.is_some_and(|it| it.last == floor));
+    for voters in &newest.ok_or("an answer from a voter that has caught up")?.voters {
+        let is_admitted = |id: &&u64| answers.get(id).is_some_and(|it| it.progress.is_some());
+        let (heard, needed) = (voters.iter().filter(is_admitted).count(), voters.len().div_ceil(2));
+        if heard < needed {
+            return Err(format!(
+                "{needed} of the voters {voters:?} to answer with a log, since its own is empty; \
+                 {heard} did"
+            ));
+        }
+    }
+    let vote = answers.values().filter_map(|it| it.progress).map(|it| it.vote).max();
+    Ok(Admission::Join { vote: vote.unwrap_or_default(), floor, group })
+}
+
+/// Returns the id of the last entry that any of these replicas holds, or may have held.
+fn reach<'a>(answers: impl Iterator<Item = &'a Standing>) -> Option<Position> {
+    answers.filter_map(|it| it.progress).filter_map(|it| it.last.max(it.floor)).max()
+}
+
+fn group_of(answer: &Standing) -> Option<u64> {
+    answer.progress?.group
 }

@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use chinwag::Bytes;
@@ -20,6 +21,7 @@ use openraft::{
 use serde::{Deserialize, Serialize};
 
 use super::machine::StateMachine;
+use super::shared::Shared;
 use crate::log::{StoredSnapshot, decode, encode};
 use crate::{OnNode, RaftGroup, RedbLog};
 
@@ -57,12 +59,19 @@ pub struct Machine<S: StateMachine> {
     /// The id of the last applied entry, and the last applied membership.
     applied: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
+    /// The replica that runs this machine, or `None` under [`start`](crate::start).
+    replica: Option<Arc<Shared<S>>>,
 }
 
 impl<S: StateMachine> Machine<S> {
     /// Wraps the state before the first command. openraft restores the snapshot when it starts.
     pub fn new(state: S, log: RedbLog) -> Self {
-        Self { state, applied: Default::default(), log }
+        Self { state, applied: Default::default(), log, replica: None }
+    }
+
+    pub(super) fn of_replica(state: S, replica: Arc<Shared<S>>) -> Self {
+        let log = replica.log.clone();
+        Self { replica: Some(replica), ..Self::new(state, log) }
     }
 
     /// Returns this member's state, which may be stale.
@@ -98,6 +107,9 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
                 EntryPayload::Blank => None,
             };
             self.applied.last_log_id = Some(entry.log_id);
+            if let Some(replica) = &self.replica {
+                replica.identity.learn_from(entry.log_id.into()).await?;
+            }
             if let Some(responder) = responder {
                 responder.send(output);
             }
@@ -119,7 +131,11 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         let copy = self.log.unblock(|| decode(bytes)).await?;
         caught("restore", || self.state.restore(copy))?;
         self.applied = meta.clone();
-        save::<S>(&self.log, meta, data).await
+        save::<S>(&self.log, meta, data).await?;
+        if let Some((replica, last)) = self.replica.as_ref().zip(meta.last_log_id) {
+            replica.identity.learn_from(last.into()).await?;
+        }
+        Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types<S>, Bytes>>> {

@@ -32,6 +32,19 @@ pub enum ReplicaError {
     /// The replica was stopped, or its node has ended.
     #[error("the replica was stopped, or its node has ended")]
     Stopped,
+    /// A leader with another history has called this replica: a second group of the same name was
+    /// founded or recovered. The log has kept its entries. Decide which group is to go on, and
+    /// start the replicas of the other one without their files.
+    #[error(
+        "node {leader} leads another group of the same name, whose history differs from this \
+         replica's; the log is unchanged; choose one group, and start the replicas of the other \
+         without their files"
+    )]
+    #[non_exhaustive]
+    OtherGroup {
+        /// The id of the other group's leader.
+        leader: u64,
+    },
 }
 
 /// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.

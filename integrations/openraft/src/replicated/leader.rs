@@ -32,7 +32,9 @@ impl<S: StateMachine> Leader<S> {
         let now = metrics.borrow_watched();
         let leads = now.state.is_leader()
             && now.membership_config.voter_ids().any(|id| id == now.id)
-            && is_heard(&now, lease);
+            && is_heard(&now, lease)
+            // Entry 1 gives the group its id, which must be saved before any write is accepted.
+            && now.last_applied.is_some_and(|last| last.index >= 1);
         leads.then(|| Self(member.clone()))
     }
 

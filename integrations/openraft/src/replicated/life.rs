@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::WeakNode;
+use chinwag::{Code, WeakNode};
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -20,15 +20,16 @@ use tokio::sync::SetOnce;
 use super::admission::{Admission, Applicant};
 use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
+use super::identity::first_term;
 use super::machine::StateMachine;
 use super::peers::{Origin, Peers};
 use super::service::{MemberOf, Replica};
-use super::wire::{Ids, Position};
+use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
 use crate::{RedbLog, handover};
 
 const TARGET: &str = "chinwag::raft";
-/// The time that a majority of the voters waits for the rest before it founds a group without them.
+/// The time that founders wait for missing voters and silent members before they go on without them.
 const FOUNDING_WAIT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The bounds of the pause between two rounds of probes, which is an eighth of the time waited so
@@ -117,31 +118,60 @@ impl<S: StateMachine> Life<S> {
         self.claim_log().await?;
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
-        let (floor, elects) = match self.log.mark::<Option<Position>>(Mark::Floor)? {
-            Some(floor) => (floor, false),
+        let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
+        let reach = last.map(Position::from).max(saved_floor.flatten());
+        let has_history = reach.is_some_and(|reach| reach.index > 0);
+        self.replica.standing(|it| it.may_found = self.may_found && !has_history);
+        let (floor, first_term) = match saved_floor {
+            Some(floor) => (floor, None),
             // The log was written under `crate::start`, which has no admission and saves no floor.
-            None if last.is_some_and(|last| last.index > 0) => (None, false),
+            None if has_history => (None, None),
             None => {
+                self.replica.standing(|it| it.waits_for = "the other replicas to answer".into());
                 let _is_the_first = self.signals.started.set(());
                 self.enter(self.apply_for_admission().await).await?
             }
         };
-        let machine = Machine::new(state, log.clone());
-        let member =
-            MemberOf::start(self.node.clone(), config, log, machine, floor.map(Into::into));
-        let member = member.await.map_err(io::Error::other)?;
-        self.replica.member.get_or_init(|| member.clone());
+        let member = self.start_member(state, config, floor).await?;
         let _may_be_set = self.signals.started.set(());
-        if elects {
-            self.stand_first(&member).await;
-        }
-        member.ended().await;
+        let foreign = async {
+            ReplicaError::OtherGroup { leader: *self.replica.foreign_leader.wait().await }
+        };
+        let ended = async {
+            if let Some(term) = first_term {
+                self.stand_first(&member, term).await;
+            }
+            member.ended().await;
+            self.failure(&member).await
+        };
+        Err(or(foreign, ended).await)
+    }
+
+    /// Starts openraft, which applies the committed entries, and then lets the service use it.
+    async fn start_member(
+        &self,
+        state: S,
+        config: Config,
+        floor: Option<Position>,
+    ) -> io::Result<Arc<MemberOf<S>>> {
+        let (shared, node, log) = (&self.replica.shared, self.node.clone(), self.log.clone());
+        shared.identity.load()?;
+        let (machine, floor) = (Machine::of_replica(state, shared.clone()), floor.map(Into::into));
+        let member = MemberOf::start(node, config, log, machine, floor, Some(shared.clone()));
+        let member = member.await.map_err(io::Error::other)?;
+        // The handlers read openraft's metrics, which show an empty log until it has answered this.
+        member.raft.with_raft_state(|_| ()).await.map_err(io::Error::other)?;
+        Ok(self.replica.member.get_or_init(|| member).clone())
+    }
+
+    /// Returns why openraft has ended by itself. If it was the leader, asks a successor to stand.
+    async fn failure(&self, member: &MemberOf<S>) -> ReplicaError {
         handover::abdicate(&member.raft, &self.node).await;
         let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
         let cause =
             cause.map_or_else(|| io::Error::other("openraft has panicked"), io::Error::other);
         // Prefer the log's own error, which is clearer than openraft's wrapping of it.
-        Err(self.log.failure().map_or(cause, io::Error::from).into())
+        self.log.failure().map_or(cause, io::Error::from).into()
     }
 
     async fn claim_log(&self) -> Result<(), ReplicaError> {
@@ -159,16 +189,15 @@ impl<S: StateMachine> Life<S> {
         let (runtime, run) = (&peers.runtime, self.replica.standing(|it| it.run));
         let (id, began) = (runtime.id().get(), runtime.now().mono);
         let (mut known, mut warn_after) = (self.voters.clone(), WARN_EVERY);
+        // Any member may hold the group, so only a round that has asked all of them may found one.
+        let mut asks_all = false;
         loop {
             let waited = runtime.now().mono.since(began);
-            let asked: Vec<u64> =
-                (&known | &peers.sample(&known)).into_iter().filter(|&it| it != id).collect();
-            let answers = join_all(asked.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
-            let answers: BTreeMap<_, _> = asked
-                .into_iter()
-                .zip(answers)
-                .filter_map(|(id, it)| Some((id, it.ok()?)))
-                .collect();
+            let mut asked =
+                if asks_all { Ids::from_iter(peers.live()) } else { peers.sample(&known) };
+            asked.extend(&known);
+            asked.remove(&id);
+            let (answers, silent) = probe_all(&peers, &asked).await;
             let applicant = Applicant {
                 id,
                 run,
@@ -176,10 +205,25 @@ impl<S: StateMachine> Life<S> {
                 may_found: self.may_found,
                 has_waited: waited >= FOUNDING_WAIT,
             };
-            let missing = match applicant.decide(&answers) {
+            let decision = applicant.decide(&answers);
+            let would_found = matches!(decision, Ok(Admission::Found { .. }));
+            let was_founded = answers.values().any(|it| it.founded_with.contains(&run));
+            let missing = match decision {
+                Ok(admission) if !would_found || was_founded => return admission,
+                Ok(_)
+                    if !asks_all
+                        && peers.live().iter().any(|it| *it != id && !asked.contains(it)) =>
+                {
+                    asks_all = true;
+                    continue;
+                }
+                Ok(_) if !silent.is_empty() && runtime.now().mono.since(began) < FOUNDING_WAIT => {
+                    format!("the nodes {silent:?} to say whether they hold an existing group")
+                }
                 Ok(admission) => return admission,
                 Err(missing) => missing,
             };
+            asks_all = would_found;
             if waited >= warn_after {
                 warn_after += WARN_EVERY;
                 tracing::warn!(target: TARGET, group = S::NAME, "the replica waits for {missing}");
@@ -190,44 +234,65 @@ impl<S: StateMachine> Life<S> {
         }
     }
 
-    /// Saves an admission in the log. Returns the floor, and whether this replica starts the first
-    /// election.
-    async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, bool)> {
+    /// Saves an admission in the log. Returns the floor, and the group's first term if this replica
+    /// starts the first election.
+    async fn enter(&self, admission: Admission) -> io::Result<(Option<Position>, Option<u64>)> {
+        if let Admission::Join { .. } = admission {
+            // This replica knows of a history now, but cannot report it until openraft runs.
+            self.replica.standing(|it| (it.may_found, it.waits_for) = (false, LOADING.into()));
+        }
         let mut log = self.log.clone();
         // An earlier run may have died after it wrote entry 0 and before it saved the floor.
         RaftLogStorage::<Types<S>>::truncate_after(&mut log, None).await?;
-        let (floor, elects) = match admission {
+        let (vote, floor, group, elects_at) = match admission {
             Admission::Found { with, is_first } => {
                 // All founders write the same entry, so any of them can win the first election.
                 let voters = Membership::new_with_defaults(vec![self.voters.clone()], []);
                 let first = EntryOf::<Types<S>>::new_membership(Position::default().into(), voters);
                 let appended = RaftLogStorageExt::<Types<S>>::blocking_append(&mut log, [first]);
                 appended.await.map_err(io::Error::other)?;
+                let term = first_term(with.iter().copied().max().unwrap_or_default());
                 self.replica.standing(|it| it.founded_with = with);
-                (None, is_first)
+                (Vote::new(term, 0), None, None, is_first.then_some(term))
             }
-            Admission::Join { vote, floor } => {
-                RaftLogStorage::<Types<S>>::save_vote(&mut log, &Vote::new(vote.term, vote.node))
-                    .await?;
-                (floor, false)
+            Admission::Join { vote, floor, group } => {
+                (Vote::new(vote.term, vote.node), floor, group, None)
             }
         };
+        RaftLogStorage::<Types<S>>::save_vote(&mut log, &vote).await?;
+        self.log.save_mark(Mark::Group, group).await?;
+        // The floor comes last, because it tells the next run that the admission is complete.
         self.log.save_mark(Mark::Floor, floor).await?;
-        Ok((floor, elects))
+        Ok((floor, elects_at))
     }
 
     /// Asks for pre-votes repeatedly while the other founders start, so that the first election
     /// need not wait for an election timeout.
-    async fn stand_first(&self, member: &MemberOf<S>) {
+    async fn stand_first(&self, member: &MemberOf<S>, first_term: u64) {
         let (runtime, metrics) = (self.node.runtime(), member.raft.metrics());
         let mut pause = PAUSE_MIN;
         while pause < 2 * PAUSE_MAX
             && member.may_stand()
-            && metrics.borrow_watched().current_term == 0
+            && metrics.borrow_watched().current_term == first_term
         {
             let _has_stopped = member.raft.trigger().elect(true).await;
             runtime.sleep(pause).await;
             pause += pause / 2;
         }
     }
+}
+
+/// Probes the nodes `ids` at once. Returns the answers, and the nodes that have neither answered
+/// nor said that they run no replica.
+async fn probe_all<S: StateMachine>(peers: &Peers<S>, ids: &Ids) -> (BTreeMap<u64, Standing>, Ids) {
+    let results = join_all(ids.iter().map(|&id| peers.probe(id, PROBE_TIMEOUT))).await;
+    let (mut answers, mut silent) = (BTreeMap::new(), Ids::new());
+    for (&id, result) in ids.iter().zip(results) {
+        match result {
+            Ok(standing) => _ = answers.insert(id, standing),
+            Err(status) if status.code == Code::UnknownService => {}
+            Err(_) => _ = silent.insert(id),
+        }
+    }
+    (answers, silent)
 }

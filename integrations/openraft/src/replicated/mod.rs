@@ -9,8 +9,10 @@
 mod admission;
 pub mod bridge;
 mod error;
+mod follower;
 #[cfg(test)]
 mod golden;
+mod identity;
 mod leader;
 mod life;
 mod machine;
@@ -18,6 +20,7 @@ mod peers;
 mod router;
 mod service;
 mod settings;
+mod shared;
 mod wire;
 
 use std::fmt;
@@ -33,6 +36,7 @@ use self::peers::{Origin, Peers};
 use self::router::Router;
 use self::service::Replica;
 pub use self::settings::Settings;
+use self::shared::Shared;
 pub use self::wire::Report;
 use self::wire::{Describe, Ids, Read, SetVoters, Write};
 use crate::RedbLog;
@@ -92,7 +96,7 @@ impl<S: StateMachine> Replicated<S> {
             return Err(ReplicaError::Invalid("a group needs at least one voter".into()));
         }
         let (run, may_found) = (node.runtime().seed(), settings.may_found);
-        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), may_found));
+        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), Shared::new(log.clone())));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
         let signals = Arc::<Signals>::default();
         let handle =

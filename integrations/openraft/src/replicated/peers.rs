@@ -55,13 +55,18 @@ impl<S: StateMachine> Peers<S> {
         self.view().is_some_and(|view| ids.iter().any(|&id| view.get(id.into()).is_some()))
     }
 
+    /// Returns the ids of all live members. They include this node, unless it is a guest.
+    pub(super) fn live(&self) -> Vec<u64> {
+        let Some(view) = self.view() else { return Vec::new() };
+        let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());
+        view.members().iter().chain(own).map(|member| member.id.get()).collect()
+    }
+
     /// Returns up to `SAMPLE_LEN` random live members that are not in `known`. They may include
     /// this node.
     pub(super) fn sample(&self, known: &Ids) -> Ids {
-        let Some(view) = self.view() else { return Ids::new() };
-        let own = matches!(self.origin, Origin::Node(_)).then(|| view.local());
-        let ids = view.members().iter().chain(own).map(|member| member.id.get());
-        let mut others: Vec<u64> = ids.filter(|id| !known.contains(id)).collect();
+        let mut others = self.live();
+        others.retain(|id| !known.contains(id));
         let mut rng = self.runtime.rng();
         let count = others.len().min(SAMPLE_LEN);
         (0..count).map(|_| others.swap_remove(rng.index(others.len()))).collect()

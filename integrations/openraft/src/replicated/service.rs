@@ -2,16 +2,17 @@
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use chinwag::{
-    Cbor, Code, Context, Handler, Incoming, Method, Methods, Never, Outgoing, Raw, Received,
-    Service, Status, StreamHandler,
-};
+use chinwag::{Cbor, Code, Context, Handler, Method, Methods, Received, Service, Status};
 use openraft::async_runtime::WatchReceiver;
+use tokio::sync::SetOnce;
 
 use super::bridge::{Machine, Types};
 use super::leader::Leader;
 use super::machine::StateMachine;
-use super::wire::{Describe, Ids, Outcome, Probe, Progress, Read, SetVoters, Standing, Write};
+use super::shared::Shared;
+use super::wire::{
+    Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters, Standing, Write,
+};
 use crate::member::Member;
 use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
 use crate::service::owned;
@@ -21,6 +22,9 @@ pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
 /// One run of a replica. It answers only probes until it is admitted to its group.
 pub(super) struct Replica<S: StateMachine> {
     pub(super) member: OnceLock<Arc<MemberOf<S>>>,
+    pub(super) shared: Arc<Shared<S>>,
+    /// The id of a leader with another history that has called. Setting it ends the replica.
+    pub(super) foreign_leader: SetOnce<u64>,
     /// This replica's answer to a probe, without the fields that come from openraft.
     standing: Mutex<Standing>,
     /// The lock that the leader holds during a change of the voters.
@@ -28,11 +32,16 @@ pub(super) struct Replica<S: StateMachine> {
 }
 
 impl<S: StateMachine> Replica<S> {
-    pub(super) fn new(run: u64, voters: Ids, may_found: bool) -> Self {
-        let waits_for = "its log to be read".into();
-        let standing =
-            Standing { run, voters: vec![voters], may_found, waits_for, ..Standing::default() };
-        Self { member: OnceLock::new(), standing: Mutex::new(standing), change: Arc::default() }
+    pub(super) fn new(run: u64, voters: Ids, shared: Shared<S>) -> Self {
+        let waits_for = LOADING.into();
+        let standing = Standing { run, voters: vec![voters], waits_for, ..Standing::default() };
+        Self {
+            member: OnceLock::new(),
+            shared: Arc::new(shared),
+            foreign_leader: SetOnce::new(),
+            standing: Mutex::new(standing),
+            change: Arc::default(),
+        }
     }
 
     pub(super) fn standing<T>(&self, access: impl FnOnce(&mut Standing) -> T) -> T {
@@ -46,7 +55,8 @@ impl<S: StateMachine> Replica<S> {
             .map_or_else(Ids::new, |it| it.borrow_watched().membership_config.voter_ids().collect())
     }
 
-    fn member(&self) -> Result<&MemberOf<S>, Status> {
+    /// Returns the running member, or an error that says why the replica has none yet.
+    pub(super) fn member(&self) -> Result<&MemberOf<S>, Status> {
         self.member.get().map(Arc::as_ref).ok_or_else(|| {
             let why = self.standing(|it| format!("this replica waits for {}", it.waits_for));
             Status::new(Code::Unavailable, why)
@@ -84,15 +94,14 @@ impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
     async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<Standing>, Status> {
         let standing = self.standing(|it| it.clone());
         let Some(member) = self.member.get() else { return Ok(standing.into()) };
-        // openraft has published its first metrics when it answers this.
-        let vote = member.raft.with_raft_state(|state| state.vote_ref().leader_id).await;
-        let vote = vote.map_err(|why| Status::new(Code::Unavailable, why.to_string()))?.into();
+        let vote = member.raft.server_metrics().borrow_watched().vote.leader_id.into();
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
+        let (floor, group) = (member.floor.map(Into::into), self.shared.identity.saved());
         Ok(Cbor::new(Standing {
             leads: Leader::of(member).is_some(),
             voters: voters.get_joint_config().clone(),
-            progress: Some(Progress { vote, last, floor: member.floor.map(Into::into) }),
+            progress: Some(Progress { vote, last, floor, group }),
             waits_for: String::new(),
             ..standing
         }))
@@ -125,39 +134,4 @@ of_leader! {
     Write => |leader, command| leader.write(owned(command));
     Read => |leader, query| leader.read(owned(query));
     Describe => |leader, _| leader.report();
-}
-
-/// Handlers that pass Raft's own calls on to the member.
-macro_rules! of_member {
-    ($($method:ty),*; streams: $($stream:ty),*) => {
-        $(impl<S: StateMachine> Handler<$method> for Replica<S> {
-            async fn handle(
-                &self,
-                cx: &Context,
-                request: Received<<$method as Method>::Request>,
-            ) -> Result<<$method as Method>::Reply, Status> {
-                Handler::<$method>::handle(self.member()?, cx, request).await
-            }
-        })*
-
-        $(impl<S: StateMachine> StreamHandler<$stream> for Replica<S> {
-            const IS_LONG: bool = <MemberOf<S> as StreamHandler<$stream>>::IS_LONG;
-
-            async fn handle(
-                &self,
-                cx: &Context,
-                request: Received<<$stream as Method>::Request>,
-                incoming: Incoming<Raw>,
-                outgoing: Outgoing<Never>,
-            ) -> Result<<$stream as Method>::Reply, Status> {
-                let member = self.member()?;
-                StreamHandler::<$stream>::handle(member, cx, request, incoming, outgoing).await
-            }
-        })*
-    };
-}
-
-of_member! {
-    Append<Types<S>>, Vote<Types<S>>, PreVote<Types<S>>, Transfer<Types<S>>, MayStand;
-    streams: AppendLarge<Types<S>>, Install<Types<S>>
 }

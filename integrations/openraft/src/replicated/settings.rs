@@ -46,7 +46,8 @@ impl Settings {
     ///
     /// Turn it off once the group exists. Otherwise a majority of the named voters that have lost
     /// their logs, and reach no replica that has one, found a second group of the same name. Its
-    /// writes are lost, and it can damage the first.
+    /// writes do not reach the first group. When the two meet, replicas end with
+    /// [`ReplicaError::OtherGroup`].
     #[must_use]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { may_found, ..self }

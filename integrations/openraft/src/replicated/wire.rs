@@ -61,6 +61,10 @@ pub struct Report {
     pub behind: BTreeMap<u64, u64>,
 }
 
+/// The [`Standing::waits_for`] of a replica that may have a history, but cannot report it yet.
+/// Release 0.1.3 sends the same text, so it must not change.
+pub(super) const LOADING: &str = "its log to be read";
+
 /// A replica's answer to a probe: its admission, its role and the progress of its log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Standing {
@@ -69,7 +73,8 @@ pub(super) struct Standing {
     pub(super) run: u64,
     /// The runs that had an empty log when this run founded the group. Empty if it founded none.
     pub(super) founded_with: Vec<u64>,
-    /// Whether the replica counts towards the majority that founds a new group.
+    /// Whether the replica counts towards the majority that founds a new group. Release 0.1.3 sets
+    /// it also while it is [`LOADING`].
     pub(super) may_found: bool,
     /// Whether the replica is the leader and accepts writes.
     pub(super) leads: bool,
@@ -87,6 +92,9 @@ pub(super) struct Progress {
     pub(super) vote: Ballot,
     pub(super) last: Option<Position>,
     pub(super) floor: Option<Position>,
+    /// The id of the replica's group, if it has saved one.
+    #[serde(default)]
+    pub(super) group: Option<u64>,
 }
 
 /// A term and the id of its candidate. Ballots compare as Raft's votes do.
@@ -103,7 +111,7 @@ pub(super) struct Position {
     pub(super) index: u64,
 }
 
-type LogId = openraft::LogId<LeaderId<u64, u64>>;
+pub(super) type LogId = openraft::LogId<LeaderId<u64, u64>>;
 
 impl From<LeaderId<u64, u64>> for Ballot {
     fn from(id: LeaderId<u64, u64>) -> Self {

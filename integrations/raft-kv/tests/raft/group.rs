@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{CallInfo, Code, Interceptor, Node, NodeId, Role, Status};
+use chinwag::{CallInfo, Code, Interceptor, Node, Role, Status};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{Handles, World, millis, secs};
 
 use crate::machine::{Map, put};
@@ -119,17 +120,28 @@ pub(crate) async fn restart_empty(world: &World, host: u32) {
 
 /// Keeps the process on the host `to` from copying the log of `from`.
 pub(crate) fn drop_entries(world: &World, from: u32, to: u32) {
-    let dropper = NoEntries(NodeId::new(u64::from(from) + 1));
-    world.node(to).expect("it runs").add_interceptor(Role::Inbound, dropper);
+    let refuse = Refuse(move |call: &CallInfo| {
+        call.method().starts_with("append") && host(call.peer().get()) == from
+    });
+    world.node(to).expect("it runs").add_interceptor(Role::Inbound, refuse);
 }
 
-struct NoEntries(NodeId);
+/// Keeps the disk of `host` busy for `time`, so that a replica which starts now loads that long.
+pub(crate) async fn load_slowly(world: &World, host: u32, time: Duration) {
+    world.now_goes_wrong().lasting(millis(2)).disk(host, DiskFault::Slow(time));
+    world.run_for(millis(1)).await;
+    let disk = world.disk(host);
+    if let Some(node) = world.node(host) {
+        node.spawn(async move { _ = disk.unblock(|| disk.exists(FILE)).await });
+    }
+    world.run_for(millis(2)).await;
+}
 
-impl Interceptor for NoEntries {
+/// An interceptor that fails the calls for which its function returns `true`.
+pub(crate) struct Refuse<F>(pub(crate) F);
+
+impl<F: Fn(&CallInfo) -> bool + Send + Sync + 'static> Interceptor for Refuse<F> {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-        match call.method() {
-            "append" if call.peer() == self.0 => Err(Status::new(Code::Unavailable, "dropped")),
-            _ => Ok(()),
-        }
+        if self.0(call) { Err(Status::new(Code::Unavailable, "dropped")) } else { Ok(()) }
     }
 }

@@ -3,6 +3,7 @@
 mod admission;
 mod bare;
 mod failover;
+mod founding;
 mod golden;
 mod group;
 mod handle;

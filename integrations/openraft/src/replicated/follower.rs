@@ -1,0 +1,164 @@
+//! The handlers of Raft's own calls on a [`Replica`]. They refuse calls from other groups, and pass
+//! the rest to openraft.
+
+use std::cmp::Ordering;
+
+use chinwag::codec::CborCodec;
+use chinwag::{
+    Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received, Status,
+    StreamHandler,
+};
+use openraft::Snapshot;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::type_config::alias::VoteOf;
+
+use super::bridge::Types;
+use super::identity::Claim;
+use super::machine::StateMachine;
+use super::service::Replica;
+use super::wire::LogId;
+use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
+use crate::service::{admit, collect, failed, owned};
+
+type AppendReply<S> = Result<Cbor<AppendEntriesResponse<Types<S>>>, Status>;
+
+impl<S: StateMachine> Replica<S> {
+    async fn append(
+        &self,
+        cx: &Context,
+        request: AppendEntriesRequest<Types<S>>,
+    ) -> AppendReply<S> {
+        let raft = &self.member()?.raft;
+        let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
+        let ids: Vec<LogId> = ids.collect();
+        let vote = request.vote;
+        let append = async { raft.append_entries(request).await.map_err(failed) };
+        self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await.map(Cbor::new)
+    }
+
+    /// Runs `change`, which copies entries or a snapshot from the leader with `vote`, unless that
+    /// leader has another history. `ids` are the entries of the leader's log that the call names,
+    /// in their order. `is_copied` tells from the reply whether this replica now has them.
+    async fn follow<R>(
+        &self,
+        cx: &Context,
+        vote: VoteOf<Types<S>>,
+        ids: &[LogId],
+        change: impl Future<Output = Result<R, Status>>,
+        is_copied: impl FnOnce(&R) -> bool,
+    ) -> Result<R, Status> {
+        admit(cx)?;
+        let (identity, claim) = (&self.shared.identity, Claim::of(cx));
+        let _turn = identity.lock_while_unsaved().await;
+        let saved_by_leader = if let Some(Claim::Saved(id)) = claim { Some(id) } else { None };
+        let is_foreign = !identity.accepts(claim);
+        if is_foreign && saved_by_leader.is_none() {
+            // The caller may be a founder of this group whose entry 1 has lost to another.
+            return Err(other_group());
+        } else if is_foreign || self.contradicts_commit(vote, ids).await? {
+            let _the_first_one_counts = self.foreign_leader.set(cx.caller().id.get());
+            return Err(other_group());
+        }
+        let reply = change.await?;
+        if let Some(id) = saved_by_leader
+            && is_copied(&reply)
+            && ids.last().is_some_and(|last| last.index >= 1)
+        {
+            identity.save(id).await.map_err(failed)?;
+        }
+        Ok(reply)
+    }
+
+    /// Returns whether the leader with `vote` is current, and yet one of its entries `ids` cannot
+    /// be in one log with the last entry that this replica knows as committed. That takes the loss
+    /// of a majority's logs. openraft does not check it, and would join the two histories.
+    async fn contradicts_commit(
+        &self,
+        vote: VoteOf<Types<S>>,
+        ids: &[LogId],
+    ) -> Result<bool, Status> {
+        let raft = &self.member()?.raft;
+        let Some(committed) = raft.data_metrics().borrow_watched().local_committed else {
+            return Ok(false);
+        };
+        let contradicts = |id: &LogId| match id.index.cmp(&committed.index) {
+            Ordering::Less => *id > committed,
+            Ordering::Equal => *id != committed,
+            Ordering::Greater => *id < committed,
+        };
+        if !ids.iter().any(contradicts) {
+            return Ok(false);
+        }
+        // A deposed leader may rightly have such entries. openraft refuses it by its vote.
+        let own = raft.with_raft_state(|state| state.vote_ref().leader_id).await.map_err(failed)?;
+        Ok(vote.leader_id >= own)
+    }
+}
+
+impl<S: StateMachine> Handler<Append<Types<S>>> for Replica<S> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        request: Cbor<AppendEntriesRequest<Types<S>>>,
+    ) -> AppendReply<S> {
+        self.append(cx, owned(request)).await
+    }
+}
+
+impl<S: StateMachine> StreamHandler<AppendLarge<Types<S>>> for Replica<S> {
+    const IS_LONG: bool = true;
+
+    async fn handle(
+        &self,
+        cx: &Context,
+        _: Cbor<()>,
+        incoming: Incoming<Raw>,
+        _: Outgoing<Never>,
+    ) -> AppendReply<S> {
+        self.member()?;
+        let bytes = collect::<Types<S>>(cx, incoming).await?;
+        self.append(cx, CborCodec::decode(bytes).map_err(failed)?).await
+    }
+}
+
+impl<S: StateMachine> StreamHandler<Install<Types<S>>> for Replica<S> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        request: Received<<Install<Types<S>> as Method>::Request>,
+        incoming: Incoming<Raw>,
+        _: Outgoing<Never>,
+    ) -> Result<Cbor<SnapshotResponse<Types<S>>>, Status> {
+        let (raft, (vote, meta)) = (&self.member()?.raft, owned(request));
+        let last = meta.last_log_id;
+        let snapshot = Snapshot { meta, snapshot: collect::<Types<S>>(cx, incoming).await? };
+        let install = async { raft.install_full_snapshot(vote, snapshot).await.map_err(failed) };
+        let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
+        self.follow(cx, vote, last.as_slice(), install, is_installed).await.map(Cbor::new)
+    }
+}
+
+/// Implements the handlers that only check the caller's group, and then call the member's handler.
+macro_rules! of_member {
+    ($($method:ty),*) => {$(
+        impl<S: StateMachine> Handler<$method> for Replica<S> {
+            async fn handle(
+                &self,
+                cx: &Context,
+                request: Received<<$method as Method>::Request>,
+            ) -> Result<<$method as Method>::Reply, Status> {
+                if !self.shared.identity.accepts(Claim::of(cx)) {
+                    return Err(other_group());
+                }
+                Handler::<$method>::handle(self.member()?, cx, request).await
+            }
+        }
+    )*};
+}
+
+of_member!(Vote<Types<S>>, PreVote<Types<S>>, Transfer<Types<S>>, MayStand);
+
+fn other_group() -> Status {
+    Status::new(Code::AppError, "this replica belongs to another group of the same name")
+}

@@ -1,0 +1,187 @@
+//! A group that exists is not founded again, and two groups of one name never mix.
+
+use chinwag::{CallInfo, Node, NodeId, Role};
+use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
+use chinwag_sim::{World, check, millis, secs};
+
+use crate::group::{FILE, Group, Refuse, VOTERS, load_slowly};
+use crate::machine::{Map, put};
+
+/// Nodes that start no replica by themselves, so that a story can give each its own voters.
+async fn nodes(world: &World, count: usize) {
+    world.cluster(count, |_: &Node| Ok::<(), String>(())).await;
+}
+
+fn open(world: &World, host: u32) -> RedbLog {
+    RedbLog::open_simulated(&world.disk(host), FILE).expect("it opens")
+}
+
+async fn start(world: &World, host: u32, log: RedbLog, voters: &[u64]) -> (Replicated<Map>, Map) {
+    let (node, map) = (world.node(host).expect("it runs"), Map::default());
+    let settings = Settings::default().snapshot_every(4);
+    let voters = voters.iter().copied().map(NodeId::new);
+    let started = Replicated::start_with(&node, voters, log, map.clone(), settings).await;
+    (started.expect("it starts"), map)
+}
+
+/// Starts a replica that needs 4 s to read its snapshot.
+async fn start_slowly(world: &World, host: u32, voters: &[u64]) -> (Replicated<Map>, Map) {
+    let (log, began) = (open(world, host), world.now());
+    load_slowly(world, host, secs(4)).await;
+    let started = start(world, host, log, voters).await;
+    assert!(world.now() - began > secs(3), "it has loaded quickly");
+    started
+}
+
+async fn write_keys(handle: &Replicated<Map>, value: &str) {
+    for key in 0..5 {
+        handle.write(put(&key.to_string(), value)).await.expect("written");
+    }
+}
+
+#[test]
+fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let mut replicas = Vec::new();
+        for host in 0..3 {
+            replicas.push(start(&world, host, open(&world, host), &VOTERS).await.0);
+        }
+        write_keys(&replicas[0], "on all").await;
+        world.run_for(secs(1)).await;
+        replicas[2].stop().await;
+        replicas[0].write(put("a", "on 1 and 2")).await.expect("two of three");
+        replicas[1].stop().await;
+        replicas[0].stop().await;
+
+        let (emptied, _) = start(&world, 1, RedbLog::in_memory(), &VOTERS).await;
+        start_slowly(&world, 2, &VOTERS).await;
+        let refused = emptied.read("a".into()).await.expect_err("they would miss the write");
+        assert!(refused.message.contains("since its own is empty; 1 did"), "{refused}");
+        start(&world, 0, open(&world, 0), &VOTERS).await;
+        assert_eq!(emptied.read("a".into()).await.expect("read").as_deref(), Some("on 1 and 2"));
+    });
+}
+
+/// The seeds differ in which of the two groups has the higher terms.
+#[test]
+fn a_replica_that_meets_a_second_group_ends_and_keeps_its_file() {
+    check(0..4, |world| async move {
+        let (group, _) = Group::formed(&world).await;
+        group.on(0).write(put("a", "first")).await.expect("written");
+        world.run_for(secs(1)).await;
+        (0..3).for_each(|host| world.now_goes_wrong().kill(host));
+        world.run_for(millis(10)).await;
+        for host in [0, 1] {
+            world.disk(host).remove_file(FILE).expect("it was there");
+            world.start(host).await;
+        }
+        world.run_for(millis(100)).await;
+        write_keys(&group.on(0), "second").await;
+
+        world.start(2).await;
+        world.run_for(millis(100)).await;
+        let end = group.on(2).stopped().await;
+        assert!(matches!(end, ReplicaError::OtherGroup { leader: 1 | 2, .. }), "{end}");
+        assert_eq!(group.map(2).get("0"), None);
+        assert_eq!(group.on(0).read("a".into()).await.expect("the second goes on"), None);
+
+        let mut log = open(&world, 2);
+        let entries =
+            openraft::RaftLogReader::<crate::bare::Types>::try_get_log_entries(&mut log, ..);
+        assert_eq!(entries.await.expect("read").len(), 3, "the voters, a blank and the write");
+    });
+}
+
+#[test]
+fn a_group_grows_from_one_voter_while_that_voter_loads_its_log() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let (first, _) = start(&world, 0, open(&world, 0), &[1]).await;
+        write_keys(&first, "kept").await;
+        world.run_for(secs(1)).await;
+        first.stop().await;
+        let own = world.clone();
+        let loading = async move { start_slowly(&own, 0, &[1]).await };
+        let loading = world.node(0).expect("it runs").runtime().spawn(loading);
+        world.run_for(millis(100)).await;
+        start(&world, 1, open(&world, 1), &VOTERS).await;
+        let (added, map) = start(&world, 2, open(&world, 2), &VOTERS).await;
+        loading.await.expect("it has started");
+        added.set_voters(VOTERS).await.expect("changed");
+        world.run_for(secs(1)).await;
+        assert_eq!(map.get("0").as_deref(), Some("kept"));
+    });
+}
+
+/// A round of probes asks eight random members, and so would often miss the one with the history.
+#[test]
+fn a_new_trio_finds_the_group_among_many_nodes() {
+    check(0..1, |world| async move {
+        nodes(&world, 40).await;
+        let (first, _) = start(&world, 0, RedbLog::in_memory(), &[1]).await;
+        first.write(put("a", "kept")).await.expect("written");
+        let mut trio = Vec::new();
+        for host in [10, 11, 12] {
+            trio.push(start(&world, host, RedbLog::in_memory(), &[11, 12, 13]).await);
+        }
+        world.run_for(millis(200)).await;
+        first.set_voters([11, 12, 13]).await.expect("they have joined");
+        assert_eq!(trio[0].0.read("a".into()).await.expect("read").as_deref(), Some("kept"));
+    });
+}
+
+#[test]
+fn a_silent_member_delays_the_founding_by_two_seconds() {
+    check(0..1, |world| async move {
+        nodes(&world, 2).await;
+        world.now_goes_wrong().pause(1);
+        world.run_for(millis(1)).await;
+        let (began, (alone, _)) = (world.now(), start(&world, 0, open(&world, 0), &[1]).await);
+        alone.write(put("a", "1")).await.expect("written");
+        let time = world.now() - began;
+        assert!((secs(2)..secs(3)).contains(&time), "{time:?}");
+    });
+}
+
+/// Three of five lose their files, found again, and elect a survivor that lacks a write. The group
+/// keeps its id, so only the committed entry shows the other survivor that the histories differ.
+#[test]
+fn a_replica_ends_rather_than_give_up_a_committed_entry() {
+    check(0..1, |world| async move {
+        const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
+        nodes(&world, 5).await;
+        let mut replicas = Vec::new();
+        for host in 0..5 {
+            replicas.push(start(&world, host, open(&world, host), &FIVE).await.0);
+        }
+        replicas[0].write(put("a", "on all")).await.expect("written");
+        world.run_for(secs(1)).await;
+        replicas[4].stop().await;
+        replicas[0].write(put("a", "not on 5")).await.expect("four of five");
+        world.run_for(secs(1)).await;
+        for replica in replicas.iter().rev() {
+            replica.stop().await;
+        }
+        for host in 0..3 {
+            refuse_votes_except_for(&world, host, 5);
+            start(&world, host, RedbLog::in_memory(), &FIVE).await;
+        }
+        world.run_for(secs(3)).await;
+        let (stale, _) = start(&world, 4, open(&world, 4), &FIVE).await;
+        let stale = stale.timeout(secs(30));
+        assert_eq!(stale.write(put("a", "new")).await.expect("written").as_deref(), Some("on all"));
+
+        let (holder, map) = start(&world, 3, open(&world, 3), &FIVE).await;
+        let end = holder.stopped().await;
+        assert!(matches!(end, ReplicaError::OtherGroup { leader: 5, .. }), "{end}");
+        assert_eq!(map.get("a").as_deref(), Some("not on 5"));
+    });
+}
+
+fn refuse_votes_except_for(world: &World, host: u32, candidate: u64) {
+    let refuse = Refuse(move |call: &CallInfo| {
+        call.method().ends_with("vote") && call.peer().get() != candidate
+    });
+    world.node(host).expect("it runs").add_interceptor(Role::Inbound, refuse);
+}
