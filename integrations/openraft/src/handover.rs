@@ -13,7 +13,7 @@ use crate::member::{Machine, Member};
 use crate::methods::MayStand;
 
 /// The timeout for asking a voter whether it would take the leadership. Writes go on meanwhile.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time that one successor gets to take over. A leave waits 5 s for all attempts together.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -29,6 +29,7 @@ mod replicated;
 pub mod runtime;
 mod service;
 mod transfer;
+mod verbatim;
 
 use std::fmt;
 
@@ -43,7 +44,9 @@ pub use crate::group::RaftGroup;
 pub use crate::log::{LogError, LogFault, RedbLog};
 use crate::member::Member;
 #[cfg(feature = "redb")]
-pub use crate::replicated::{ReplicaError, Replicated, Report, Settings, StateMachine, bridge};
+pub use crate::replicated::{
+    BackupError, ReplicaError, Replicated, Report, Settings, StateMachine, bridge,
+};
 pub use crate::runtime::OnNode;
 pub use crate::transfer::{Chunks, SnapshotData};
 

@@ -29,11 +29,23 @@ methods! {
     Append "append": AppendEntriesRequest<C> => AppendEntriesResponse<C>;
     /// A request of [`Append`] that is too large for one message, streamed in chunks.
     AppendLarge "append large": () => AppendEntriesResponse<C>;
+    /// A request of [`AppendVerbatim`] that is too large for one message, streamed in chunks.
+    AppendVerbatimLarge "append verbatim large": () => AppendEntriesResponse<C>;
     Vote "vote": VoteRequest<C> => VoteResponse<C>;
     PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
     Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
     /// Installs a snapshot. The request holds its metadata, and its data follows in chunks.
     Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
+}
+
+/// [`Append`] with the entries as the leader has saved them: see [`verbatim`](crate::verbatim).
+/// Release 0.1.3 lacks it.
+pub(crate) struct AppendVerbatim<C>(PhantomData<C>);
+
+impl<C: RaftGroup> Method for AppendVerbatim<C> {
+    type Request = Raw;
+    type Reply = Cbor<AppendEntriesResponse<C>>;
+    const NAME: &'static str = "append verbatim";
 }
 
 /// Asks a voter whether it would take the leadership over.
@@ -46,6 +58,11 @@ impl Method for MayStand {
 }
 
 impl<C: RaftGroup> Streaming for AppendLarge<C> {
+    type In = Raw;
+    type Out = Never;
+}
+
+impl<C: RaftGroup> Streaming for AppendVerbatimLarge<C> {
     type In = Raw;
     type Out = Never;
 }

@@ -3,11 +3,12 @@
 use std::future::Future;
 use std::io;
 use std::marker::PhantomData;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::codec::CborCodec;
+use chinwag::codec::{CborCodec, CodecError};
 use chinwag::{
     Bytes, Cbor, Client, Code, Codec, Handler, Method, Raw, Status, StreamHandler, Streaming,
     WeakNode,
@@ -26,9 +27,12 @@ use serde::de::DeserializeOwned;
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
-use crate::methods::{Append, AppendLarge, Install, PreVote, Transfer, Vote};
+use crate::methods::{
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, PreVote, Transfer, Vote,
+};
 use crate::service::owned;
 use crate::transfer::SnapshotData;
+use crate::verbatim;
 
 /// The size in bytes up to which a batch of entries is sent with the node's default call timeout.
 const SHORT_LEN_MAX: usize = 64 << 10;
@@ -46,6 +50,9 @@ pub(crate) type Header = (&'static str, Vec<u8>);
 pub(crate) trait Sender: Send + Sync {
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
+
+    /// Returns the entries with these indices as the log has saved them, without those it lacks.
+    fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
 }
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
@@ -92,9 +99,10 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let AppendEntriesRequest { vote, mut prev_log_id, mut entries, leader_commit } = request;
-        let mut is_first = true;
+        let encoded = self.encoded(&entries).await.map_err(unreachable)?;
+        let (mut encoded, mut is_first) = (&encoded[..], true);
         loop {
-            let (count, len) = first_batch(&entries, C::BATCH_LEN_MAX);
+            let count = first_batch(encoded, C::BATCH_LEN_MAX);
             let rest = entries.split_off(count);
             let last = entries.last().map(RaftEntry::log_id);
             let batch = AppendEntriesRequest {
@@ -103,7 +111,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
                 entries,
                 leader_commit: leader_commit.clone(),
             };
-            match self.append(batch, len).await {
+            match self.append(batch, &encoded[..count]).await {
                 Ok(AppendEntriesResponse::Success) if !rest.is_empty() => {}
                 // Earlier batches have succeeded, and openraft would take this answer for that of
                 // the whole request.
@@ -112,7 +120,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
                 }
                 result => return Ok(result.map_err(unreachable)?),
             }
-            (prev_log_id, entries, is_first) = (last, rest, false);
+            (prev_log_id, entries, encoded, is_first) = (last, rest, &encoded[count..], false);
         }
     }
 
@@ -179,25 +187,64 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Ok(owned(client.call_method::<K>(request).await.map_err(unreachable)?))
     }
 
-    /// Sends one batch, whose entries have `len` bytes, as a single message or else as a stream.
+    /// Returns the bytes of each entry: as the log has saved them, if the sender can tell.
+    async fn encoded(&self, entries: &[C::Entry]) -> Result<Vec<Bytes>, Status> {
+        let Some((sender, first)) = self.sender.as_ref().zip(entries.first()) else {
+            let encode = |entry| CborCodec::encode(entry).map(Bytes::from).map_err(unsent);
+            return entries.iter().map(encode).collect();
+        };
+        let indices = first.index()..first.index() + entries.len() as u64;
+        let saved = sender.saved_entries(indices).await.map_err(unsent)?;
+        if saved.len() == entries.len() { Ok(saved) } else { Err(unsent("the log has lost them")) }
+    }
+
+    /// Sends one batch, whose entries have the bytes `encoded`. A replica sends these very bytes,
+    /// unless the peer is too old for that.
     async fn append(
         &self,
         batch: AppendEntriesRequest<C>,
-        len: usize,
+        encoded: &[Bytes],
     ) -> Result<AppendEntriesResponse<C>, Status> {
+        let len = encoded.iter().map(Bytes::len).sum();
+        if self.sender.is_some() && !encoded.is_empty() {
+            let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
+            let bytes = || Ok(body.0.clone());
+            match self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(&body, len, bytes).await {
+                // The answer is not remembered, because the peer may be upgraded at any time.
+                Err(status) if status.code == Code::UnknownMethod => {}
+                reply => return reply,
+            }
+        }
         let batch = Cbor::new(batch);
+        let bytes = || CborCodec::encode(&*batch).map(Bytes::from);
+        self.send::<Append<C>, AppendLarge<C>>(&batch, len, bytes).await
+    }
+
+    /// Sends a batch whose entries have `len` bytes: as the message `body` of the method `K` if it
+    /// fits, and otherwise by streaming `bytes()` to the method `L`.
+    async fn send<K, L>(
+        &self,
+        body: &K::Request,
+        len: usize,
+        bytes: impl FnOnce() -> Result<Bytes, CodecError>,
+    ) -> Result<AppendEntriesResponse<C>, Status>
+    where
+        K: Method<Reply = Cbor<AppendEntriesResponse<C>>>,
+        L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<AppendEntriesResponse<C>>>,
+        Member<C, M>: Handler<K> + StreamHandler<L>,
+    {
         if len <= C::BATCH_LEN_MAX {
             let client = self.client().await?;
             let timeout = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
             let client = if len > SHORT_LEN_MAX { client.timeout(timeout) } else { client };
-            match client.call_method::<Append<C>>(&batch).await {
+            match client.call_method::<K>(body).await {
                 // The node's message limit is below the size of this batch, so stream it.
                 Err(status) if status.code == Code::TooLarge => {}
                 reply => return reply.map(owned),
             }
         }
-        let bytes = Bytes::from(CborCodec::encode(&*batch).map_err(unsent)?);
-        self.stream::<AppendLarge<C>, _>(&Cbor::new(()), bytes).await
+        let bytes = bytes().map_err(unsent)?;
+        self.stream::<L, _>(&Cbor::new(()), bytes).await
     }
 
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
@@ -226,19 +273,15 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     }
 }
 
-/// Returns the number and the bytes of the entries that go into one request: as many as fit, and at
-/// least one.
-fn first_batch<E: Serialize + DeserializeOwned>(entries: &[E], len_max: usize) -> (usize, usize) {
-    let (mut count, mut len) = (0, 0);
-    for entry in entries {
-        // An entry that cannot be encoded fails when it is sent.
-        let entry_len = CborCodec::encode(entry).map_or(len_max, |bytes| bytes.len());
-        if count > 0 && len + entry_len > len_max {
-            break;
-        }
-        (count, len) = (count + 1, len + entry_len);
-    }
-    (count, len)
+/// Returns the number of entries for one request: as many as fit into `len_max` bytes, and at least
+/// one if there is any.
+fn first_batch(entries: &[Bytes], len_max: usize) -> usize {
+    let mut len = 0;
+    let fits = |entry: &&Bytes| {
+        len += entry.len();
+        len <= len_max
+    };
+    entries.iter().take_while(fits).count().max(1).min(entries.len())
 }
 
 /// Wraps `status` as `Unreachable`, the only error after which openraft waits before it retries.

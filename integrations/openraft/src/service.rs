@@ -14,8 +14,12 @@ use openraft::raft::VoteRequest;
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
-use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
+use crate::methods::{
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
+    Vote,
+};
 use crate::transfer::{Chunks, SnapshotData};
+use crate::verbatim;
 
 impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     const NAME: &'static str = C::SERVICE;
@@ -23,6 +27,7 @@ impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
         methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
+        methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
     }
 }
 
@@ -70,6 +75,33 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M>
     ) -> Result<<AppendLarge<C> as Method>::Reply, Status> {
         let request = CborCodec::decode(collect::<C>(cx, incoming).await?).map_err(failed)?;
         self.raft.append_entries(request).await.map(Cbor::new).map_err(failed)
+    }
+}
+
+/// The log of a plain member may be of any kind, so it gets only the decoded entries.
+impl<C: RaftGroup, M: Machine<C>> Handler<AppendVerbatim<C>> for Member<C, M> {
+    async fn handle(
+        &self,
+        cx: &Context,
+        body: Received<Raw>,
+    ) -> Result<<Append<C> as Method>::Reply, Status> {
+        let (request, _) = verbatim::unpack::<C>(&body).map_err(failed)?;
+        Handler::<Append<C>>::handle(self, cx, request.into()).await
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendVerbatimLarge<C>> for Member<C, M> {
+    const IS_LONG: bool = true;
+
+    async fn handle(
+        &self,
+        cx: &Context,
+        _: Cbor<()>,
+        incoming: Incoming<Raw>,
+        _: Outgoing<Never>,
+    ) -> Result<<Append<C> as Method>::Reply, Status> {
+        let body = collect::<C>(cx, incoming).await?;
+        Handler::<AppendVerbatim<C>>::handle(self, cx, body).await
     }
 }
 

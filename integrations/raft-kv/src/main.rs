@@ -1,6 +1,7 @@
 //! The command line of `raft-kv` (`docs/raft.md`).
 #![allow(clippy::print_stdout, reason = "it is a command")]
 
+mod backups;
 mod measure;
 mod old_file;
 
@@ -9,10 +10,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag_openraft::{LogFault, RedbLog, Replicated};
+use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings};
 use chinwag_tokio::{Config, Guest, Node};
 use clap::Parser;
 use raft_kv::{Command, Kv};
+
+use crate::backups::{Backups, BackupsClient};
 
 const CLUSTER: &str = "raft-kv";
 const VOTERS: [u64; 3] = [1, 2, 3];
@@ -38,11 +41,30 @@ enum Action {
         /// Does not take a refused connection for a death, so that Raft's timeouts come first.
         #[arg(long)]
         no_refusals: bool,
+        /// Never founds a group. Give it to every replica once the group exists.
+        #[arg(long)]
+        join: bool,
     },
     /// Writes a key, and prints its earlier value.
     Put { seed: String, key: String, value: String },
     /// Prints the value of a key.
     Get { seed: String, key: String },
+    /// Makes exactly these replicas the voters.
+    Voters {
+        seed: String,
+        #[arg(required = true)]
+        ids: Vec<u64>,
+    },
+    /// Has the running replica `id` write a backup beside its file, and prints the backup's path.
+    Backup { seed: String, id: u64 },
+    /// Makes a new group from a backup or from a stopped replica's file, and prints the index of
+    /// its last entry. The new file `to` is for the replica `id`, the only voter.
+    Recover {
+        #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
+        id: u64,
+        from: PathBuf,
+        to: PathBuf,
+    },
     /// Measures the time from `kill -9` of the leader to the next write.
     Failover {
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
@@ -64,12 +86,14 @@ enum Action {
 #[tokio::main]
 async fn main() -> Result<()> {
     match Action::parse() {
-        Action::Serve { id, listen, seed, data, no_refusals } => {
-            let log = open(data).await?;
+        Action::Serve { id, listen, seed, data, no_refusals, join } => {
+            let log = open(data.clone()).await?;
             let config = Config { refusals: !no_refusals, ..Config::lan() };
             let builder = Node::builder(id, listen).cluster(CLUSTER).config(config);
             let node = builder.seeds(seed).start().await?;
-            let kv = Replicated::start(&node, VOTERS, log, Kv::default()).await?;
+            let settings = Settings::default().may_found(!join);
+            let kv = Replicated::start_with(&node, VOTERS, log, Kv::default(), settings).await?;
+            node.add_service(Backups { kv: kv.clone(), data })?;
             println!("{}", node.local_addr());
             return Err(kv.stopped().await.into());
         }
@@ -80,6 +104,17 @@ async fn main() -> Result<()> {
         Action::Get { seed, key } => {
             let (_guest, kv) = connect([seed]).await?;
             println!("{}", kv.read(key).await?.ok_or("there is no such key")?);
+        }
+        Action::Voters { seed, ids } => {
+            let (_guest, kv) = connect([seed]).await?;
+            kv.set_voters(ids).await?;
+        }
+        Action::Backup { seed, id } => {
+            let (guest, _) = connect([seed]).await?;
+            println!("{}", BackupsClient(guest.client(id).timeout(PATIENCE)).take().await?);
+        }
+        Action::Recover { id, from, to } => {
+            println!("{}", Replicated::recover(from, to, id, Kv::default()).await?);
         }
         Action::Failover { kills } => measure::failover(kills).await?,
         Action::Throughput { folder, seconds, rounds } => {

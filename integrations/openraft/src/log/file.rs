@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use redb::Database;
 use redb::backends::FileBackend;
+use redb::{Database, DatabaseError};
 
 use super::error::LogFault;
-use super::tables;
+use super::offline::{directory, exists};
+use super::tables::{self, Change};
 
 /// The number of attempts to lock the file, [`LOCK_PAUSE`] apart. A node or a process that has just
 /// ended may still be closing it.
@@ -20,7 +21,11 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// Opens the log at `path`, and creates an empty one if there is none. Blocks the calling thread.
 pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
     if !path.try_exists()? {
-        create(path)?;
+        match create(path, &[]) {
+            // A concurrent process was faster.
+            Err(LogFault::Io(error)) if error.kind() == ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
     }
     let open_once =
         || tables::open(FileBackend::new(File::options().read(true).write(true).open(path)?)?);
@@ -34,30 +39,52 @@ pub(super) fn open(path: &Path) -> Result<Database, LogFault> {
         database = open_once();
     }
     let database = database?;
-    // Sync the directory at every start, because the process that created the file may have died
-    // before it did so. Only Unix can open a directory.
-    if cfg!(unix) {
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
-    }
+    // The process that created the file may have died before it synced the directory.
+    sync_directory(path)?;
     Ok(database)
 }
 
-/// Creates an empty log under a temporary name, and moves it to `path` when it is complete.
-fn create(path: &Path) -> Result<(), LogFault> {
+/// Creates a log with `changes` under a temporary name, and moves it to `path` when it is complete.
+/// Fails if `path` exists. Blocks the calling thread.
+pub(super) fn create(path: &Path, changes: &[Change]) -> Result<(), LogFault> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
+    if path.try_exists()? {
+        return Err(exists());
+    }
     let mut new = path.as_os_str().to_owned();
     new.push(format!(".new.{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
     // An earlier process with the same process id may have left this file behind.
     let _usually_missing = fs::remove_file(&new);
     let file = File::create_new(&new)?;
-    let created = FileBackend::new(file).map_err(LogFault::from).and_then(tables::create).map(drop);
+    let created = FileBackend::new(file).map_err(LogFault::from);
+    let created = created.and_then(|backend| tables::create(backend, changes)).map(drop);
     let named = created.and_then(|()| match fs::hard_link(&new, path) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(exists()),
         // Fall back to a rename on a file system without hard links. A rename would replace the
         // file of a concurrent process, so it is not the first choice.
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Ok(fs::rename(&new, path)?),
-        _ => Ok(()),
+        Err(_) => Ok(fs::rename(&new, path)?),
     });
     let _may_be_renamed = fs::remove_file(&new);
-    named
+    named.and_then(|()| sync_directory(path))
+}
+
+/// Returns the bytes of the log at `path`, unless a replica has it open. Blocks the calling thread.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, LogFault> {
+    // This only tests the lock. It also fails for a log that was not closed, which is no fault.
+    match Database::builder().open_read_only(path) {
+        Err(error @ (DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch)) => {
+            Err(error.into())
+        }
+        _may_hold_the_lock => Ok(fs::read(path)?),
+    }
+}
+
+/// Makes the name `path` durable.
+fn sync_directory(path: &Path) -> Result<(), LogFault> {
+    // Only Unix can open a directory.
+    if cfg!(unix) {
+        File::open(directory(path))?.sync_all()?;
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use redb::Database;
 use tokio::sync::oneshot;
 
 use super::error::{LogError, LogFault};
+use super::originals::Originals;
 use super::tables::{self, Change, Mark, Reader, StoredSnapshot};
 use super::tail::Tail;
 
@@ -50,7 +51,10 @@ impl Executor {
 pub(super) struct Journal {
     pub(super) path: PathBuf,
     pub(super) executor: Executor,
+    pub(super) originals: Originals,
     state: Mutex<State>,
+    /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while another one is saved.
+    snapshot_end: tokio::sync::Mutex<Option<u64>>,
 }
 
 struct State {
@@ -92,7 +96,8 @@ impl Journal {
             committed: None,
             has_writer: false,
         };
-        Ok(Self { path, executor, state: Mutex::new(state) })
+        let (state, snapshot_end) = (Mutex::new(state), reader.snapshot_end()?.into());
+        Ok(Self { path, executor, originals: Originals::default(), state, snapshot_end })
     }
 
     pub(super) fn mark(&self, mark: Mark) -> Result<Option<Bytes>, LogError> {
@@ -131,9 +136,31 @@ impl Journal {
         Ok(saved.into_iter().chain(recent).take_while(fits).collect())
     }
 
-    pub(super) async fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogError> {
+    /// Runs `work` on the executor, with the file as it is now. It does not see queued changes.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(Reader) -> Result<T, LogFault> + Send + 'static,
+    ) -> Result<T, LogError> {
         let reader = self.reader(&self.state())?;
-        self.executor.run(move || reader.snapshot()).await.map_err(|fault| self.error(fault))
+        self.executor.run(move || work(reader)).await.map_err(|fault| self.error(fault))
+    }
+
+    /// Saves `snapshot` with one transaction for each of its parts, so that entries wait for at
+    /// most one part. Returns `false`, and saves nothing, if the saved snapshot is as recent: at a
+    /// start, and when a later one was installed while this one was built.
+    pub(super) async fn save_snapshot(
+        self: &Arc<Self>,
+        snapshot: StoredSnapshot,
+    ) -> Result<bool, LogError> {
+        let mut saved_end = self.snapshot_end.lock().await;
+        if *saved_end >= Some(snapshot.end) {
+            return Ok(false);
+        }
+        for part in snapshot.parts() {
+            self.write(part).await?;
+        }
+        *saved_end = Some(snapshot.end);
+        Ok(true)
     }
 
     pub(super) fn set_committed(&self, committed: Bytes) {
@@ -234,7 +261,7 @@ impl State {
                 self.marks.insert(Mark::Purged, mark.clone());
             }
             Change::Mark(mark, value) => drop(self.marks.insert(*mark, value.clone())),
-            Change::Snapshot(_) => {}
+            Change::SnapshotPart(_) => {}
         }
         self.queued.changes.push(change);
     }

@@ -9,6 +9,8 @@
 mod error;
 mod file;
 mod journal;
+mod offline;
+mod originals;
 #[cfg(feature = "sim")]
 mod simulated;
 mod storage;
@@ -17,6 +19,7 @@ mod tail;
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -28,6 +31,8 @@ use serde::de::DeserializeOwned;
 
 pub use self::error::{LogError, LogFault};
 use self::journal::{Executor, Journal};
+pub(crate) use self::offline::Files;
+use self::originals::Originals;
 use self::tables::Change;
 pub(crate) use self::tables::{Mark, StoredSnapshot};
 
@@ -60,7 +65,7 @@ impl RedbLog {
     /// Returns an empty log that is lost with its last clone. A group on such logs keeps its state
     /// only while a majority runs.
     pub fn in_memory() -> Self {
-        let database = tables::create(InMemoryBackend::new());
+        let database = tables::create(InMemoryBackend::new(), &[]);
         Self::new(database, "memory".into(), Executor::InPlace).expect("memory has no faults")
     }
 
@@ -104,12 +109,28 @@ impl RedbLog {
     }
 
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
-        Ok(self.journal.snapshot().await?)
+        Ok(self.journal.read(|reader| reader.snapshot()).await?)
     }
 
-    /// Replaces the saved snapshot, unless the saved one covers at least as many entries.
-    pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<()> {
-        Ok(self.journal.write(Change::Snapshot(snapshot)).await?)
+    /// Replaces the saved snapshot, unless the saved one covers at least as many entries. Returns
+    /// whether it was replaced.
+    pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<bool> {
+        Ok(self.journal.save_snapshot(snapshot).await?)
+    }
+
+    /// Returns the entries with these indices as they are saved, without those that the log lacks.
+    pub(crate) async fn saved_entries(&self, indices: Range<u64>) -> io::Result<Vec<Bytes>> {
+        Ok(self.journal.entries(indices, usize::MAX).await?)
+    }
+
+    /// Returns the greatest index whose entry, together with the later ones up to the index `last`,
+    /// has more than `len` bytes. Returns `None` if all entries up to `last` have no more.
+    pub(crate) async fn last_outweighing(&self, last: u64, len: usize) -> io::Result<Option<u64>> {
+        Ok(self.journal.read(move |reader| reader.last_outweighing(last, len)).await?)
+    }
+
+    pub(crate) fn originals(&self) -> &Originals {
+        &self.journal.originals
     }
 
     /// Runs `work` on the log's executor, which for a real file is a thread pool for blocking work.

@@ -7,7 +7,9 @@ use chinwag_sim::disk::{Disk, File};
 use redb::{Database, StorageBackend};
 
 use super::journal::Executor;
-use super::{LogError, LogFault, RedbLog, tables};
+use super::offline::{directory, exists};
+use super::tables::{self, Change};
+use super::{LogError, LogFault, RedbLog};
 
 impl RedbLog {
     /// [`RedbLog::open`] on a disk of the simulator: feature `sim`. A slow disk delays the log, and
@@ -25,14 +27,29 @@ impl RedbLog {
 /// [`file::open`](super::file::open).
 fn open(disk: &Disk, path: &Path) -> Result<Database, LogFault> {
     if !disk.exists(path)? {
-        let mut new = path.as_os_str().to_owned();
-        new.push(".new");
-        drop(tables::create(Backend::lock(disk.create(&new)?)?)?);
-        disk.rename(&new, path)?;
+        create(disk, path, &[])?;
     }
     let database = tables::open(Backend::lock(disk.open(path)?)?)?;
-    disk.sync_dir(path.parent().unwrap_or(Path::new("")))?;
+    disk.sync_dir(directory(path))?;
     Ok(database)
+}
+
+/// [`file::create`](super::file::create) on a simulated disk.
+pub(super) fn create(disk: &Disk, path: &Path, changes: &[Change]) -> Result<(), LogFault> {
+    if disk.exists(path)? {
+        return Err(exists());
+    }
+    let mut new = path.as_os_str().to_owned();
+    new.push(".new");
+    drop(tables::create(Backend::lock(disk.create(&new)?)?, changes)?);
+    disk.rename(&new, path)?;
+    Ok(disk.sync_dir(directory(path))?)
+}
+
+/// [`file::read`](super::file::read) on a simulated disk.
+pub(super) fn read(disk: &Disk, path: &Path) -> Result<Vec<u8>, LogFault> {
+    let _lock = Backend::lock(disk.open(path)?)?;
+    Ok(disk.read(path)?)
 }
 
 /// A simulated file as redb's storage. This process holds the file's lock.

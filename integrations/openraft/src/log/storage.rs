@@ -95,7 +95,9 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for RedbLog {
     where
         I: IntoIterator<Item = C::Entry> + Send,
     {
-        let entries = entries.into_iter().map(|entry| Ok((entry.index(), encode(&entry)?)));
+        let encode =
+            |entry: C::Entry| self.originals().encode::<C>(&entry).map(|it| (entry.index(), it));
+        let entries = entries.into_iter().map(encode);
         let entries = entries.collect::<io::Result<_>>()?;
         let done =
             Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));

@@ -26,6 +26,11 @@ const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entr
 const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
 /// The snapshot: its metadata under key 0, and its data in chunks under the keys from 1.
 const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("snapshot");
+/// The table into which the next snapshot is written, before it trades names with [`SNAPSHOT`]. It
+/// may be missing, and its contents are never read.
+const SPARE: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("spare snapshot");
+/// The name of the old snapshot during that trade, within one transaction.
+const RETIRED: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("retired snapshot");
 
 const FORMAT_KEY: &str = "format";
 const SNAPSHOT_END_KEY: &str = "snapshot end";
@@ -44,11 +49,20 @@ pub(crate) enum Mark {
     Floor,
     /// The id that tells the replica's group from other groups of the same name.
     Group,
+    /// Present if the file is a backup, on which no replica may start.
+    Backup,
 }
 
 impl Mark {
-    const ALL: [Self; 6] =
-        [Self::Vote, Self::Purged, Self::Committed, Self::Owner, Self::Floor, Self::Group];
+    const ALL: [Self; 7] = [
+        Self::Vote,
+        Self::Purged,
+        Self::Committed,
+        Self::Owner,
+        Self::Floor,
+        Self::Group,
+        Self::Backup,
+    ];
 
     const fn key(self) -> &'static str {
         match self {
@@ -58,6 +72,7 @@ impl Mark {
             Self::Owner => "owner",
             Self::Floor => "floor",
             Self::Group => "group",
+            Self::Backup => "backup",
         }
     }
 }
@@ -68,6 +83,27 @@ pub(crate) struct StoredSnapshot {
     pub(crate) end: u64,
     pub(crate) meta: Bytes,
     pub(crate) data: Bytes,
+}
+
+impl StoredSnapshot {
+    /// Returns the changes that save this snapshot, in their order. There is at least one.
+    pub(super) fn parts(&self) -> impl Iterator<Item = Change> + use<> {
+        let (end, meta, data) = (self.end, self.meta.clone(), self.data.clone());
+        let count = data.len().div_ceil(CHUNK_LEN).max(1);
+        (1..=count).map(move |number| {
+            let chunk = data.slice((number - 1) * CHUNK_LEN..data.len().min(number * CHUNK_LEN));
+            let completes = (number == count).then(|| (end, meta.clone()));
+            Change::SnapshotPart(SnapshotPart { key: number as u64, chunk, completes })
+        })
+    }
+}
+
+/// One chunk of a snapshot's data, and its key in the table.
+pub(super) struct SnapshotPart {
+    key: u64,
+    chunk: Bytes,
+    /// The snapshot's end and metadata, if this is the last chunk. It then replaces the saved one.
+    completes: Option<(u64, Bytes)>,
 }
 
 /// One change of the file.
@@ -81,15 +117,19 @@ pub(super) enum Change {
         mark: Bytes,
     },
     Mark(Mark, Bytes),
-    Snapshot(StoredSnapshot),
+    SnapshotPart(SnapshotPart),
 }
 
-/// Makes an empty log in an empty file.
-pub(super) fn create(backend: impl StorageBackend) -> Result<Database, LogFault> {
+/// Makes a log in an empty file, and applies `changes` to it.
+pub(super) fn create(
+    backend: impl StorageBackend,
+    changes: &[Change],
+) -> Result<Database, LogFault> {
     let database = builder().create_with_backend(backend)?;
     let writes = begin_write(&database)?;
     writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;
     drop((writes.open_table(ENTRIES)?, writes.open_table(MARKS)?, writes.open_table(SNAPSHOT)?));
+    apply(&writes, changes)?;
     writes.commit()?;
     Ok(database)
 }
@@ -125,6 +165,11 @@ fn begin_write(database: &Database) -> Result<WriteTransaction, LogFault> {
 /// Makes all changes durable in one transaction.
 pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogFault> {
     let writes = begin_write(database)?;
+    apply(&writes, changes)?;
+    Ok(writes.commit()?)
+}
+
+fn apply(writes: &WriteTransaction, changes: &[Change]) -> Result<(), LogFault> {
     let (mut entries, mut marks) = (writes.open_table(ENTRIES)?, writes.open_table(MARKS)?);
     for change in changes {
         match change {
@@ -139,26 +184,25 @@ pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), LogF
                 marks.insert(Mark::Purged.key(), &mark[..])?;
             }
             Change::Mark(mark, value) => drop(marks.insert(mark.key(), &value[..])?),
-            Change::Snapshot(snapshot) => replace_snapshot(&writes, snapshot)?,
+            Change::SnapshotPart(part) => write_part(writes, part)?,
         }
     }
-    drop((entries, marks));
-    Ok(writes.commit()?)
+    Ok(())
 }
 
-fn replace_snapshot(writes: &WriteTransaction, new: &StoredSnapshot) -> Result<(), LogFault> {
-    let mut head = writes.open_table(HEAD)?;
-    // Keep a saved snapshot that is as recent. That happens at a start, and when a later snapshot
-    // was installed while this one was built.
-    if head.get(SNAPSHOT_END_KEY)?.is_some_and(|end| end.value() >= new.end) {
-        return Ok(());
+/// Writes a chunk into the spare table, and makes that table the snapshot after the last chunk. The
+/// old snapshot becomes the spare table, because deleting it would read all its pages at once.
+fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), LogFault> {
+    let mut spare = writes.open_table(SPARE)?;
+    spare.insert(part.key, &part.chunk[..])?;
+    let Some((end, meta)) = &part.completes else { return Ok(()) };
+    spare.insert(0, &meta[..])?;
+    spare.retain_in(part.key + 1.., |_, _| false)?;
+    drop(spare);
+    for (from, to) in [(SNAPSHOT, RETIRED), (SPARE, SNAPSHOT), (RETIRED, SPARE)] {
+        writes.rename_table(from, to)?;
     }
-    head.insert(SNAPSHOT_END_KEY, new.end)?;
-    writes.delete_table(SNAPSHOT)?;
-    let mut table = writes.open_table(SNAPSHOT)?;
-    for (key, part) in (0..).zip([&new.meta[..]].into_iter().chain(new.data.chunks(CHUNK_LEN))) {
-        table.insert(key, part)?;
-    }
+    writes.open_table(HEAD)?.insert(SNAPSHOT_END_KEY, end)?;
     Ok(())
 }
 
@@ -206,10 +250,25 @@ impl Reader {
         Ok(entries)
     }
 
+    /// See [`RedbLog::last_outweighing`](super::RedbLog::last_outweighing).
+    pub(super) fn last_outweighing(&self, last: u64, len: usize) -> Result<Option<u64>, LogFault> {
+        let (table, mut total) = (self.0.open_table(ENTRIES)?, 0);
+        for found in table.range(..=last)?.rev() {
+            let (index, entry) = found?;
+            total += entry.value().len();
+            if total > len {
+                return Ok(Some(index.value()));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn snapshot_end(&self) -> Result<Option<u64>, LogFault> {
+        Ok(self.0.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()))
+    }
+
     pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, LogFault> {
-        let Some(end) = self.0.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|it| it.value()) else {
-            return Ok(None);
-        };
+        let Some(end) = self.snapshot_end()? else { return Ok(None) };
         let (table, mut meta, mut data) = (self.0.open_table(SNAPSHOT)?, Vec::new(), Vec::new());
         for found in table.iter()? {
             let (key, part) = found?;

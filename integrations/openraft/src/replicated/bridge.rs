@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::machine::StateMachine;
 use super::shared::Shared;
+use super::snapshots::Summary;
 use crate::log::{StoredSnapshot, decode, encode};
 use crate::{OnNode, RaftGroup, RedbLog};
 
@@ -61,12 +62,14 @@ pub struct Machine<S: StateMachine> {
     log: RedbLog,
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
     replica: Option<Arc<Shared<S>>>,
+    /// The copy of the state that the replica's next snapshot will save.
+    due: Option<SnapshotBuilder<S>>,
 }
 
 impl<S: StateMachine> Machine<S> {
     /// Wraps the state before the first command. openraft restores the snapshot when it starts.
     pub fn new(state: S, log: RedbLog) -> Self {
-        Self { state, applied: Default::default(), log, replica: None }
+        Self { state, applied: Default::default(), log, replica: None, due: None }
     }
 
     pub(super) fn of_replica(state: S, replica: Arc<Shared<S>>) -> Self {
@@ -77,6 +80,13 @@ impl<S: StateMachine> Machine<S> {
     /// Returns this member's state, which may be stale.
     pub fn state(&self) -> &S {
         &self.state
+    }
+
+    /// Copies the present state.
+    pub(super) fn copy(&self) -> SnapshotBuilder<S> {
+        let copy = Some(caught("snapshot", || self.state.snapshot())).into();
+        let (log, replica) = (self.log.clone(), self.replica.clone());
+        SnapshotBuilder { copy, meta: self.applied.clone(), log, replica }
     }
 }
 
@@ -109,6 +119,12 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
             self.applied.last_log_id = Some(entry.log_id);
             if let Some(replica) = &self.replica {
                 replica.identity.learn_from(entry.log_id.into()).await?;
+                if replica.snapshots.is_due(entry.log_id.index) {
+                    // Free an unused copy first, since it is as large as the state.
+                    self.due = None;
+                    self.due = Some(self.copy());
+                    replica.snapshots.copied(entry.log_id.index);
+                }
             }
             if let Some(responder) = responder {
                 responder.send(output);
@@ -117,9 +133,12 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder<S>> {
+        if self.replica.is_some() && !force { self.due.take() } else { Some(self.copy()) }
+    }
+
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
-        let copy = Some(caught("snapshot", || self.state.snapshot())).into();
-        SnapshotBuilder { copy, meta: self.applied.clone(), log: self.log.clone() }
+        self.copy()
     }
 
     async fn install_snapshot(
@@ -130,12 +149,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         let bytes = data.clone();
         let copy = self.log.unblock(|| decode(bytes)).await?;
         caught("restore", || self.state.restore(copy))?;
-        self.applied = meta.clone();
-        save::<S>(&self.log, meta, data).await?;
-        if let Some((replica, last)) = self.replica.as_ref().zip(meta.last_log_id) {
-            replica.identity.learn_from(last.into()).await?;
-        }
-        Ok(())
+        (self.applied, self.due) = (meta.clone(), None);
+        save(&self.log, self.replica.as_deref(), meta, data).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types<S>, Bytes>>> {
@@ -148,14 +163,14 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
 pub struct SnapshotBuilder<S: StateMachine> {
     /// Never locked. The mutex makes the builder `Sync`, which openraft asks for.
     copy: tokio::sync::Mutex<Option<io::Result<S::Snapshot>>>,
-    meta: SnapshotMetaOf<Types<S>>,
+    pub(super) meta: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
+    replica: Option<Arc<Shared<S>>>,
 }
 
-impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
-    type SnapshotData = Bytes;
-
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types<S>, Bytes>> {
+impl<S: StateMachine> SnapshotBuilder<S> {
+    /// Encodes the copy on the log's executor, and frees it. A second call fails.
+    pub(super) async fn encode(&mut self) -> io::Result<Bytes> {
         let copy = self.copy.get_mut().take();
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
         let checked = move || {
@@ -164,19 +179,41 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
             // The entries are purged next, so a snapshot that does not decode would lose the state.
             decode::<S::Snapshot>(data.clone()).map(|_| data)
         };
-        let data = self.log.unblock(checked).await?;
-        save::<S>(&self.log, &self.meta, data.clone()).await?;
+        self.log.unblock(checked).await
+    }
+}
+
+impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
+    type SnapshotData = Bytes;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types<S>, Bytes>> {
+        let data = self.encode().await?;
+        save(&self.log, self.replica.as_deref(), &self.meta, data.clone()).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
     }
 }
 
+/// Saves a snapshot that was built, received or loaded, unless the log has it already, and reports
+/// it to the replica.
 async fn save<S: StateMachine>(
     log: &RedbLog,
+    replica: Option<&Shared<S>>,
     meta: &SnapshotMetaOf<Types<S>>,
     data: Bytes,
 ) -> io::Result<()> {
-    let end = meta.last_log_id.next_index();
-    log.save_snapshot(StoredSnapshot { end, meta: encode(meta)?, data }).await
+    let is_new = log.save_snapshot(stored::<S>(meta, data.clone())?).await?;
+    let Some((replica, last)) = replica.zip(meta.last_log_id) else { return Ok(()) };
+    replica.metrics.snapshots.add(is_new.into());
+    replica.snapshots.saved(last.index, log.unblock(move || Summary::of(&data)).await);
+    replica.identity.learn_from(last.into()).await
+}
+
+/// Returns a snapshot in the form in which the log saves it.
+pub(super) fn stored<S: StateMachine>(
+    meta: &SnapshotMetaOf<Types<S>>,
+    data: Bytes,
+) -> io::Result<StoredSnapshot> {
+    Ok(StoredSnapshot { end: meta.last_log_id.next_index(), meta: encode(meta)?, data })
 }
 
 /// Runs `work`, which calls `method` of the user's state machine. Returns a panic as an error that

@@ -9,7 +9,7 @@ use chinwag::AddServiceError;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// The voters or the settings cannot be used.
+    /// The voters or the settings cannot be used, or the file is a backup.
     #[error("the replica did not start: {0}")]
     Invalid(String),
     /// The node has a service of the group's name already, or has ended.

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 
 use chinwag::codec::CborCodec;
 use chinwag::{
-    Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received, Status,
-    StreamHandler,
+    Bytes, Cbor, Code, Codec, Context, Handler, Incoming, Method, Never, Outgoing, Raw, Received,
+    Status, StreamHandler,
 };
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
@@ -18,23 +18,52 @@ use super::identity::Claim;
 use super::machine::StateMachine;
 use super::service::Replica;
 use super::wire::LogId;
-use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
+use crate::methods::{
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
+    Vote,
+};
 use crate::service::{admit, collect, failed, owned};
+use crate::verbatim;
 
 type AppendReply<S> = Result<Cbor<AppendEntriesResponse<Types<S>>>, Status>;
 
 impl<S: StateMachine> Replica<S> {
+    /// Appends the entries of `request`. The log saves them as `originals`, if there are any.
     async fn append(
         &self,
         cx: &Context,
         request: AppendEntriesRequest<Types<S>>,
+        originals: Vec<Bytes>,
     ) -> AppendReply<S> {
-        let raft = &self.member()?.raft;
+        let member = self.member()?;
+        let (raft, runtime, vote) = (&member.raft, member.node.runtime(), request.vote);
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|it| it.log_id));
         let ids: Vec<LogId> = ids.collect();
-        let vote = request.vote;
-        let append = async { raft.append_entries(request).await.map_err(failed) };
-        self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await.map(Cbor::new)
+        let append = async {
+            if originals.is_empty() {
+                return raft.append_entries(request).await.map_err(failed);
+            }
+            let batch =
+                self.shared.log.originals().register::<Types<S>>(&request.entries, originals);
+            let (batch, raft) = (batch.map_err(failed)?, raft.clone());
+            // openraft appends the entries even if this handler is cancelled, so a task holds them.
+            let task = runtime.spawn(async move {
+                let _registered = batch;
+                raft.append_entries(request).await
+            });
+            task.await.map_err(failed)?.map_err(failed)
+        };
+        let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
+        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+            self.shared.set_leader_heard(runtime.now().mono);
+            self.shared.snapshots.compare(cx, S::NAME);
+        }
+        Ok(Cbor::new(reply))
+    }
+
+    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> AppendReply<S> {
+        let (request, originals) = verbatim::unpack::<Types<S>>(body).map_err(failed)?;
+        self.append(cx, request, originals).await
     }
 
     /// Runs `change`, which copies entries or a snapshot from the leader with `vote`, unless that
@@ -102,7 +131,7 @@ impl<S: StateMachine> Handler<Append<Types<S>>> for Replica<S> {
         cx: &Context,
         request: Cbor<AppendEntriesRequest<Types<S>>>,
     ) -> AppendReply<S> {
-        self.append(cx, owned(request)).await
+        self.append(cx, owned(request), Vec::new()).await
     }
 }
 
@@ -118,7 +147,28 @@ impl<S: StateMachine> StreamHandler<AppendLarge<Types<S>>> for Replica<S> {
     ) -> AppendReply<S> {
         self.member()?;
         let bytes = collect::<Types<S>>(cx, incoming).await?;
-        self.append(cx, CborCodec::decode(bytes).map_err(failed)?).await
+        self.append(cx, CborCodec::decode(bytes).map_err(failed)?, Vec::new()).await
+    }
+}
+
+impl<S: StateMachine> Handler<AppendVerbatim<Types<S>>> for Replica<S> {
+    async fn handle(&self, cx: &Context, body: Received<Raw>) -> AppendReply<S> {
+        self.append_verbatim(cx, &body).await
+    }
+}
+
+impl<S: StateMachine> StreamHandler<AppendVerbatimLarge<Types<S>>> for Replica<S> {
+    const IS_LONG: bool = true;
+
+    async fn handle(
+        &self,
+        cx: &Context,
+        _: Cbor<()>,
+        incoming: Incoming<Raw>,
+        _: Outgoing<Never>,
+    ) -> AppendReply<S> {
+        self.member()?;
+        self.append_verbatim(cx, &collect::<Types<S>>(cx, incoming).await?).await
     }
 }
 

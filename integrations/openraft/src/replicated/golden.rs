@@ -89,8 +89,7 @@ async fn start_group(folder: &Path, settings: Settings) -> Vec<(Node, Replicated
         let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).seeds(seed);
         let node = builder.start().await.expect("started");
         let log = RedbLog::open(folder.join(format!("{id}.redb"))).await.expect("it opens");
-        let group =
-            Replicated::start_with(&node, [1, 2, 3], log, History::default(), settings.clone());
+        let group = Replicated::start_with(&node, [1, 2, 3], log, History::default(), settings);
         let group = group.await.expect("started").timeout(Duration::from_secs(60));
         replicas.push((node, group));
     }

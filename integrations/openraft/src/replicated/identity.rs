@@ -22,6 +22,8 @@ use crate::network::Header;
 /// within the integers that JSON readers keep exact.
 const FIRST_TERM_MIN: u64 = 1 << 32;
 const FIRST_TERM_MAX: u64 = 1 << 48;
+/// The bound of the random part by which a recovery raises the term.
+const RECOVERY_STEP_MAX: u64 = 1 << 40;
 
 /// The key of the header that holds a [`Claim`].
 const HEADER: &str = "raft group";
@@ -29,6 +31,12 @@ const HEADER: &str = "raft group";
 /// Returns the term at which a new group begins, given a random number.
 pub(super) fn first_term(random: u64) -> u64 {
     FIRST_TERM_MIN + random % (FIRST_TERM_MAX - FIRST_TERM_MIN)
+}
+
+/// Returns the term and id of a recovered group, given the last term of its source and a random
+/// number. It is above any term that the old group can have reached since.
+pub(super) fn recovery_term(last: u64, random: u64) -> u64 {
+    last.saturating_add(FIRST_TERM_MIN + random % RECOVERY_STEP_MAX)
 }
 
 /// Returns the id of a group whose entry 1 has this term.

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
+use futures_lite::future::zip;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
+use openraft::metrics::RaftDataMetrics;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, RaftMetrics, ReadPolicy};
 use tokio::sync::Mutex;
 
 use super::bridge::{Machine, Proposal, Types, caught};
 use super::machine::StateMachine;
+use super::peers::{Origin, Peers};
 use super::service::MemberOf;
-use super::wire::{Ids, Outcome, Report};
-use crate::handover::would_lead;
+use super::wire::{Ids, LogId, Outcome, Report};
+use crate::handover::{ASK_TIMEOUT, would_lead};
 use crate::log::{decode, encode};
 
 /// A replica that was the leader when this value was made. It may lose the leadership at any time.
@@ -71,25 +74,36 @@ impl<S: StateMachine> Leader<S> {
     }
 
     pub(super) async fn report(self) -> Result<Outcome<Report>, Status> {
-        let voters: Ids = self.metrics().membership_config.voter_ids().collect();
-        let ask = |&id| would_lead::<Types<S>, Machine<S>>(&self.0.node, id);
-        let answers = join_all(voters.iter().map(ask)).await;
-        let ready = voters.iter().zip(answers).filter_map(|(&id, is)| is.then_some(id)).collect();
+        let before = self.metrics();
+        let voters: Ids = before.membership_config.voter_ids().collect();
+        let ready = those(&voters, |id| self.is_ready(id, before.local_committed));
+        let (ready, differing) = zip(ready, those(&voters, |id| self.differs(id))).await;
         let now = self.metrics();
         if !now.state.is_leader() {
             return Ok(deposed());
         }
-        let end = now.last_log_index.map_or(0, |last| last + 1);
-        let confirmed = now.replication.iter().flatten();
-        Ok(Outcome::Done(Report {
-            leader: now.id,
-            term: now.current_term,
-            voters,
-            ready,
-            behind: confirmed
-                .map(|(&id, last)| (id, end.saturating_sub(last.next_index())))
-                .collect(),
-        }))
+        let (leader, term, behind) = (now.id, now.current_term, behind(&now));
+        Ok(Outcome::Done(Report { leader, term, voters, ready, behind, differing }))
+    }
+
+    /// Returns whether, within [`ASK_TIMEOUT`], the voter `id` says that it would lead and confirms
+    /// the entry `committed`.
+    async fn is_ready(&self, id: u64, committed: Option<LogId>) -> bool {
+        let has_confirmed = |now: &RaftDataMetrics<Types<S>>| {
+            now.replication.as_ref().and_then(|all| *all.get(&id)?) >= committed
+        };
+        let is_ready = async {
+            would_lead::<Types<S>, Machine<S>>(&self.0.node, id).await
+                && self.0.raft.data_metrics().wait_until(has_confirmed).await.is_ok()
+        };
+        self.0.node.runtime().timeout(ASK_TIMEOUT, is_ready).await.unwrap_or(false)
+    }
+
+    /// Returns whether the voter `id` is a follower and says that its snapshot differs.
+    async fn differs(&self, id: u64) -> bool {
+        let peers = Peers::<S>::new(Origin::Node(self.0.node.clone()));
+        id != peers.runtime.id().get()
+            && peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|answer| answer.differs)
     }
 
     /// Makes `wanted` the voters. `remaining` is the time until the caller's deadline, and `turn`
@@ -174,6 +188,20 @@ impl<S: StateMachine> Leader<S> {
     fn metrics(&self) -> RaftMetrics<Types<S>> {
         self.0.raft.metrics().borrow_watched().clone()
     }
+}
+
+/// Runs `test` for all `ids` at once, and returns those for which it is true.
+async fn those<F: Future<Output = bool>>(ids: &Ids, test: impl Fn(u64) -> F) -> Ids {
+    let results = join_all(ids.iter().copied().map(test)).await;
+    ids.iter().zip(results).filter_map(|(&id, is_true)| is_true.then_some(id)).collect()
+}
+
+/// Returns for each replica the number of the leader's entries that it has not confirmed. It is
+/// empty for the metrics of a follower.
+pub(super) fn behind<S: StateMachine>(leader: &RaftMetrics<Types<S>>) -> BTreeMap<u64, u64> {
+    let end = leader.last_log_index.map_or(0, |last| last + 1);
+    let confirmed = leader.replication.iter().flatten();
+    confirmed.map(|(&id, last)| (id, end.saturating_sub(last.next_index()))).collect()
 }
 
 /// Returns whether a majority has acknowledged the leader within the last `lease` milliseconds.

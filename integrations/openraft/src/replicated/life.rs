@@ -17,18 +17,19 @@ use openraft::type_config::alias::EntryOf;
 use openraft::{Config, Membership, Vote};
 use tokio::sync::SetOnce;
 
+use super::TARGET;
 use super::admission::{Admission, Applicant};
 use super::bridge::{Machine, Types};
 use super::error::ReplicaError;
 use super::identity::first_term;
 use super::machine::StateMachine;
+use super::monitor::Monitor;
 use super::peers::{Origin, Peers};
 use super::service::{MemberOf, Replica};
 use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
 use crate::{RedbLog, handover};
 
-const TARGET: &str = "chinwag::raft";
 /// The time that founders wait for missing voters and silent members before they go on without them.
 const FOUNDING_WAIT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -100,6 +101,7 @@ impl<S: StateMachine> Life<S> {
         let Err(end) = or(stop, self.serve(state, config)).await;
         if !matches!(end, ReplicaError::Stopped) {
             tracing::error!(target: TARGET, group = S::NAME, "{end}");
+            self.replica.shared.metrics.failures.add(1);
         }
         if let Some(node) = self.node.upgrade() {
             node.remove_service::<Replica<S>>();
@@ -115,6 +117,8 @@ impl<S: StateMachine> Life<S> {
     }
 
     async fn serve(&self, state: S, config: Config) -> Result<Infallible, ReplicaError> {
+        let (shared, id) = (&self.replica.shared, self.node.runtime().id().get());
+        let mut monitor = Monitor::new(shared.clone(), self.voters.contains(&id));
         self.claim_log().await?;
         let mut log = self.log.clone();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
@@ -141,10 +145,17 @@ impl<S: StateMachine> Life<S> {
             if let Some(term) = first_term {
                 self.stand_first(&member, term).await;
             }
-            member.ended().await;
-            self.failure(&member).await
+            let compact = async {
+                let Err(error) = shared.snapshots.compact(&member, &self.log).await;
+                Some(error)
+            };
+            let ended = async {
+                member.ended().await;
+                None
+            };
+            self.failure(&member, or(ended, compact).await).await
         };
-        Err(or(foreign, ended).await)
+        Err(or(or(foreign, ended), async { match monitor.watch(&member).await {} }).await)
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -164,17 +175,26 @@ impl<S: StateMachine> Life<S> {
         Ok(self.replica.member.get_or_init(|| member).clone())
     }
 
-    /// Returns why openraft has ended by itself. If it was the leader, asks a successor to stand.
-    async fn failure(&self, member: &MemberOf<S>) -> ReplicaError {
-        handover::abdicate(&member.raft, &self.node).await;
+    /// Returns why the replica ends, after openraft has ended or compaction has failed with
+    /// `error`. If the replica was the leader, asks a successor to stand.
+    async fn failure(&self, member: &MemberOf<S>, error: Option<io::Error>) -> ReplicaError {
+        // A node that ends drops its tasks in any order, so openraft may have gone before this one.
+        if self.node.runtime().has_ended() {
+            return ReplicaError::Stopped;
+        }
         let cause = member.raft.metrics().borrow_watched().running_state.clone().err();
-        let cause =
-            cause.map_or_else(|| io::Error::other("openraft has panicked"), io::Error::other);
+        let cause = cause.map(io::Error::other).or(error);
+        let cause = cause.unwrap_or_else(|| io::Error::other("openraft has panicked"));
+        handover::abdicate(&member.raft, &self.node).await;
         // Prefer the log's own error, which is clearer than openraft's wrapping of it.
         self.log.failure().map_or(cause, io::Error::from).into()
     }
 
     async fn claim_log(&self) -> Result<(), ReplicaError> {
+        if self.log.mark::<bool>(Mark::Backup)?.is_some() {
+            let why = "its file is a backup; make a new group of it with `Replicated::recover`";
+            return Err(ReplicaError::Invalid(why.into()));
+        }
         let own = (S::NAME.to_owned(), self.node.runtime().id().get());
         match self.log.mark::<(String, u64)>(Mark::Owner)? {
             None => Ok(self.log.save_mark(Mark::Owner, own).await?),

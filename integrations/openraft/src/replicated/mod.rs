@@ -4,10 +4,15 @@
 //!   Replicated --> router ~~~> service --> leader --> openraft --> bridge --> StateMachine
 //!                                 ^
 //!   life: admission, start and end of the replica on this node
+//!
+//!   openraft of the leader ~~~> follower: checks the group's identity --> openraft
+//!
+//!   snapshots: takes and compares them    monitor: metrics and log    recovery: backups
 //! ```
 
 mod admission;
 pub mod bridge;
+mod digest;
 mod error;
 mod follower;
 #[cfg(test)]
@@ -16,11 +21,15 @@ mod identity;
 mod leader;
 mod life;
 mod machine;
+mod metrics;
+mod monitor;
 mod peers;
+mod recovery;
 mod router;
 mod service;
 mod settings;
 mod shared;
+mod snapshots;
 mod wire;
 
 use std::fmt;
@@ -32,7 +41,9 @@ use chinwag::{Cbor, Guest, Node, NodeId, Status};
 pub use self::error::ReplicaError;
 use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
+use self::metrics::Metrics;
 use self::peers::{Origin, Peers};
+pub use self::recovery::BackupError;
 use self::router::Router;
 use self::service::Replica;
 pub use self::settings::Settings;
@@ -40,6 +51,9 @@ use self::shared::Shared;
 pub use self::wire::Report;
 use self::wire::{Describe, Ids, Read, SetVoters, Write};
 use crate::RedbLog;
+
+/// The target of this module's log lines.
+const TARGET: &str = "chinwag::raft";
 
 /// The default timeout of an operation. It is long enough to replace a leader whose host is lost.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
@@ -96,7 +110,9 @@ impl<S: StateMachine> Replicated<S> {
             return Err(ReplicaError::Invalid("a group needs at least one voter".into()));
         }
         let (run, may_found) = (node.runtime().seed(), settings.may_found);
-        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), Shared::new(log.clone())));
+        let metrics = Metrics::of(node).map_err(|why| ReplicaError::Invalid(why.to_string()))?;
+        let shared = Shared::new(log.clone(), settings.snapshot_every, metrics);
+        let replica = Arc::new(Replica::<S>::new(run, voters.clone(), shared));
         node.add_service(replica.clone()).map_err(ReplicaError::Service)?;
         let signals = Arc::<Signals>::default();
         let handle =

@@ -1,7 +1,7 @@
 //! [`Router`]: finds the leader, and tries a request again where that is safe.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
@@ -62,6 +62,11 @@ enum Finding {
 impl<S: StateMachine> Router<S> {
     pub(super) fn new(peers: Peers<S>, named: Ids, local: Weak<Replica<S>>) -> Self {
         Self { peers, named, local, known: Mutex::default() }
+    }
+
+    /// Returns the replica on this node, while it runs.
+    pub(super) fn local(&self) -> Option<Arc<Replica<S>>> {
+        self.local.upgrade()
     }
 
     /// Sends `request` to the leader and returns the answer, retrying until `timeout`. A request
@@ -137,7 +142,7 @@ impl<S: StateMachine> Router<S> {
         if let Some(leader) = self.trusted() {
             return Some(leader);
         }
-        let logged = self.local.upgrade().map(|it| it.voters()).unwrap_or_default();
+        let logged = self.local().map(|it| it.voters()).unwrap_or_default();
         let (mut voters, mut round_time) = match logged.contains(&self.peers.runtime.id().get()) {
             true => (logged, ROUND_TIME),
             false => (&(&logged | &self.named) | &lock(&self.known).voters, FIRST_ROUND_TIME),

@@ -14,7 +14,10 @@ use super::wire::{
     Describe, Ids, LOADING, Outcome, Probe, Progress, Read, SetVoters, Standing, Write,
 };
 use crate::member::Member;
-use crate::methods::{Append, AppendLarge, Install, MayStand, PreVote, Transfer, Vote};
+use crate::methods::{
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
+    Vote,
+};
 use crate::service::owned;
 
 pub(super) type MemberOf<S> = Member<Types<S>, Machine<S>>;
@@ -87,6 +90,7 @@ impl<S: StateMachine> Service for Replica<S> {
         methods.add::<Append<Types<S>>>().add::<Vote<Types<S>>>().add::<PreVote<Types<S>>>();
         methods.add::<Transfer<Types<S>>>().add::<MayStand>();
         methods.add_stream::<AppendLarge<Types<S>>>().add_stream::<Install<Types<S>>>();
+        methods.add::<AppendVerbatim<Types<S>>>().add_stream::<AppendVerbatimLarge<Types<S>>>();
     }
 }
 
@@ -103,6 +107,7 @@ impl<S: StateMachine> Handler<Probe<S>> for Replica<S> {
             voters: voters.get_joint_config().clone(),
             progress: Some(Progress { vote, last, floor, group }),
             waits_for: String::new(),
+            differs: self.shared.snapshots.differs(),
             ..standing
         }))
     }

@@ -7,15 +7,11 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use super::error::ReplicaError;
 use crate::member;
 
-/// The upper limit on the number of entries that stay in the log behind a snapshot, so that a
-/// slightly late follower needs no snapshot.
-const KEPT_ENTRIES_MAX: u64 = 1_000;
-
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     election_timeout: Duration,
-    snapshot_every: u64,
+    pub(super) snapshot_every: u64,
     pub(super) may_found: bool,
 }
 
@@ -35,8 +31,9 @@ impl Settings {
         Self { election_timeout, ..self }
     }
 
-    /// Sets the number of entries after which a snapshot replaces them, at least 1. Default 5,000.
-    /// Each snapshot writes the whole state, so raise it for a large state.
+    /// Sets the number of entries between two snapshots, at least 1. Default 5,000. Each snapshot
+    /// copies and writes the whole state, so raise it for a large state. Use the same on all
+    /// replicas, because only snapshots at the same index are [compared](crate::Report::differing).
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
         Self { snapshot_every, ..self }
@@ -67,8 +64,12 @@ impl Settings {
             heartbeat_interval: timeout * 3 / 10,
             election_timeout_min: timeout,
             election_timeout_max: timeout * 2,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: KEPT_ENTRIES_MAX.min(self.snapshot_every / 5),
+            // A leader without a majority pauses its heartbeats for this long at a time, so that
+            // the followers which it still reaches help to elect another.
+            quorum_loss_probe_interval: Some(timeout * 4),
+            // `Snapshots` decides when to take a snapshot, and which entries to purge.
+            snapshot_policy: SnapshotPolicy::Never,
+            max_in_snapshot_log_to_keep: u64::MAX,
             // A leader that has been removed takes no writes, so it hands over at once.
             removed_leader_step_down: StepDownPolicy::After(0),
             ..Config::default()

@@ -2,9 +2,16 @@
 
 use std::io;
 use std::marker::PhantomData;
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
+
+use chinwag::Bytes;
+use chinwag::protocol::time::Instant;
 
 use super::identity::{Claim, Identity};
 use super::machine::StateMachine;
+use super::metrics::Metrics;
+use super::snapshots::Snapshots;
 use crate::RedbLog;
 use crate::network::{BoxFuture, Header, Sender};
 
@@ -12,12 +19,32 @@ use crate::network::{BoxFuture, Header, Sender};
 pub(super) struct Shared<S> {
     pub(super) log: RedbLog,
     pub(super) identity: Identity,
+    pub(super) snapshots: Snapshots,
+    pub(super) metrics: Metrics,
+    leader_heard: Mutex<Option<Instant>>,
     machine: PhantomData<fn(S)>,
 }
 
 impl<S> Shared<S> {
-    pub(super) fn new(log: RedbLog) -> Self {
-        Self { identity: Identity::new(log.clone()), log, machine: PhantomData }
+    pub(super) fn new(log: RedbLog, snapshot_every: u64, metrics: Metrics) -> Self {
+        Self {
+            identity: Identity::new(log.clone()),
+            log,
+            snapshots: Snapshots::new(snapshot_every),
+            metrics,
+            leader_heard: Mutex::default(),
+            machine: PhantomData,
+        }
+    }
+
+    /// Returns the time at which this replica last accepted a call of a leader. openraft keeps
+    /// naming a dead leader until another one is elected.
+    pub(super) fn leader_heard(&self) -> Option<Instant> {
+        *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_leader_heard(&self, now: Instant) {
+        *self.leader_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 }
 
@@ -25,7 +52,11 @@ impl<S: StateMachine> Sender for Shared<S> {
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
             let claim = self.identity.claim::<S>().await?;
-            Ok(claim.map(Claim::header).into_iter().collect())
+            Ok(claim.map(Claim::header).into_iter().chain(self.snapshots.header()).collect())
         })
+    }
+
+    fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
+        Box::pin(self.log.saved_entries(indices))
     }
 }

@@ -49,16 +49,21 @@ methods! {
 pub struct Report {
     /// The id of the leader.
     pub leader: u64,
-    /// The leader's term. It rises with every election.
+    /// The leader's term. It begins at a large random number, and rises with every election.
     pub term: u64,
     /// The ids of the voters. During a change they include the old and the new ones.
     pub voters: BTreeSet<u64>,
-    /// The voters that have just answered that they run and can vote in full. One that has lost its
-    /// log is among them when it has caught up.
+    /// The voters that run, may be elected, and have caught up: within 500 ms they have confirmed
+    /// every entry that was committed when the leader began this report.
     pub ready: BTreeSet<u64>,
     /// For each replica, the number of the leader's entries that it has not confirmed. In an idle
     /// group it is 0 for a dead replica too.
     pub behind: BTreeMap<u64, u64>,
+    /// The voters whose snapshot differed from the leader's at the last index at which both took
+    /// one. The usual cause is an `apply` that is not deterministic, and the leader may be the one
+    /// that is wrong. The order within maps and lists is not compared.
+    #[serde(default)]
+    pub differing: BTreeSet<u64>,
 }
 
 /// The [`Standing::waits_for`] of a replica that may have a history, but cannot report it yet.
@@ -84,6 +89,9 @@ pub(super) struct Standing {
     pub(super) progress: Option<Progress>,
     /// The reason why the replica is not admitted yet, as the end of "it waits for".
     pub(super) waits_for: String,
+    /// Whether the replica's snapshot differed from its leader's at the last comparison.
+    #[serde(default)]
+    pub(super) differs: bool,
 }
 
 /// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).

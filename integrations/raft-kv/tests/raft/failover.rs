@@ -118,3 +118,17 @@ fn a_group_works_across_an_ocean() {
         assert_eq!(group.hosts().await[0], leader);
     });
 }
+
+/// The leader's heartbeats would keep its one follower from voting, and the other two need that vote.
+#[test]
+fn a_leader_that_reaches_only_one_follower_is_replaced() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 5, Settings::default()).await;
+        group.on(0).set_voters(1..=5_u64).await.expect("changed");
+        let [leader, reached, down] = group.hosts().await;
+        world.now_goes_wrong().kill(down);
+        world.now_goes_wrong().partition([leader], [3, 4]);
+        world.run_for(secs(3)).await;
+        group.on(reached).timeout(secs(10)).write(put("a", "1")).await.expect("a new leader");
+    });
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use chinwag::NodeRuntime;
 use chinwag_openraft::StateMachine;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,10 @@ pub(crate) enum Command {
     /// It decodes alone at some depths at which it does not inside an entry.
     Nested(Option<Box<Command>>),
     Panic,
+    /// Writes the key `odd` on the node with this id alone, which is not deterministic.
+    OnlyOn(u64),
+    /// Writes this many bytes to the key `filled`, so that a small entry makes a large state.
+    Fill(usize),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -65,6 +70,9 @@ impl StateMachine for Map {
             Command::Route(Route::To { addr }) => map().insert("route".into(), addr.to_string()),
             Command::Lossy { field } => Some(field.to_string()),
             Command::Nested(_) => None,
+            Command::OnlyOn(id) if NodeRuntime::current().id().get() != id => None,
+            Command::OnlyOn(_) => map().insert("odd".into(), String::new()).and(None),
+            Command::Fill(len) => map().insert("filled".into(), "x".repeat(len)).and(None),
             Command::Panic => panic!("a planted defect"),
         }
     }

@@ -29,12 +29,12 @@ impl Drop for Replica {
     }
 }
 
-fn serve(ids: &[&str], folder: &Path) -> Vec<Replica> {
+fn serve(ids: &[&str], folder: &Path, flags: &[&str]) -> Vec<Replica> {
     let mut replicas: Vec<Replica> = Vec::new();
     for id in ids {
         let mut command = Command::new(PROGRAM);
         command.args(["serve", id, "127.0.0.1:0", "--data"]).arg(folder.join(format!("kv.{id}")));
-        command.args(replicas.iter().flat_map(|replica| ["--seed", &replica.1]));
+        command.args(flags).args(replicas.iter().flat_map(|replica| ["--seed", &replica.1]));
         let mut replica = Replica(command.stdout(Stdio::piped()).spawn().expect("runs"), "".into());
         let mut lines = BufReader::new(replica.0.stdout.take().expect("piped")).lines();
         replica.1 = lines.next().expect("an address").expect("text");
@@ -43,27 +43,34 @@ fn serve(ids: &[&str], folder: &Path) -> Vec<Replica> {
     replicas
 }
 
-fn run(arguments: &[&str]) -> String {
+/// Returns the output of the program, or its error message.
+fn try_run(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(PROGRAM).args(arguments).output().expect("it runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn run(arguments: &[&str]) -> String {
+    try_run(arguments).expect("it succeeds")
+}
+
+fn put(seed: &str, key: &str, value: &str) {
+    // On a busy host, an election can fail a write that is under way.
+    assert!((0..5).any(|_| try_run(&["put", seed, key, value]).is_ok()), "no write is confirmed");
 }
 
 #[test]
 fn a_write_outlives_a_kill_of_every_replica() {
     let folder = tempfile::tempdir().expect("a folder");
-    let replicas = serve(&["1", "2", "3"], folder.path());
+    let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
     // A read waits for a leader that a majority confirms, and can be repeated.
     let absent = Command::new(PROGRAM).args(["get", &replicas[0].1, "colour"]).output();
     assert!(String::from_utf8_lossy(&absent.expect("it runs").stderr).contains("no such key"));
-    // On a busy host, an election can fail a write that is under way.
-    let put = ["put", replicas[0].1.as_str(), "colour", "green"];
-    let is_written = |_| Command::new(PROGRAM).args(put).status().expect("it runs").success();
-    assert!((0..5).any(is_written), "no write is confirmed");
+    put(&replicas[0].1, "colour", "green");
     drop(replicas);
     let files = folder.path().read_dir().expect("listed").map(|it| it.expect("a file").file_name());
     assert!(files.collect::<BTreeSet<_>>().iter().eq(["kv.1", "kv.2", "kv.3"]));
-    let replicas = serve(&["2", "3"], folder.path());
+    let replicas = serve(&["2", "3"], folder.path(), &[]);
     assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
 }
 
@@ -90,7 +97,7 @@ fn the_files_of_release_0_1_2_are_converted() {
         let bytes = CborCodec::encode(&old).expect("encoded");
         std::fs::write(folder.path().join(name), bytes).expect("written");
     }
-    let replicas = serve(&["1", "2"], folder.path());
+    let replicas = serve(&["1", "2"], folder.path(), &[]);
     assert_eq!(run(&["get", &replicas[0].1, "b"]).trim(), "logged");
     assert_eq!(run(&["get", &replicas[0].1, "c"]).trim(), "in the snapshot");
 }
@@ -120,4 +127,31 @@ async fn a_guest_cannot_stand_for_election() {
     let (guest, request) = (guest.expect("connects"), request.expect("encoded"));
     let refused = guest.call_raw(1, ("map", "vote"), request, Duration::from_secs(60)).await;
     assert!(refused.expect_err("a guest").message.contains("a guest cannot take part"));
+}
+
+/// The drill of the guide.
+#[test]
+fn a_backup_revives_a_group_that_has_lost_all_its_files() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |id| folder.path().join(format!("kv.{id}")).to_str().expect("text").to_owned();
+    let replicas = serve(&["1", "2", "3"], folder.path(), &[]);
+    put(&replicas[0].1, "colour", "green");
+    // A follower may not have applied the write yet, but the leader has.
+    let backups = ["1", "2", "3"].map(|id| try_run(&["backup", &replicas[0].1, id]));
+    drop(replicas);
+    for id in 1..=3 {
+        std::fs::remove_file(file(id)).expect("it was there");
+    }
+
+    let recover = |backup: &String| {
+        let to = format!("{}.recovered", backup.trim());
+        (run(&["recover", "1", backup.trim(), &to]).trim().parse::<u64>().expect("an index"), to)
+    };
+    let (_, newest) = backups.iter().flatten().map(recover).max().expect("a backup");
+    std::fs::rename(newest, file(1)).expect("renamed");
+    let mut replicas = serve(&["1", "2", "3"], folder.path(), &["--join"]);
+    run(&["voters", &replicas[0].1, "1", "2", "3"]);
+    put(&replicas[0].1, "shape", "round");
+    replicas.remove(0);
+    assert_eq!(run(&["get", &replicas[0].1, "colour"]).trim(), "green");
 }

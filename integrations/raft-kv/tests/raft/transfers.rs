@@ -1,12 +1,12 @@
 //! More bytes than one batch holds.
 
-use chinwag::Role;
-use chinwag_openraft::Settings;
-use chinwag_sim::fault::Quality;
+use chinwag::{Node, Role};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::group::Group;
-use crate::machine::put;
+use crate::group::{FILE, Group};
+use crate::machine::{Command, Map, put};
 
 const MIB: usize = 1 << 20;
 
@@ -29,7 +29,7 @@ async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32
     world.run_for(secs(1)).await;
     let term = group.on(other).report().await.expect("a leader").term;
     let quality = Quality { bandwidth: Some(bandwidth), ..Quality::default() };
-    let link = chinwag_sim::fault::Fault::Link { from: vec![leader], to: vec![follower], quality };
+    let link = Fault::Link { from: vec![leader], to: vec![follower], quality };
     world.now_goes_wrong().fault(link);
     world.start(follower).await;
     world.run_for(secs(3 + (3 << 19) / u64::from(bandwidth))).await;
@@ -37,7 +37,11 @@ async fn a_follower_catches_up(world: &World, settings: Settings, bandwidth: u32
         assert_eq!(group.map(follower).get(&key.to_string()).map(|it| it.len()), Some(MIB / 4));
     }
     assert_eq!(group.on(other).report().await.expect("a leader").term, term);
-    assert_eq!(calls(world, follower, "append large"), 0, "only a large entry is streamed");
+    assert_eq!(
+        calls(world, follower, "append verbatim large"),
+        0,
+        "only a large entry is streamed"
+    );
     calls(world, follower, "install snapshot")
 }
 
@@ -68,6 +72,62 @@ fn an_entry_of_12_mib_is_committed_at_8_mbit_a_second() {
         handle.write(put("a", &"x".repeat(12 * MIB))).await.expect("committed");
         handle.write(put("b", "1")).await.expect("the group goes on");
         world.run_for(secs(2)).await;
-        assert_eq!(calls(&world, follower, "append large"), 1);
+        assert_eq!(calls(&world, follower, "append verbatim large"), 1);
+    });
+}
+
+/// A transfer takes 5 s, in which the leader takes two more snapshots.
+#[test]
+fn a_follower_catches_up_although_a_transfer_outlasts_the_snapshot_interval() {
+    check(0..1, |world| async move {
+        let group = Group::start(&world, 3, Settings::default().snapshot_every(4)).await;
+        let [leader, follower, _] = group.hosts().await;
+        world.now_goes_wrong().kill(follower);
+        for _ in 0..4 {
+            group.on(leader).write(put("large", &"x".repeat(100_000))).await.expect("two of three");
+        }
+        let quality = Quality { bandwidth: Some(20_000), ..Quality::default() };
+        let link = Fault::Link { from: vec![leader], to: vec![follower], quality };
+        world.now_goes_wrong().fault(link);
+        for number in 0..24 {
+            if number == 4 {
+                world.start(follower).await;
+            }
+            group.on(leader).write(put("small", &number.to_string())).await.expect("two of three");
+            world.run_for(millis(500)).await;
+        }
+        assert_eq!(group.map(follower).get("small").as_deref(), Some("23"));
+        assert_eq!(calls(&world, follower, "install snapshot"), 1);
+    });
+}
+
+/// The third snapshot overwrites the first, in the table that the second has left spare.
+#[test]
+fn a_write_waits_for_at_most_one_chunk_of_a_snapshot() {
+    check(0..1, |world| async move {
+        world.cluster(1, |_: &Node| Ok::<(), String>(())).await;
+        let (node, settings) = (world.node(0).expect("it runs"), Settings::default());
+        let start = async |map| {
+            let log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
+            let started = Replicated::start_with(&node, [1], log, map, settings.snapshot_every(12));
+            started.await.expect("starts")
+        };
+        let handle = start(Map::default()).await;
+        handle.write(Command::Fill(8_000_000)).await.expect("written");
+        world.now_goes_wrong().disk(0, DiskFault::Slow(millis(10)));
+        let mut slowest = millis(0);
+        for index in 3..=36 {
+            let command = if index == 30 { Command::Fill(1) } else { put("a", "1") };
+            let began = world.now();
+            handle.write(command).await.expect("written");
+            slowest = slowest.max(world.now() - began);
+        }
+        // A write alone takes 100 ms on this disk.
+        assert!(slowest < millis(300), "{slowest:?}");
+        world.calm().lasts(secs(1)).await;
+        handle.stop().await;
+        let map = Map::default();
+        start(map.clone()).await;
+        assert_eq!(map.get("filled").map(|it| it.len()), Some(1));
     });
 }

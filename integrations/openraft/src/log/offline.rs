@@ -1,0 +1,85 @@
+//! [`Files`]: writes and reads whole log files that no replica has open, for backups and recovery.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use chinwag::Bytes;
+use redb::StorageBackend;
+use redb::backends::InMemoryBackend;
+
+use super::journal::Executor;
+use super::tables::{self, Change, Mark, StoredSnapshot};
+use super::{LogError, LogFault, RedbLog, file};
+
+/// A file system.
+pub(crate) enum Files {
+    Real,
+    #[cfg(feature = "sim")]
+    Simulated(chinwag_sim::disk::Disk),
+}
+
+impl Files {
+    /// Returns the file system of `log`. For a log in memory it is the real one.
+    pub(crate) fn of(log: &RedbLog) -> Self {
+        match &log.journal.executor {
+            Executor::Pool | Executor::InPlace => Self::Real,
+            #[cfg(feature = "sim")]
+            Executor::Simulated(disk) => Self::Simulated(disk.clone()),
+        }
+    }
+
+    /// Writes a log with these marks, this snapshot and no entries. The file appears only when it
+    /// is complete, and replaces no other.
+    pub(crate) async fn create(
+        &self,
+        path: PathBuf,
+        marks: Vec<(Mark, Bytes)>,
+        snapshot: StoredSnapshot,
+    ) -> Result<(), LogError> {
+        let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
+        let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
+        let created = match self {
+            Self::Real => {
+                let path = path.clone();
+                blocking::unblock(move || file::create(&path, &changes)).await
+            }
+            #[cfg(feature = "sim")]
+            Self::Simulated(disk) => {
+                disk.unblock(|| super::simulated::create(disk, &path, &changes)).await
+            }
+        };
+        created.map_err(|fault| LogError { path, fault })
+    }
+
+    /// Opens a copy in memory of the log at `path`. Opening the file itself would write to it.
+    pub(crate) async fn load(&self, path: PathBuf) -> Result<RedbLog, LogError> {
+        let database = match self {
+            Self::Real => {
+                let path = path.clone();
+                blocking::unblock(move || open_copy(&file::read(&path)?)).await
+            }
+            #[cfg(feature = "sim")]
+            Self::Simulated(disk) => {
+                disk.unblock(|| open_copy(&super::simulated::read(disk, &path)?)).await
+            }
+        };
+        RedbLog::new(database, path, Executor::InPlace)
+    }
+}
+
+fn open_copy(bytes: &[u8]) -> Result<redb::Database, LogFault> {
+    let backend = InMemoryBackend::new();
+    backend.set_len(bytes.len() as u64)?;
+    backend.write(0, bytes)?;
+    tables::open(backend)
+}
+
+/// Returns the fault of creating a file that exists.
+pub(super) fn exists() -> LogFault {
+    io::Error::new(io::ErrorKind::AlreadyExists, "it exists already; name a new file").into()
+}
+
+/// Returns the directory that holds `path`.
+pub(super) fn directory(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}

@@ -1,0 +1,52 @@
+//! [`Originals`]: the bytes in which the leader has sent entries.
+//!
+//! openraft hands the log decoded entries. So a follower registers their bytes here before it calls
+//! openraft, and the log saves those bytes instead of encoding the entries again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use chinwag::Bytes;
+use openraft::RaftTypeConfig;
+use openraft::entry::RaftEntry;
+
+use super::encode;
+
+/// The bytes of the entries of one request, by the encoded id of each entry.
+pub(crate) struct Batch(BTreeMap<Bytes, Bytes>);
+
+/// The batches that openraft may still append.
+#[derive(Default)]
+pub(crate) struct Originals(Mutex<Vec<Weak<Batch>>>);
+
+impl Originals {
+    /// Registers `bytes` as the encodings of `entries`, until the returned batch is dropped.
+    pub(crate) fn register<C: RaftTypeConfig>(
+        &self,
+        entries: &[C::Entry],
+        bytes: Vec<Bytes>,
+    ) -> io::Result<Arc<Batch>> {
+        let by_id = entries.iter().zip(bytes).map(|(it, bytes)| Ok((encode(&it.log_id())?, bytes)));
+        let batch = Arc::new(Batch(by_id.collect::<io::Result<_>>()?));
+        let mut batches = self.batches();
+        batches.retain(|batch| batch.strong_count() > 0);
+        batches.push(Arc::downgrade(&batch));
+        Ok(batch)
+    }
+
+    /// Returns the registered bytes of `entry`, or else encodes it.
+    pub(super) fn encode<C: RaftTypeConfig>(&self, entry: &C::Entry) -> io::Result<Bytes> {
+        let batches: Vec<_> = self.batches().iter().filter_map(Weak::upgrade).collect();
+        if batches.is_empty() {
+            return encode(entry);
+        }
+        let id = encode(&entry.log_id())?;
+        let original = batches.iter().find_map(|batch| batch.0.get(&id));
+        original.map_or_else(|| encode(entry), |bytes| Ok(bytes.clone()))
+    }
+
+    fn batches(&self) -> MutexGuard<'_, Vec<Weak<Batch>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,123 @@
+//! [`Monitor`]: publishes the state of a replica as metrics and log lines.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chinwag::protocol::time::Instant;
+use futures_lite::future::or;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, RaftMetrics};
+
+use super::TARGET;
+use super::bridge::Types;
+use super::leader::{Leader, behind};
+use super::machine::StateMachine;
+use super::metrics::Sample;
+use super::service::MemberOf;
+use super::shared::Shared;
+use super::wire::{Ballot, Ids};
+
+/// The longest time between two samples. They are taken at the heartbeat interval if that is
+/// shorter, and at every change of the leader or the voters.
+const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The observer of one replica. Dropping it removes the replica from the gauges.
+pub(super) struct Monitor<S> {
+    shared: Arc<Shared<S>>,
+    /// Whether the program has named this node as a voter. It counts until the log names voters.
+    is_named_voter: bool,
+    published: Sample,
+    /// The latest known leader, and the time at which this replica learned of it.
+    leader: Option<(Ballot, Instant)>,
+    /// The voters that this replica has logged as lost since it became the leader.
+    lost: Ids,
+}
+
+impl<S: StateMachine> Monitor<S> {
+    /// Counts a replica that has just started, and so knows no leader.
+    pub(super) fn new(shared: Arc<Shared<S>>, is_named_voter: bool) -> Self {
+        let published = Sample { runs: true, lacks_leader: is_named_voter, ..Sample::default() };
+        shared.metrics.replace(Sample::default(), published);
+        Self { shared, is_named_voter, published, leader: None, lost: Ids::new() }
+    }
+
+    /// Samples the running replica again and again.
+    pub(super) async fn watch(&mut self, member: &Arc<MemberOf<S>>) -> Infallible {
+        let (runtime, mut changes) = (member.node.runtime(), member.raft.server_metrics());
+        let heartbeat = Duration::from_millis(member.raft.config().heartbeat_interval);
+        loop {
+            self.sample(member, runtime.now().mono);
+            let changed = async {
+                if changes.changed().await.is_err() {
+                    std::future::pending().await
+                }
+            };
+            or(changed, runtime.sleep(heartbeat.min(SAMPLE_INTERVAL_MAX))).await;
+        }
+    }
+
+    fn sample(&mut self, member: &Arc<MemberOf<S>>, now: Instant) {
+        let metrics = member.raft.metrics().borrow_watched().clone();
+        let silence_max = Duration::from_millis(member.raft.config().election_timeout_max);
+        self.note_leader(&metrics, now);
+        self.log_lost_voters(&metrics, now, silence_max);
+
+        let voters: Ids = metrics.membership_config.voter_ids().collect();
+        let is_voter = voters.contains(&metrics.id) || (voters.is_empty() && self.is_named_voter);
+        let leads = Leader::of(member).is_some();
+        let follows = self.shared.leader_heard().is_some_and(|at| now.since(at) < silence_max);
+        let sample = Sample {
+            runs: true,
+            leads,
+            lacks_leader: is_voter && !leads && !follows,
+            differs: self.shared.snapshots.differs() && !leads,
+            entries_behind: behind(&metrics).into_values().max().unwrap_or(0),
+        };
+        self.shared.metrics.replace(std::mem::replace(&mut self.published, sample), sample);
+    }
+
+    /// Counts and logs a change of the leader.
+    fn note_leader(&mut self, metrics: &RaftMetrics<Types<S>>, now: Instant) {
+        let ballot = Ballot::from(metrics.vote.leader_id);
+        if metrics.current_leader != Some(ballot.node)
+            || self.leader.is_some_and(|(known, _)| known == ballot)
+        {
+            return;
+        }
+        if self.leader.replace((ballot, now)).is_some() {
+            self.shared.metrics.leader_changes.add(1);
+        }
+        self.lost.clear();
+        let Ballot { term, node: leader } = ballot;
+        tracing::info!(target: TARGET, group = S::NAME, leader, term, "the group has a leader");
+    }
+
+    /// On the leader, logs each voter once when it has been silent for `silence_max`, and once when
+    /// it answers again.
+    fn log_lost_voters(
+        &mut self,
+        metrics: &RaftMetrics<Types<S>>,
+        now: Instant,
+        silence_max: Duration,
+    ) {
+        let Some((answered, (_, elected))) = metrics.heartbeat.as_ref().zip(self.leader) else {
+            return;
+        };
+        for voter in metrics.membership_config.voter_ids().filter(|&id| id != metrics.id) {
+            let last = answered.get(&voter).and_then(Option::as_ref);
+            let is_lost = last.map_or(now.since(elected), |at| at.elapsed()) >= silence_max;
+            if is_lost && self.lost.insert(voter) {
+                tracing::warn!(target: TARGET, group = S::NAME, voter, "a voter does not answer");
+            } else if !is_lost && self.lost.remove(&voter) {
+                tracing::info!(target: TARGET, group = S::NAME, voter, "a voter answers again");
+            }
+        }
+    }
+}
+
+impl<S> Drop for Monitor<S> {
+    fn drop(&mut self) {
+        self.shared.metrics.replace(self.published, Sample::default());
+    }
+}

@@ -1,0 +1,184 @@
+//! Backups of a replica, and the recovery of a group from one file.
+
+use std::hash::{BuildHasher, RandomState};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use chinwag::{Bytes, NodeId};
+use openraft::storage::RaftStateMachine;
+use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use openraft::{LogIdOptionExt, Membership, RaftLogReader, StoredMembership};
+
+use super::Replicated;
+use super::bridge::{Machine, Types, stored};
+use super::identity::recovery_term;
+use super::machine::StateMachine;
+use super::wire::{Ballot, Ids, LogId, Position};
+use crate::log::{Files, Mark, encode};
+use crate::{LogError, RedbLog};
+
+/// Why [`Replicated::backup`] or [`Replicated::recover`] has written no file.
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// The handle has no running replica: it is a client's, or its replica waits or has ended.
+    #[error("no replica runs behind this handle; take the backup on a voter")]
+    NoReplica,
+    /// The replica or the file holds no history.
+    #[error("the source is empty; use a voter that has caught up, or its file")]
+    Empty,
+    /// The file belongs to a state machine with another name.
+    #[error("the file belongs to the group {0:?}")]
+    OtherName(String),
+    /// A file cannot be read or written, is in use, or exists already.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// A command or the snapshot does not decode or encode, or the state machine has panicked.
+    #[error("the state was not copied: {0}")]
+    State(#[source] Arc<io::Error>),
+}
+
+/// Prints the same text as `Display`, because `main` prints a returned error with `Debug`.
+impl fmt::Debug for BackupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl From<io::Error> for BackupError {
+    fn from(error: io::Error) -> Self {
+        Self::State(Arc::new(error))
+    }
+}
+
+impl<S: StateMachine> Replicated<S> {
+    /// Writes the state of this node's replica to the new file `path`, and returns the index of the
+    /// last entry in it. It needs no leader and no majority, so the state may be behind the
+    /// group's. Only [`recover`](Self::recover) accepts the file.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
+        let replica = self.router.local().ok_or(BackupError::NoReplica)?;
+        let member = replica.member.get().ok_or(BackupError::NoReplica)?;
+        let (log, runtime) = (&replica.shared.log, member.node.runtime());
+        let copy = member.raft.with_state_machine(|it| Box::pin(std::future::ready(it.copy())));
+        let mut copy = runtime.scope(copy).await.map_err(|_| BackupError::NoReplica)?;
+        let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
+        let marks = vec![
+            (Mark::Backup, encode(&true)?),
+            (Mark::Owner, owner::<S>(runtime.id())?),
+            (Mark::Purged, encode(&last)?),
+        ];
+        Files::of(log).create(path.into(), marks, stored::<S>(&copy.meta, data)?).await?;
+        Ok(last.index)
+    }
+
+    /// Makes a new group from one file, after most replicas have lost theirs. `from` is a
+    /// [backup](Self::backup) or the log of a stopped replica, and is not changed. `state` is the
+    /// state before the first command. It needs no node.
+    ///
+    /// It applies every entry of `from`, committed or not, and returns the index of the last one.
+    /// It writes the result to the new file `to`, as the log of a group whose only voter is `node`.
+    /// Writes that `from` lacks are lost. The group gets a new id, so a replica that still has a
+    /// file of the old group ends with [`OtherGroup`](crate::ReplicaError::OtherGroup).
+    ///
+    /// Stop all replicas first. Then start `node` on `to`, start the others on empty logs with
+    /// [`may_found(false)`](crate::Settings::may_found), and call [`set_voters`](Self::set_voters).
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn recover(
+        from: impl Into<PathBuf>,
+        to: impl Into<PathBuf>,
+        node: impl Into<NodeId>,
+        state: S,
+    ) -> Result<u64, BackupError> {
+        #[expect(clippy::disallowed_types, reason = "there is no node to ask for randomness")]
+        let random = RandomState::new().hash_one(());
+        recover(Files::Real, from.into(), to.into(), node.into(), state, random).await
+    }
+
+    /// [`Replicated::recover`] on a disk of the simulator: feature `sim`. `seed` determines the id
+    /// of the new group, so give each recovery its own.
+    ///
+    /// # Errors
+    /// As [`Replicated::recover`].
+    #[cfg(feature = "sim")]
+    pub async fn recover_simulated(
+        disk: &chinwag_sim::disk::Disk,
+        from: impl Into<PathBuf>,
+        to: impl Into<PathBuf>,
+        node: impl Into<NodeId>,
+        state: S,
+        seed: u64,
+    ) -> Result<u64, BackupError> {
+        let files = Files::Simulated(disk.clone());
+        recover(files, from.into(), to.into(), node.into(), state, seed).await
+    }
+}
+
+async fn recover<S: StateMachine>(
+    files: Files,
+    from: PathBuf,
+    to: PathBuf,
+    node: NodeId,
+    state: S,
+    random: u64,
+) -> Result<u64, BackupError> {
+    let log = files.load(from).await?;
+    if let Some((name, _)) = log.mark::<(String, u64)>(Mark::Owner)?.filter(|it| it.0 != S::NAME) {
+        return Err(BackupError::OtherName(name));
+    }
+    let mut copy = replay(state, log.clone()).await?.copy();
+    let (last, data) = (last_of::<S>(&copy.meta)?, copy.encode().await?);
+
+    // The snapshot ends with one more entry, which has the new term and names the only voter.
+    let voted = log.mark::<VoteOf<Types<S>>>(Mark::Vote)?.map_or(0, |vote| vote.leader_id.term);
+    let term = recovery_term(voted.max(last.leader_id.term), random);
+    let leader = Ballot { term, node: node.get() };
+    let end = LogId::from(Position { leader, index: last.index + 1 });
+    let voters = Membership::new_with_defaults(vec![Ids::from([node.get()])], []);
+    let last_membership = StoredMembership::new(Some(end), voters);
+    let meta = SnapshotMetaOf::<Types<S>> { last_log_id: Some(end), last_membership };
+    let marks = vec![
+        (Mark::Owner, owner::<S>(node)?),
+        (Mark::Vote, encode(&VoteOf::<Types<S>>::new(term, node.get()))?),
+        (Mark::Purged, encode(&end)?),
+        (Mark::Group, encode(&Some(term))?),
+        (Mark::Floor, encode(&None::<Position>)?),
+    ];
+    files.create(to, marks, stored::<S>(&meta, data)?).await?;
+    Ok(last.index)
+}
+
+/// Restores the snapshot of `log` into `state`, and applies all later entries.
+async fn replay<S: StateMachine>(state: S, mut log: RedbLog) -> io::Result<Machine<S>> {
+    let mut machine = Machine::new(state, log.clone());
+    if let Some(snapshot) = machine.get_current_snapshot().await? {
+        machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
+    }
+    loop {
+        let next = machine.applied_state().await?.0.next_index();
+        let entries = RaftLogReader::<Types<S>>::limited_get_log_entries(&mut log, next, u64::MAX);
+        let entries = entries.await?;
+        match entries.first().map(|first| first.log_id.index) {
+            None => return Ok(machine),
+            Some(first) if first == next => {}
+            Some(_) => return Err(io::Error::other(format!("the file lacks entry {next}"))),
+        }
+        let entries = entries.into_iter().map(|entry| Ok((entry, None)));
+        machine.apply(futures_lite::stream::iter(entries)).await?;
+    }
+}
+
+/// Returns the id of the last applied entry. Entry 0 only names the founders, and is no history.
+fn last_of<S: StateMachine>(meta: &SnapshotMetaOf<Types<S>>) -> Result<LogId, BackupError> {
+    meta.last_log_id.filter(|last| last.index > 0).ok_or(BackupError::Empty)
+}
+
+/// Returns the value of [`Mark::Owner`].
+fn owner<S: StateMachine>(node: NodeId) -> io::Result<Bytes> {
+    encode(&(S::NAME.to_owned(), node.get()))
+}

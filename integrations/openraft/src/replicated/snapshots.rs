@@ -1,0 +1,168 @@
+//! [`Snapshots`]: when a replica takes snapshots, which entries it keeps behind them, and whether
+//! they equal the leader's.
+//!
+//! Every replica copies its state at the same indices, the multiples of `snapshot_every`. The
+//! leader's calls carry the index and the hash of its latest snapshot, so a follower can tell that
+//! the same commands have given it another state.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chinwag::Context;
+use openraft::LogIdOptionExt;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::Notify;
+
+use super::machine::StateMachine;
+use super::service::MemberOf;
+use super::{TARGET, digest};
+use crate::RedbLog;
+use crate::network::Header;
+
+/// The key of the header that holds the index and the hash of the caller's latest snapshot.
+const HEADER: &str = "raft snapshot";
+
+/// However large they are, a fifth of `snapshot_every` entries stay in the log behind a snapshot,
+/// up to this number.
+const KEPT_ENTRIES_MAX: u64 = 1_000;
+
+/// The interval at which a snapshot is requested again. openraft ignores the request while it is
+/// building another.
+const REQUEST_EVERY: Duration = Duration::from_secs(1);
+
+/// The size and the hash of a snapshot's data.
+#[derive(Clone, Copy)]
+pub(super) struct Summary {
+    len: usize,
+    hash: Option<u64>,
+}
+
+impl Summary {
+    /// Summarises data that the codec has decoded. It reads all bytes.
+    pub(super) fn of(data: &[u8]) -> Self {
+        Self { len: data.len(), hash: digest::digest(data) }
+    }
+}
+
+/// The schedule of one replica's snapshots, and the result of comparing them.
+pub(super) struct Snapshots {
+    every: u64,
+    state: Mutex<State>,
+    /// Notified when `State::copied` has changed.
+    has_copy: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The index at which the state machine has last copied its state.
+    copied: u64,
+    /// The index and the summary of the latest saved snapshot.
+    latest: Option<(u64, Summary)>,
+    /// Whether the last comparison with a leader's snapshot has shown a difference.
+    differs: bool,
+}
+
+impl Snapshots {
+    pub(super) fn new(every: u64) -> Self {
+        Self { every, state: Mutex::default(), has_copy: Notify::new() }
+    }
+
+    /// Returns whether the state machine must copy its state after the entry at `index`.
+    pub(super) fn is_due(&self, index: u64) -> bool {
+        index > 0 && index.is_multiple_of(self.every)
+    }
+
+    /// Records that the state machine holds a copy of its state at `index`, which
+    /// [`Snapshots::compact`] then has saved.
+    pub(super) fn copied(&self, index: u64) {
+        self.state().copied = index;
+        self.has_copy.notify_one();
+    }
+
+    /// Records that the log holds a snapshot up to `index`, unless it has a later one.
+    pub(super) fn saved(&self, index: u64, summary: Summary) {
+        let mut state = self.state();
+        if state.latest.is_none_or(|(latest, _)| latest < index) {
+            state.latest = Some((index, summary));
+        }
+    }
+
+    /// Returns the header that describes the latest snapshot, if there is one.
+    pub(super) fn header(&self) -> Option<Header> {
+        let (index, summary) = self.state().latest?;
+        Some((HEADER, [index.to_le_bytes(), summary.hash?.to_le_bytes()].concat()))
+    }
+
+    /// Compares the latest snapshot with the one that the leader's call describes, if both have the
+    /// same index. Logs when a difference appears or disappears.
+    pub(super) fn compare(&self, cx: &Context, group: &str) {
+        let Some((index, hash)) = described_by(cx) else { return };
+        let mut state = self.state();
+        let Some((_, own)) = state.latest.filter(|(latest, _)| *latest == index) else { return };
+        let differs = own.hash != Some(hash);
+        if std::mem::replace(&mut state.differs, differs) == differs {
+            return;
+        }
+        drop(state);
+        let leader = cx.caller().id.get();
+        if differs {
+            tracing::error!(
+                target: TARGET, group, leader, index,
+                "the replica's snapshot differs from the leader's; `apply` may not be deterministic"
+            );
+        } else {
+            tracing::info!(
+                target: TARGET, group, leader, index,
+                "the replica's snapshot equals the leader's again"
+            );
+        }
+    }
+
+    /// Returns whether the last comparison with a leader's snapshot has shown a difference.
+    pub(super) fn differs(&self) -> bool {
+        self.state().differs
+    }
+
+    /// Has openraft save each copy of the state, and then purges old entries. Returns only when
+    /// openraft or the log has failed.
+    ///
+    /// The entries behind a snapshot stay until they have more bytes than it. So a follower that
+    /// receives an earlier snapshot still finds the entries after it, if its link is faster than
+    /// the writes.
+    pub(super) async fn compact<S: StateMachine>(
+        &self,
+        member: &MemberOf<S>,
+        log: &RedbLog,
+    ) -> io::Result<Infallible> {
+        let (raft, runtime) = (&member.raft, member.node.runtime());
+        let kept_min = KEPT_ENTRIES_MAX.min(self.every / 5);
+        loop {
+            self.has_copy.notified().await;
+            let (copied, mut metrics) = (self.state().copied, raft.data_metrics());
+            loop {
+                raft.trigger().snapshot().await.map_err(io::Error::other)?;
+                let saved = metrics.wait_until(|it| it.snapshot.index() >= Some(copied));
+                if runtime.timeout(REQUEST_EVERY, saved).await.is_ok() {
+                    break;
+                }
+            }
+            let Some((index, summary)) = self.state().latest else { continue };
+            let by_len = log.last_outweighing(index, summary.len).await?;
+            if let Some(last) = by_len.min(index.checked_sub(kept_min)) {
+                raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the index and the hash in a call's header.
+fn described_by(cx: &Context) -> Option<(u64, u64)> {
+    let (index, rest) = cx.headers().get(HEADER)?.split_first_chunk()?;
+    Some((u64::from_le_bytes(*index), u64::from_le_bytes(*rest.first_chunk()?)))
+}

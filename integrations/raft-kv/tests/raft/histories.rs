@@ -1,0 +1,240 @@
+//! A seeded program that tries to lose a write or to mix two histories. It draws restarts into
+//! another version of the command type, slow loading, partitions, changes of the voters, lost
+//! files, backups and recoveries. [`Facts`](crate::ledger::Facts) checks every state.
+
+pub(crate) mod fleet;
+
+use std::collections::BTreeSet;
+
+use chinwag_openraft::{BackupError, Replicated, Settings};
+use chinwag_sim::{World, check, millis, secs};
+use raft_kv::once::Once;
+
+use self::fleet::{Fleet, HOSTS, Handle, either};
+use crate::group::{FILE, VOTERS, host};
+use crate::ledger::{Facts, Ledger, New, Oracle};
+
+/// A file from which the group can be recovered.
+struct Source {
+    host: u32,
+    path: String,
+    /// The commands that the file must hold.
+    applied: Vec<u64>,
+}
+
+struct Story {
+    world: World,
+    fleet: Fleet,
+    /// The voters that the operator has asked for last.
+    voters: BTreeSet<u64>,
+    backup: Option<Source>,
+}
+
+#[test]
+fn no_write_is_lost_and_no_histories_mix() {
+    check(0..200, |world| async move {
+        let seed = world.seed();
+        let settings = Settings::default().snapshot_every([3, 7, 5_000][(seed % 3) as usize]);
+        let upgraded = (0..HOSTS).filter(|host| (seed >> host) & 1 == 1).collect();
+        let fleet = Fleet::start(&world, settings, upgraded).await;
+        let mut story = Story { world: world.clone(), fleet, voters: VOTERS.into(), backup: None };
+        story.write().await;
+        if world.choose(5) == 4 {
+            story.lose_two_files().await;
+            story.recover().await;
+        } else {
+            for step in 0..3 {
+                story.write_meanwhile();
+                story.step(step).await;
+            }
+        }
+        story.check_all_writes().await;
+    });
+}
+
+impl Story {
+    async fn step(&mut self, number: u32) {
+        let (world, victim) = (self.world.clone(), self.world.choose(HOSTS));
+        let time = millis([5, 300, 4_000][world.choose(3) as usize]);
+        match world.choose(8) {
+            0 | 1 => {
+                world.note("a restart, perhaps into the other version");
+                world.now_goes_wrong().crash(victim);
+                world.run_for(time / 4).await;
+                self.start(victim).await;
+            }
+            2 => {
+                let others = (0..HOSTS).filter(|&host| host != victim);
+                world.now_goes_wrong().lasting(time).partition([victim], others);
+                world.run_for(time * 3 / 4).await;
+            }
+            3 => self.change_voters().await,
+            4 | 5 => self.lose_one_file().await,
+            6 => self.take_backup(victim, number).await,
+            _ => {
+                if world.choose(2) == 1 {
+                    self.take_backup(victim, number).await;
+                    self.write().await;
+                }
+                self.recover().await;
+            }
+        }
+    }
+
+    /// Starts a host with a drawn version and a drawn time for loading.
+    async fn start(&self, host: u32) {
+        let (is_new, is_slow) = (self.world.choose(2) == 1, self.world.choose(2) == 1);
+        {
+            let mut plan = self.fleet.plan();
+            _ = if is_new { plan.upgraded.insert(host) } else { plan.upgraded.remove(&host) };
+            plan.load_time = millis(if is_slow { 2_500 } else { 0 });
+        }
+        self.world.start(host).await;
+        self.fleet.plan().load_time = millis(0);
+    }
+
+    /// Writes a command and waits for the result, which may be a failure.
+    async fn write(&mut self) {
+        if let Some((_, handle)) = self.fleet.any() {
+            let _may_fail = self.fleet.write(handle).await;
+        }
+    }
+
+    /// Starts two writes, which run into whatever happens next.
+    fn write_meanwhile(&mut self) {
+        for delay_max in [3, 500] {
+            let Some((node, handle)) = self.fleet.any() else { return };
+            let (write, delay) = (self.fleet.write(handle), self.world.choose(delay_max));
+            let delay = node.runtime().sleep(millis(delay.into()));
+            node.spawn(async move {
+                delay.await;
+                let _may_fail = write.await;
+            });
+        }
+    }
+
+    async fn change_voters(&mut self) {
+        let left_out = u64::from(self.world.choose(HOSTS + 1));
+        self.voters = (1..=u64::from(HOSTS)).filter(|&id| id != left_out).collect();
+        let Some((node, handle)) = self.fleet.any() else { return };
+        let voters = self.voters.clone();
+        node.spawn(async move {
+            let _may_fail = either!(handle, it => it.timeout(secs(2)).set_voters(voters).await);
+        });
+        self.world.run_for(millis(self.world.choose(20).into())).await;
+    }
+
+    /// Waits until every replica has a history. Returns the hosts of the voters in a drawn order.
+    async fn settle(&self) -> Vec<u32> {
+        self.fleet.settle(&self.voters).await;
+        // An empty replica that is no voter asks for its admission at least this often.
+        self.world.run_for(millis(600)).await;
+        self.shuffled(self.voters.iter().map(|&id| host(id)).collect())
+    }
+
+    fn shuffled(&self, mut hosts: Vec<u32>) -> Vec<u32> {
+        for end in (1..u32::try_from(hosts.len()).expect("few")).rev() {
+            hosts.swap(end as usize, self.world.choose(end + 1) as usize);
+        }
+        hosts
+    }
+
+    /// One voter misses a write, and another one loses its file, alone or while all are down.
+    async fn lose_one_file(&mut self) {
+        let voters = self.settle().await;
+        let (stale, emptied) = (voters[0], voters[1]);
+        self.world.note(&format!("host {stale} misses a write, and host {emptied} loses its file"));
+        self.fleet.kill([stale]).await;
+        self.write().await;
+        let is_outage = self.world.choose(4) > 0;
+        self.fleet.kill((0..HOSTS).filter(|&host| is_outage || host == emptied)).await;
+        self.fleet.wipe(emptied);
+        let mut order = self.shuffled(voters);
+        let last = order.pop().expect("several");
+        for host in order {
+            self.start(host).await;
+        }
+        self.world.run_for(secs(3 * u64::from(self.world.choose(2)))).await;
+        self.write().await;
+        self.start(last).await;
+    }
+
+    /// Two of the three voters lose their files, and may found a second group before the third
+    /// returns.
+    async fn lose_two_files(&mut self) {
+        let voters = self.settle().await;
+        self.write().await;
+        self.world.note(&format!("only host {} keeps its file", voters[0]));
+        self.fleet.kill(0..HOSTS).await;
+        self.fleet.oracle.facts().may_have_split = true;
+        for &host in &voters[1..] {
+            self.fleet.wipe(host);
+            self.world.start(host).await;
+        }
+        self.world.run_for(millis(self.world.choose(3_000).into())).await;
+        for _ in 0..self.world.choose(5) {
+            self.write().await;
+        }
+        self.start(voters[0]).await;
+        self.world.run_for(secs(3)).await;
+        self.write().await;
+    }
+
+    async fn take_backup(&mut self, host: u32, number: u32) {
+        let Some(handle) = self.fleet.on(host) else { return };
+        let applied = self.fleet.oracle.facts().applied.get(&host).cloned().unwrap_or_default();
+        let path = format!("data/backup.{number}");
+        match either!(handle, group => group.backup(&path).await) {
+            Ok(_) => self.backup = Some(Source { host, path, applied }),
+            Err(BackupError::Empty | BackupError::NoReplica) if applied.is_empty() => {}
+            Err(error) => panic!("no backup on host {host}: {error}"),
+        }
+    }
+
+    /// Follows the guide's drill, from the latest backup or else from one replica's file.
+    async fn recover(&mut self) {
+        self.fleet.kill(0..HOSTS).await;
+        let backup = self.backup.take();
+        let survivor = || {
+            let mut files = self.fleet.oracle.facts().on_file.clone();
+            files.retain(|_, applied| !applied.is_empty());
+            let hosts = self.shuffled(files.keys().copied().collect());
+            let (host, applied) = files.remove_entry(hosts.first()?)?;
+            Some(Source { host, path: FILE.into(), applied })
+        };
+        let Some(Source { host, path, applied }) = backup.or_else(survivor) else {
+            return;
+        };
+        self.world.note(&format!("the group is recovered from {path} on host {host}"));
+        // Entries that were never committed count too, so this state has an oracle of its own.
+        let (disk, scratch, id) = (self.world.disk(host), Oracle::default(), u64::from(host) + 1);
+        let (state, seed) =
+            (Once::new(Ledger::<New>::new(host, &scratch)), self.world.choose(1 << 30));
+        let recovered =
+            Replicated::recover_simulated(&disk, path, "data/new", id, state, seed.into());
+        recovered.await.expect("it is recovered");
+        let history = scratch.facts().history.clone();
+        assert!(history.starts_with(&applied), "{history:?} was recovered from {applied:?}");
+
+        (0..HOSTS).for_each(|host| self.fleet.wipe(host));
+        disk.rename("data/new", FILE).expect("renamed");
+        let mut facts = Facts::default();
+        (facts.acknowledged, facts.history) = (history.iter().copied().zip(0..).collect(), history);
+        *self.fleet.oracle.facts() = facts;
+        let settings = self.fleet.plan().settings.may_found(false);
+        self.fleet.plan().settings = settings;
+        self.fleet.settle(&self.voters).await;
+    }
+
+    /// Checks that the group works again without help, and has every acknowledged write.
+    async fn check_all_writes(&mut self) {
+        self.fleet.settle(&self.voters).await;
+        let handle = self.fleet.on(0).expect("it runs");
+        self.fleet.write(handle.clone()).await.expect("all run");
+        let acknowledged = self.fleet.oracle.facts().acknowledged.clone();
+        let ids = either!(handle, group => group.read(()).await).expect("all run");
+        for (id, position) in acknowledged {
+            assert_eq!(ids.get(position), Some(&id), "a write is lost: {ids:?}");
+        }
+    }
+}
