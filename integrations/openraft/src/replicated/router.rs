@@ -120,6 +120,9 @@ impl<S: StateMachine> Router<S> {
             lock(&reasons).insert(leader, reason);
             self.pause(began).await;
         };
+        // After the node has ended, nothing above waits. A caller's loop must still let its runtime
+        // shut down.
+        self.peers.runtime.cooperate().await;
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 

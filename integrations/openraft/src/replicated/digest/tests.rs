@@ -54,5 +54,8 @@ fn malformed_bytes_have_no_hash() {
 /// Replicas of different releases compare their hashes.
 #[test]
 fn the_hash_never_changes() {
-    assert_eq!(of(&BTreeMap::from([("colours".to_owned(), vec![1, -70_000])])), 0);
+    assert_eq!(
+        of(&BTreeMap::from([("colours".to_owned(), vec![1, -70_000])])),
+        0x28a6_775e_caeb_1705
+    );
 }
