@@ -49,6 +49,7 @@ jobs:
         run: >
           cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
           -p raft-kv --test raft -- clients_see admission:: failover:: acknowledged_entries
+          histories::
       - name: Without any one rule of credit, a story gets stuck
         run: fuzz/planted/without
       - name: The promises of calls and messages, on fresh seeds

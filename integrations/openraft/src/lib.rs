@@ -45,7 +45,7 @@ pub use crate::log::{LogError, LogFault, RedbLog};
 use crate::member::Member;
 #[cfg(feature = "redb")]
 pub use crate::replicated::{
-    BackupError, ReplicaError, Replicated, Report, Settings, StateMachine, bridge,
+    BackupError, Recovered, ReplicaError, Replicated, Report, Settings, StateMachine, bridge,
 };
 pub use crate::runtime::OnNode;
 pub use crate::transfer::{Chunks, SnapshotData};

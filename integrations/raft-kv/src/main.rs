@@ -57,8 +57,8 @@ enum Action {
     },
     /// Has the running replica `id` write a backup beside its file, and prints the backup's path.
     Backup { seed: String, id: u64 },
-    /// Makes a new group from a backup or from a stopped replica's file, and prints the index of
-    /// its last entry. The new file `to` is for the replica `id`, the only voter.
+    /// Makes a new group from a backup or from a stopped replica's file, and prints the term and
+    /// the index of its last entry. The new file `to` is for the replica `id`, the only voter.
     Recover {
         #[arg(value_parser = clap::value_parser!(u64).range(1..=3))]
         id: u64,
@@ -114,7 +114,9 @@ async fn main() -> Result<()> {
             println!("{}", BackupsClient(guest.client(id).timeout(PATIENCE)).take().await?);
         }
         Action::Recover { id, from, to } => {
-            println!("{}", Replicated::recover(from, to, id, Kv::default()).await?);
+            let end = Replicated::recover(from, to, id, Kv::default()).await?;
+            let warning = if end.was_catching_up { " (the source had not caught up)" } else { "" };
+            println!("{} {}{warning}", end.term, end.index);
         }
         Action::Failover { kills } => measure::failover(kills).await?,
         Action::Throughput { folder, seconds, rounds } => {

@@ -33,12 +33,12 @@ pub enum ReplicaError {
     #[error("the replica was stopped, or its node has ended")]
     Stopped,
     /// A leader with another history has called this replica: a second group of the same name was
-    /// founded or recovered. The log has kept its entries. Decide which group is to go on, and
-    /// start the replicas of the other one without their files.
+    /// founded or recovered. The log has kept its entries. This replica may belong to the group
+    /// that you want to keep: see "Two groups of one name" in `docs/raft.md`.
     #[error(
         "node {leader} leads another group of the same name, whose history differs from this \
-         replica's; the log is unchanged; choose one group, and start the replicas of the other \
-         without their files"
+         replica's; the log is unchanged; choose one group, stop all replicas of the other, and \
+         move their files away"
     )]
     #[non_exhaustive]
     OtherGroup {

@@ -100,8 +100,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Returns whether the leader with `vote` is current, and yet one of its entries `ids` cannot
-    /// be in one log with the last entry that this replica knows as committed. That takes the loss
-    /// of a majority's logs. openraft does not check it, and would join the two histories.
+    /// be in one log with the last entry that this replica knows as committed. This happens only
+    /// after a majority has lost its logs. openraft would join the two histories.
     async fn contradicts_commit(
         &self,
         vote: VoteOf<Types<S>>,

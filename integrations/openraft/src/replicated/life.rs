@@ -30,7 +30,7 @@ use super::wire::{Ids, LOADING, Position, Standing};
 use crate::log::Mark;
 use crate::{RedbLog, handover};
 
-/// The time that founders wait for missing voters and silent members before they go on without them.
+/// The time that founders wait for missing voters and for silent members.
 const FOUNDING_WAIT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The bounds of the pause between two rounds of probes, which is an eighth of the time waited so

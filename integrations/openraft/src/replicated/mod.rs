@@ -43,7 +43,7 @@ use self::life::{Life, Signals};
 pub use self::machine::StateMachine;
 use self::metrics::Metrics;
 use self::peers::{Origin, Peers};
-pub use self::recovery::BackupError;
+pub use self::recovery::{BackupError, Recovered};
 use self::router::Router;
 use self::service::Replica;
 pub use self::settings::Settings;

@@ -18,7 +18,24 @@ use super::wire::{Ballot, Ids, LogId, Position};
 use crate::log::{Files, Mark, encode};
 use crate::{LogError, RedbLog};
 
-/// Why [`Replicated::backup`] or [`Replicated::recover`] has written no file.
+/// The end of the history that [`Replicated::recover`] has found in its source.
+///
+/// Of several sources from one group, the one with the greatest value is the most complete. The
+/// term counts first, because a deposed leader can have many entries that were never committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The term of the source's last entry.
+    pub term: u64,
+    /// The index of the source's last entry.
+    pub index: u64,
+    /// Whether the source is known to lack entries: its replica had started with an empty log, and
+    /// had not caught up with the group yet.
+    pub was_catching_up: bool,
+}
+
+/// Why [`Replicated::backup`] or [`Replicated::recover`] has failed. No file was written, unless
+/// only the final sync of its directory has failed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
@@ -79,13 +96,14 @@ impl<S: StateMachine> Replicated<S> {
     /// [backup](Self::backup) or the log of a stopped replica, and is not changed. `state` is the
     /// state before the first command. It needs no node.
     ///
-    /// It applies every entry of `from`, committed or not, and returns the index of the last one.
-    /// It writes the result to the new file `to`, as the log of a group whose only voter is `node`.
-    /// Writes that `from` lacks are lost. The group gets a new id, so a replica that still has a
-    /// file of the old group ends with [`OtherGroup`](crate::ReplicaError::OtherGroup).
+    /// It applies every entry of `from`, committed or not, and returns where they end. It writes
+    /// the result to the new file `to`, as the log of a group whose only voter is `node`. Writes
+    /// that `from` lacks are lost. The group gets a new id, so it never mixes with the old one.
     ///
-    /// Stop all replicas first. Then start `node` on `to`, start the others on empty logs with
-    /// [`may_found(false)`](crate::Settings::may_found), and call [`set_voters`](Self::set_voters).
+    /// Stop all replicas first: a leader of the old group that still runs would end the new group's
+    /// replicas with [`OtherGroup`](crate::ReplicaError::OtherGroup). Then start `node` on `to`,
+    /// start the others on empty logs with [`may_found(false)`](crate::Settings::may_found), and
+    /// call [`set_voters`](Self::set_voters).
     ///
     /// # Errors
     /// See [`BackupError`].
@@ -94,7 +112,7 @@ impl<S: StateMachine> Replicated<S> {
         to: impl Into<PathBuf>,
         node: impl Into<NodeId>,
         state: S,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<Recovered, BackupError> {
         #[expect(clippy::disallowed_types, reason = "there is no node to ask for randomness")]
         let random = RandomState::new().hash_one(());
         recover(Files::Real, from.into(), to.into(), node.into(), state, random).await
@@ -113,7 +131,7 @@ impl<S: StateMachine> Replicated<S> {
         node: impl Into<NodeId>,
         state: S,
         seed: u64,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<Recovered, BackupError> {
         let files = Files::Simulated(disk.clone());
         recover(files, from.into(), to.into(), node.into(), state, seed).await
     }
@@ -126,7 +144,7 @@ async fn recover<S: StateMachine>(
     node: NodeId,
     state: S,
     random: u64,
-) -> Result<u64, BackupError> {
+) -> Result<Recovered, BackupError> {
     let log = files.load(from).await?;
     if let Some((name, _)) = log.mark::<(String, u64)>(Mark::Owner)?.filter(|it| it.0 != S::NAME) {
         return Err(BackupError::OtherName(name));
@@ -149,8 +167,10 @@ async fn recover<S: StateMachine>(
         (Mark::Group, encode(&Some(term))?),
         (Mark::Floor, encode(&None::<Position>)?),
     ];
+    let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
     files.create(to, marks, stored::<S>(&meta, data)?).await?;
-    Ok(last.index)
+    let was_catching_up = floor > Some(last.into());
+    Ok(Recovered { term: last.leader_id.term, index: last.index, was_catching_up })
 }
 
 /// Restores the snapshot of `log` into `state`, and applies all later entries.

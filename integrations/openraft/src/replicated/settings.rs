@@ -34,6 +34,9 @@ impl Settings {
     /// Sets the number of entries between two snapshots, at least 1. Default 5,000. Each snapshot
     /// copies and writes the whole state, so raise it for a large state. Use the same on all
     /// replicas, because only snapshots at the same index are [compared](crate::Report::differing).
+    ///
+    /// A snapshot should be saved well within this interval. Otherwise a replica holds two copies
+    /// of the state at once and skips snapshots, so that replicas may have none to compare.
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
         Self { snapshot_every, ..self }

@@ -74,8 +74,8 @@ impl Snapshots {
         index > 0 && index.is_multiple_of(self.every)
     }
 
-    /// Records that the state machine holds a copy of its state at `index`, which
-    /// [`Snapshots::compact`] then has saved.
+    /// Records that the state machine holds a copy of its state at `index`, and wakes
+    /// [`Snapshots::compact`].
     pub(super) fn copied(&self, index: u64) {
         self.state().copied = index;
         self.has_copy.notify_one();
@@ -125,8 +125,8 @@ impl Snapshots {
         self.state().differs
     }
 
-    /// Has openraft save each copy of the state, and then purges old entries. Returns only when
-    /// openraft or the log has failed.
+    /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
+    /// when openraft or the log has failed.
     ///
     /// The entries behind a snapshot stay until they have more bytes than it. So a follower that
     /// receives an earlier snapshot still finds the entries after it, if its link is faster than

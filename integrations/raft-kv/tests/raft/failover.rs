@@ -119,7 +119,7 @@ fn a_group_works_across_an_ocean() {
     });
 }
 
-/// The leader's heartbeats would keep its one follower from voting, and the other two need that vote.
+/// The leader's heartbeats would keep its one follower from voting, whose vote the others need.
 #[test]
 fn a_leader_that_reaches_only_one_follower_is_replaced() {
     check(0..1, |world| async move {

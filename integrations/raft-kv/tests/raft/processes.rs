@@ -145,7 +145,9 @@ fn a_backup_revives_a_group_that_has_lost_all_its_files() {
 
     let recover = |backup: &String| {
         let to = format!("{}.recovered", backup.trim());
-        (run(&["recover", "1", backup.trim(), &to]).trim().parse::<u64>().expect("an index"), to)
+        let end = run(&["recover", "1", backup.trim(), &to]);
+        let term_and_index = end.split_whitespace().map(|it| it.parse::<u64>().expect("a number"));
+        (Vec::from_iter(term_and_index), to)
     };
     let (_, newest) = backups.iter().flatten().map(recover).max().expect("a backup");
     std::fs::rename(newest, file(1)).expect("renamed");

@@ -31,7 +31,7 @@ fn one_file_revives_a_group_and_a_forgotten_replica_ends() {
         let (disk, id) = (world.disk(survivor), u64::from(survivor) + 1);
         let before = disk.read(FILE).expect("read");
         let recovered = Replicated::recover_simulated(&disk, FILE, "new", id, Map::default(), 7);
-        assert_eq!(recovered.await.expect("recovered"), 5);
+        assert_eq!(recovered.await.expect("recovered").index, 5);
         assert!(disk.read(FILE).expect("read") == before, "the source was changed");
         disk.rename("new", FILE).expect("renamed");
         world.disk(emptied).remove_file(FILE).expect("it was there");
@@ -92,6 +92,7 @@ async fn a_source_or_a_target_that_cannot_be_used_is_refused_by_name() {
     assert!(matches!(foreign, Err(BackupError::OtherName(name)) if name == "map"));
     assert_eq!(folder.path().read_dir().expect("listed").count(), 4, "a failure has left a file");
 
-    assert_eq!(recover("log", "new").await.expect("recovered"), 2);
+    let end = recover("log", "new").await.expect("recovered");
+    assert_eq!((end.index, end.was_catching_up), (2, false));
     assert!(fs::read(path("log")).expect("read") == whole, "the source was changed");
 }
