@@ -210,7 +210,8 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             let body = Raw(verbatim::pack(&batch, encoded).map_err(unsent)?);
             let bytes = || Ok(body.0.clone());
             match self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>>(&body, len, bytes).await {
-                // The answer is not remembered, because the peer may be upgraded at any time.
+                // An old peer gets each batch twice. The answer is not remembered, because the
+                // peer may be upgraded at any time.
                 Err(status) if status.code == Code::UnknownMethod => {}
                 reply => return reply,
             }

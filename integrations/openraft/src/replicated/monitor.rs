@@ -50,7 +50,7 @@ impl<S: StateMachine> Monitor<S> {
             self.sample(member, runtime.now().mono);
             let changed = async {
                 if changes.changed().await.is_err() {
-                    std::future::pending().await
+                    std::future::pending::<()>().await;
                 }
             };
             or(changed, runtime.sleep(heartbeat.min(SAMPLE_INTERVAL_MAX))).await;

@@ -1,6 +1,6 @@
 //! Backups of a replica, and the recovery of a group from one file.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -114,7 +114,7 @@ impl<S: StateMachine> Replicated<S> {
         state: S,
     ) -> Result<Recovered, BackupError> {
         #[expect(clippy::disallowed_types, reason = "there is no node to ask for randomness")]
-        let random = RandomState::new().hash_one(());
+        let random = std::hash::RandomState::new().hash_one(());
         recover(Files::Real, from.into(), to.into(), node.into(), state, random).await
     }
 
