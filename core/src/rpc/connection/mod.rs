@@ -322,6 +322,9 @@ impl Connection {
     /// Runs the timers that are due: call deadlines, waits for capacity, keepalive, hello and
     /// drain. Early calls are no-ops.
     pub fn handle_timeout(&mut self, now: Now) {
+        if self.is_closed() {
+            return;
+        }
         self.expire_calls(now);
         while let Some((call, lack)) = self.room.pop_refused(now.mono, &self.calls) {
             let why = format!(
