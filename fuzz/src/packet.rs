@@ -5,12 +5,15 @@
 mod read;
 
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use chinwag_core::rng::mix;
 pub use read::{decode, head, mended};
 
 /// Bytes of the header (§2.3).
 pub const HEADER_LEN: usize = 31;
+/// The message kinds of this protocol version (§2.4).
+pub const KINDS: RangeInclusive<u8> = 1..=17;
 /// Accusers of one claim at most (§2.5).
 const ACCUSERS_MAX: usize = 8;
 /// Bytes of metadata at most (§2.5).

@@ -42,8 +42,7 @@ fn both(payload: &[u8], kind: u8, tail: [u8; 2]) {
 
     // A reader of this version takes what a later one writes for what it knows of it (§2.2).
     let mut later = packet::encode_with(&naive.head, &naive.messages, |_| &tail);
-    let known_kinds = 1..=16;
-    let is_unknown = !known_kinds.contains(&kind);
+    let is_unknown = !packet::KINDS.contains(&kind);
     put_raw(&mut later, if is_unknown { kind } else { 200 }, &tail);
     let read = reread(&later).expect("its header is of this version");
     assert_eq!(

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::{
-    ACCUSERS_MAX, Claim, Details, EPOCH_END, HEADER_LEN, Head, METADATA_LEN_MAX, Message, Packet,
-    Run, check, encode,
+    ACCUSERS_MAX, Claim, Details, EPOCH_END, HEADER_LEN, Head, KINDS, METADATA_LEN_MAX, Message,
+    Packet, Run, check, encode,
 };
 
 /// Reads a header of any version, as far as it can be read at all.
@@ -35,8 +35,7 @@ fn read(bytes: &[u8], is_checked: bool) -> Option<Packet> {
             packet.is_cut = true;
             break;
         };
-        match (1..=17).contains(&kind).then(|| message(kind, &mut Bytes { rest: body, is_checked }))
-        {
+        match KINDS.contains(&kind).then(|| message(kind, &mut Bytes { rest: body, is_checked })) {
             None => packet.unknown += 1,
             Some(Some(message)) => packet.messages.push(message),
             Some(None) => {
