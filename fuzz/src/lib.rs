@@ -37,6 +37,7 @@ pub mod endpoint;
 pub mod forge;
 pub mod hlc;
 pub mod input;
+pub mod kept;
 pub mod leases;
 pub mod membership_ops;
 pub mod model;

@@ -1,49 +1,37 @@
-//! Writes seeds from what real nodes and connections say, and the words of the two protocols as
-//! libFuzzer's dictionaries: `seeds DIR`, into `DIR/seeds/TARGET/trace-N` and `DIR/dict/TARGET`.
-//!
-//! They are a beginning: what a fuzzer finds from them is made small with libFuzzer's `-merge` and
-//! kept beside them (`docs/testing.md`).
+//! `seeds DIR` records the traffic of real nodes and connections, and adds the inputs that are new
+//! to `DIR/seeds/TARGET.hex`. It also writes the constants of both protocols to `DIR/dict/TARGET`,
+//! as libFuzzer's dictionaries.
 
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use chinwag::Body;
 use chinwag_core::id::Fence;
 use chinwag_core::membership::Plane;
 use chinwag_fuzz::forge::{CLUSTER, epoch, home};
 use chinwag_fuzz::input::put;
-use chinwag_fuzz::packet;
 use chinwag_fuzz::stream::{self, Greeting, Head, KINDS, NO_TIMEOUT};
 use chinwag_fuzz::traces::{self, Carried};
+use chinwag_fuzz::{kept, packet};
 
 /// Bytes of a stream that one seed holds at most.
 const STREAM_LEN: usize = 3_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(std::env::args().nth(1).ok_or("seeds DIR")?);
-    let dir = root.join("seeds");
     let said = traces::membership();
-    write(&dir, "wire_roundtrip", &payloads(&said))?;
-    write(&dir, "datagram", &stories(&said))?;
-    write(&dir, "connection_bytes", &streams())?;
-    write(&dir, "view", &views())?;
+    kept::add_seeds(&root, "wire_roundtrip", &payloads(&said))?;
+    kept::add_seeds(&root, "datagram", &stories(&said))?;
+    kept::add_seeds(&root, "connection_bytes", &streams())?;
+    kept::add_seeds(&root, "view", &views())?;
     fs::create_dir_all(root.join("dict"))?;
     let (payloads, frames) = (dictionary(&payload_words()), dictionary(&frame_words()));
     for (target, words) in
         [("datagram", &payloads), ("wire_roundtrip", &payloads), ("connection_bytes", &frames)]
     {
         fs::write(root.join("dict").join(target), words)?;
-    }
-    Ok(())
-}
-
-fn write(dir: &Path, target: &str, seeds: &[Vec<u8>]) -> std::io::Result<()> {
-    let dir = dir.join(target);
-    fs::create_dir_all(&dir)?;
-    for (number, seed) in seeds.iter().enumerate() {
-        fs::write(dir.join(format!("trace-{number}")), seed)?;
     }
     Ok(())
 }
@@ -120,7 +108,7 @@ fn payload_words() -> Vec<Vec<u8>> {
     let fence = Fence::of(CLUSTER).get().to_le_bytes();
     let mut words = vec![[&[1], &fence[..]].concat(), epoch().to_le_bytes()[..6].to_vec()];
     words.extend((1..4u8).map(|id| [4, 10, 0, 0, id, 88, 27].to_vec()));
-    words.extend((1..=16u8).map(|kind| [kind, 0].to_vec()));
+    words.extend(packet::KINDS.map(|kind| [kind, 0].to_vec()));
     words.extend([vec![0xff; 6], vec![0xff; 8], b"\x02dc\x02eu".to_vec()]);
     words
 }
