@@ -206,8 +206,15 @@ fn the_environment_has_the_last_word() {
         let output = command.output().expect("it runs");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    let (holds, text) = run(&[]);
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("hashes");
+    let (holds, text) = run(&[("SIM_HASHES", file.to_str().expect("UTF-8")), ("SIM_JOBS", "1")]);
     assert!(holds, "its own seeds hold: {text}");
+    let logged = std::fs::read_to_string(file).expect("the hashes");
+    let (runs, hashes): (Vec<_>, std::collections::BTreeSet<_>) =
+        logged.lines().filter_map(|line| line.rsplit_once(' ')).unzip();
+    assert_eq!(runs, [0, 1, 2].map(|seed| format!("stories check::a_planted_failure {seed}")));
+    assert_eq!(hashes.len(), 3, "each seed has its own hash: {logged}");
     let (holds, text) = run(&[("SIM_SEEDS", "2..9"), ("SIM_JOBS", "2")]);
     assert!(!holds && text.contains("seed 3 fails: test: planted"), "{text}");
     let needed: Vec<&str> = text.lines().filter(|line| line.contains("it needs: ")).collect();
@@ -223,9 +230,13 @@ fn the_environment_has_the_last_word() {
         text.contains("-- --exact check::a_planted_failure --nocapture\n"),
         "it is shown: {text}"
     );
-    for (name, wrong) in
-        [("SIM_REPLAY", "x"), ("SIM_SEEDS", "3"), ("SIM_SEEDS", "9..9"), ("SIM_JOBS", "many")]
-    {
+    for (name, wrong) in [
+        ("SIM_HASHES", "."),
+        ("SIM_REPLAY", "x"),
+        ("SIM_SEEDS", "3"),
+        ("SIM_SEEDS", "9..9"),
+        ("SIM_JOBS", "many"),
+    ] {
         let (holds, text) = run(&[(name, wrong)]);
         assert!(!holds && text.contains(&format!("{name}={wrong}")), "{text}");
     }

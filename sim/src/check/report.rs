@@ -12,7 +12,7 @@ use super::story::{Failed, RunInput, StoryOutcome};
 use super::token::Chance;
 use crate::base::repeat::{CAUSES, difference};
 use crate::base::trace::timeline::Heading;
-use crate::base::trace::{short_digest, write_timeline, write_trace};
+use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
 
 const TAKES_ALL: &str = "strings take all";
 
@@ -22,6 +22,8 @@ pub(super) struct Test {
     /// The arguments of `cargo test` that select the test's binary.
     target: String,
     folder: PathBuf,
+    /// The file that `SIM_HASHES` names.
+    hashes: Option<String>,
 }
 
 impl Test {
@@ -37,7 +39,21 @@ impl Test {
         let target = target.unwrap_or(Path::new("target"));
         // Tests in two binaries may have the same name, so each binary gets its own folder.
         let folder = target.join("chinwag-sim").join(name_of(&program));
-        Self { name: name.to_owned(), target: target_of(&program), folder }
+        let hashes = variable("SIM_HASHES");
+        Self { name: name.to_owned(), target: target_of(&program), folder, hashes }
+    }
+
+    /// Appends the program, the test, `seed` and `hash` as one line to the file that `SIM_HASHES`
+    /// names, if it names one.
+    pub(super) fn log_hash(&self, seed: u64, hash: TraceHash) {
+        let Some(path) = &self.hashes else { return };
+        let program = self.folder.file_name().unwrap_or_default().display();
+        // A single write keeps the lines of concurrent tests apart.
+        let line = format!("{program} {} {seed} {hash}\n", self.name);
+        let file = std::fs::File::options().create(true).append(true).open(path);
+        if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
+            panic!("SIM_HASHES={path} cannot be written: {error}");
+        }
     }
 
     /// Prints that `seed` has failed, before the reruns and the shrinking, which may take long. It

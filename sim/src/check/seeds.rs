@@ -74,7 +74,7 @@ fn check_boxed(seeds: Range<u64>, story: &BoxedStory<'_>) {
         "all" => Twice::All,
         _ => panic!("SIM_TWICE={text} is not known: all"),
     });
-    if let Some((seed, first)) = first_failing(&seeds, jobs, twice, story) {
+    if let Some((seed, first)) = first_failing(&test, &seeds, jobs, twice, story) {
         test.announce(seed, &first);
         examine(&test, seed, &first, story);
     }
@@ -146,6 +146,7 @@ where
 /// Runs `seeds` on `jobs` threads until one fails. Returns the lowest failing seed among those that
 /// ran, with its failure.
 fn first_failing(
+    test: &Test,
     seeds: &Range<u64>,
     jobs: usize,
     twice: Twice,
@@ -156,6 +157,7 @@ fn first_failing(
     pool::for_each(seeds.clone(), jobs, |seed| {
         let run = || quietly(|| run_story(&RunInput::of(seed), story));
         let outcome = run();
+        test.log_hash(seed, outcome.hash);
         let failed = outcome.failed.or_else(|| {
             let again = twice.holds(seed - seeds.start).then(run)?;
             let has_parted = again.hash != outcome.hash;
