@@ -49,35 +49,42 @@ jobs:
         run: >
           cargo test --locked --release --manifest-path integrations/Cargo.toml --target-dir target
           -p raft-kv --test raft -- clients_see admission:: failover:: acknowledged_entries
-          histories::
-      - name: Without any one rule of credit, a story gets stuck
-        run: fuzz/planted/without
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
         run: cargo test --locked -p chinwag-tests --test promises an_ordinary_program
-      - name: Without any one rule for calls and messages, a promise breaks
-        run: fuzz/planted/broken-promises
       - name: The registry and the topics, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
         run: "cargo test --locked -p chinwag-tests --test share swarms::"
-      - name: Their oracles detect planted defects
-        run: fuzz/planted/broken-sharing
       - name: The oracle of leases, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}499
         run: cargo test --locked -p chinwag-tests --test leases oracle::no_slot_is_held_twice
-      - name: The tests of leases detect planted defects
-        run: fuzz/planted/broken-leases
-      - name: Each oracle of the store notices a planted defect
-        run: fuzz/planted/broken-store
       - name: What a failing seed has left
         if: failure()
         uses: actions/upload-artifact@v6
         with:
           name: simulation
           path: target/sim
+
+  planted:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+      - name: Toolchains
+        run: .github/toolchains stable
+      - name: The tests notice each planted defect
+        run: fuzz/planted/run
+      - name: The same commands pass without a defect
+        run: fuzz/planted/run --control
+      - name: Logs
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: planted
+          path: target/scratch/logs
 
   fuzzing:
     runs-on: ubuntu-24.04

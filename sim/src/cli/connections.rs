@@ -53,9 +53,19 @@ pub(super) fn command(args: &ExhaustiveArgs) -> bool {
 /// Reruns this command line in a patched build that lacks `rule`, and returns whether it succeeded.
 /// Exits with code 2 if that build cannot run.
 fn command_without(rule: Defect) -> bool {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/planted/without");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/planted/run");
     let mut command = Command::new(script);
-    match command.arg(format!("{rule:?}")).args(std::env::args_os().skip(1)).status() {
+    command.args(["--with", &format!("credit/{rule:?}")]);
+    command.args([
+        "cargo",
+        "run",
+        "--quiet",
+        "--bin",
+        "chinwag-sim",
+        "--features",
+        "chinwag-sim/cli",
+    ]);
+    match command.arg("--").args(std::env::args_os().skip(1)).status() {
         Ok(status) if matches!(status.code(), Some(0 | 1)) => return status.success(),
         Ok(status) => eprintln!("chinwag-sim: {script} failed: {status}"),
         Err(error) => eprintln!("chinwag-sim: `--without` needs the repository: {script}: {error}"),

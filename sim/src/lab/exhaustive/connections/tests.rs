@@ -1,5 +1,5 @@
 //! What the search over connections finds: that nothing gets stuck (`docs/protocol.md` §5.12.10).
-//! `fuzz/planted/without` shows that something does without any one rule of credit.
+//! `fuzz/planted/run credit` shows that something does without any one rule of credit.
 
 use super::*;
 
